@@ -284,6 +284,7 @@ class QueueManager(ManagerCalls):
                 if self._sharing is not None:
                     self._sharing.close()
                 ended, problem = engine.close(deadline)
+                ended = self.events._wait_for_ended(deadline) and ended
             finally:
                 if not engine.storage_is_open:
                     atexit.unregister(self._at_exit)

@@ -10,6 +10,7 @@ from itertools import count
 from operator import is_
 from types import BuiltinMethodType, MethodType
 from typing import Any, Generic, TypeVar, overload
+from weakref import WeakSet
 
 from ..clock import Clock
 from ..durations import shown
@@ -213,6 +214,8 @@ class EventHub:
         self._numbers = count(1)
         self._lock = make_lock("event hub", WORKER)
         self._listeners: set[_HubListener] = set()
+        #: of ended subscriptions; each lives as long as its thread delivers buffered events
+        self._ending: WeakSet[Mailbox] = WeakSet()
         manager._add_engine_user(self, self._engine)
 
     def _switch_engine(self, engine: Engine) -> None:
@@ -251,6 +254,7 @@ class EventHub:
             with self._lock:
                 self._listeners.discard(listener)
                 listener.subscription()
+                self._ending.add(mailbox)
             # does not wait for the thread, since `fn` may call this
             mailbox.end()
 
@@ -261,6 +265,16 @@ class EventHub:
                 unsubscribe()
                 raise
         return unsubscribe
+
+    def _wait_for_ended(self, deadline: int | None) -> bool:
+        """Waits until ended subscriptions have delivered what they had buffered."""
+        with self._lock:
+            mailboxes = list(self._ending)
+        now, ended = self._engine.clock.timeline_ms, True
+        for mailbox in mailboxes:
+            left = None if deadline is None else max(0, deadline - now()) / 1000
+            ended = mailbox.close(left) and ended
+        return ended
 
     def drain(self) -> int:
         """With `background=False`: calls the listeners with all buffered events. Returns how many

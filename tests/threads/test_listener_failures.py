@@ -251,3 +251,20 @@ def test_stats_have_the_backlog_and_lost_events_of_each_listener(
         assert gone.lost == 15, "what is counted never becomes less"
         for hook in manager.webhooks.list():
             manager.webhooks.disable(hook)
+
+
+@pytest.mark.parametrize("in_time", [True, False])
+def test_close_waits_for_events_that_were_buffered_before_an_unsubscribe(in_time: bool) -> None:
+    received, go_on = [], threading.Event()
+    manager = QueueManager()
+    unsubscribe = manager.events.subscribe(lambda event: received.append(go_on.wait()), "q")
+    manager.pause("q")
+    manager.resume("q")
+    unsubscribe()
+    try:
+        if in_time:
+            go_on.set()
+        assert manager.close(None if in_time else 0.01) is in_time
+        assert len(received) == (2 if in_time else 0)
+    finally:
+        go_on.set()
