@@ -121,7 +121,7 @@ def _unknown_serializer(written: object) -> Callable[[bytes], Any]:
     return loads
 
 
-class _Queue:
+class _QueueStub:
     """Stands for the queue of a record, of which only the name is needed here."""
 
     __slots__ = ("name",)
@@ -485,7 +485,7 @@ _ANSWERS: dict[Callable[..., Any], Callable[..., Any]] = {
 
 
 def _record_of(row: JobRow) -> JobRecord:
-    record = record_from(row, _Queue(row[QUEUE]), row[DATA] or b"")
+    record = record_from(row, _QueueStub(row[QUEUE]), row[DATA] or b"")
     if record.state == FAILED:
         extras = record.need_extras()
         if extras.failure is None:

@@ -30,14 +30,14 @@ class FlowResult:
     children: list[FlowResult] = field(default_factory=list)
 
     def __str__(self) -> str:
-        lines = [_describe_job(self.job)]
+        lines = [_tree_line(self.job)]
         self._draw(lines, "")
         return "\n".join(lines)
 
     def _draw(self, lines: list[str], indent: str) -> None:
         for i, child in enumerate(self.children):
             last = i == len(self.children) - 1
-            lines.append(f"{indent}{'`-- ' if last else '|-- '}{_describe_job(child.job)}")
+            lines.append(f"{indent}{'`-- ' if last else '|-- '}{_tree_line(child.job)}")
             child._draw(lines, indent + ("    " if last else "|   "))
 
     def to_mermaid(self) -> str:
@@ -72,7 +72,7 @@ class FlowResult:
             stack += reversed(node.children)
 
 
-def _describe_job(job: Job) -> str:
+def _tree_line(job: Job) -> str:
     text = f"{job.name} ({job.queue}) {job.state}"
     if job.state is JobState.FAILED and job.error:
         first = job.error.splitlines()[0]

@@ -67,7 +67,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
         self._engine.check_open()
         self._lock = make_lock("queue events", WORKER)
         self._closed = False
-        self._inboxes: list[_Inbox] = []
+        self._inboxes: list[_IteratorInbox] = []
         self._lost_before = 0
         #: of the callbacks
         self._subscription: EventSubscription | None = None
@@ -163,9 +163,9 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
             mailbox.end()
             raise
 
-    def _open_inbox(self) -> _Inbox:
+    def _open_inbox(self) -> _IteratorInbox:
         self._check_open()
-        inbox = _Inbox(self._engine)
+        inbox = _IteratorInbox(self._engine)
         inbox.unsubscribe = self._engine.listen(inbox, self._queue, None)
         with self._lock:
             abandoned = [old for old in self._inboxes if old.is_abandoned]
@@ -184,7 +184,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
             raise BunqueueError("this QueueEvents is closed; make a new one")
 
 
-class _Inbox:
+class _IteratorInbox:
     """The buffer of one iterator; an `Inbox` that engines put events into. `offer` is called under
     a shard's lock, so it takes a leaf lock only."""
 
@@ -273,7 +273,7 @@ class _Inbox:
 
 
 class _Iterator(Iterator[JobEvent]):
-    def __init__(self, inbox: _Inbox) -> None:
+    def __init__(self, inbox: _IteratorInbox) -> None:
         self._inbox = inbox
         #: released when there is an event to read
         self._bell = threading.Lock()
@@ -291,7 +291,7 @@ class _Iterator(Iterator[JobEvent]):
 
 
 class _AsyncIterator(AsyncIterator[JobEvent]):
-    def __init__(self, inbox: _Inbox) -> None:
+    def __init__(self, inbox: _IteratorInbox) -> None:
         self._inbox = inbox
         weakref.finalize(self, inbox.abandon).atexit = False
 

@@ -162,7 +162,7 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
         None
     )
     if claim is not None:
-        record.unique_key, record.key_claim = _claim(claim)
+        record.unique_key, record.key_claim = _key_claim_from(claim)
     if extras is not None:
         record.extras = extras_from(extras, record.options.max_timeline)
     found = inline if data is None else data
@@ -181,7 +181,7 @@ def claim_row(key: str, claim: AnyClaim) -> ClaimRow:
     return key, claim, SKIP, False, None
 
 
-def _claim(row: ClaimRow) -> tuple[str, AnyClaim]:
+def _key_claim_from(row: ClaimRow) -> tuple[str, AnyClaim]:
     key, ttl_ms, mode, held, until_ms = row
     if mode == SKIP and not held and until_ms is None:
         return key, ttl_ms

@@ -93,6 +93,8 @@ def _checked_jitter(jitter: float) -> float:
 
 
 DEFAULT_BACKOFF = Backoff.exponential(1)
+"""The back-off of a job that gives none. Files do not store it, so a new value would also apply to
+jobs that are already stored: follow "Change a default" in `docs/internals/recipes.md`."""
 
 
 CORRECTION_MS = 48 * 3_600_000

@@ -38,10 +38,10 @@ def instrument(manager: Any, provider: Any) -> None:
     """Traces the manager's jobs. `provider`: a `TracerProvider`, or True for the global one."""
     given = None if provider is True else provider
     tracer = trace.get_tracer(SYSTEM, tracer_provider=given)
-    manager.push = _push(tracer, manager.push)
-    manager.push_batch = _push_batch(tracer, manager.push_batch)
-    manager.add_flows = _add_flows(tracer, manager.add_flows)
-    manager.add_child = _add_child(tracer, manager.add_child)
+    manager.push = _traced_push(tracer, manager.push)
+    manager.push_batch = _traced_push_batch(tracer, manager.push_batch)
+    manager.add_flows = _traced_add_flows(tracer, manager.add_flows)
+    manager.add_child = _traced_add_child(tracer, manager.add_child)
     manager._tracing = Tracing(_HandlerTracer(tracer), f"{__name__}:in_process", _current_context)
 
 
@@ -86,7 +86,7 @@ def _error_type(error: BaseException) -> str:
     return module + kind.__qualname__
 
 
-def _push(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
+def _traced_push(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
     def push(queue: Any, data: Any = None, *, name: str = "default", **options: Any) -> Any:
         with _add_span(tracer, queue) as span:
             context = _current_context()
@@ -102,7 +102,7 @@ def _push(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
     return push
 
 
-def _push_batch(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
+def _traced_push_batch(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
     def push_batch(queue: Any, specs: Iterable[Any]) -> Any:
         with _add_span(tracer, queue) as span:
             context = _current_context()
@@ -128,7 +128,7 @@ def _with_trace(spec: Any, context: str) -> Any:
     return spec
 
 
-def _add_flows(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
+def _traced_add_flows(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
     def add_flows(plan: FlowPlan, *, chain: bool = False) -> Any:
         if not len(plan):
             return call(plan, chain=chain)
@@ -145,7 +145,7 @@ def _add_flows(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
     return add_flows
 
 
-def _add_child(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
+def _traced_add_child(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
     def add_child(job: Any, node: Any) -> Any:
         if not isinstance(node, FlowNode):
             return call(job, node)  # it refuses the node

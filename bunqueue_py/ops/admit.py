@@ -199,7 +199,7 @@ def group_full_error(
         return None
     if record.unique_key is not None:
         prior = queue.unique_keys.owner(record.unique_key, now)
-        if prior is not None and prior.state < ACTIVE and _group_of(prior) == own.group:
+        if prior is not None and prior.state < ACTIVE and _group_name(prior) == own.group:
             return None
     return GroupFullError(
         f"group {own.group!r} of queue {queue.name!r} has {group.pending_total} waiting jobs; "
@@ -207,7 +207,7 @@ def group_full_error(
     )
 
 
-def _group_of(record: JobRecord) -> str | None:
+def _group_name(record: JobRecord) -> str | None:
     return None if record.extras is None else record.extras.group
 
 

@@ -161,7 +161,7 @@ class Task:
         self._registry.remove(self.name)
 
     def _failed(self, error: BaseException, now: int, took_ms: float, late_ms: int) -> PassResult:
-        text = bounded(f"{type(error).__name__}: {_text_of(error)}", 500)
+        text = bounded(f"{type(error).__name__}: {_error_text(error)}", 500)
         stats, opens = self._registry.failed(self.name, now, took_ms, late_ms, text)
         delay = min(self._retry.first << min(stats.in_a_row - 1, 10), self._retry.slow)
         if stats.open_since_ms is not None:
@@ -181,7 +181,7 @@ class Task:
         return PassResult(0, self.not_before)
 
 
-def _text_of(error: BaseException) -> str:
+def _error_text(error: BaseException) -> str:
     try:
         return str(error)
     except Exception:  # the __str__ of an application's exception may raise

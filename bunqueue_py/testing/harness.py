@@ -199,7 +199,7 @@ class Harness:
     ) -> None:
         """Makes the next `times` runs of that queue raise `error` (text: a `RuntimeError`) instead
         of calling their handler."""
-        name = _name_of(queue)
+        name = _name_of_queue(queue)
         checked_int(times, "times", 1, 1_000_000)
         if isinstance(error, str):
             error = RuntimeError(error)
@@ -281,7 +281,7 @@ class Harness:
         """The jobs that were added to that queue during this test, even if they are gone: with that
         name and that payload, if these are given. A mapping in `data` also matches one with more
         keys, at any depth."""
-        queue_name = _name_of(queue)
+        queue_name = _name_of_queue(queue)
         if name is not None:
             checked_name(name, "name")
         simulation = self._simulation
@@ -416,7 +416,7 @@ def _id_of(job: Job | str) -> str:
     return job
 
 
-def _name_of(queue: Queue | str) -> str:
+def _name_of_queue(queue: Queue | str) -> str:
     return queue.name if isinstance(queue, Queue) else checked_queue_name(queue)
 
 

@@ -145,7 +145,7 @@ class EventHistory:
         """Packs all whole chunks of `recent`."""
         recent = self.recent
         while len(recent) >= CHUNK:
-            self._packed.append(_packed(recent[:CHUNK]))
+            self._packed.append(_pack_events(recent[:CHUNK]))
             # the same list stays, since the event recorder appends to it
             del recent[:CHUNK]
 
@@ -186,7 +186,7 @@ class EventHistory:
         return events
 
 
-def _packed(events: list[RawEvent]) -> bytes | list[RawEvent]:
+def _pack_events(events: list[RawEvent]) -> bytes | list[RawEvent]:
     """The events as bytes, if everything in them is of a plain type."""
     try:
         return marshal.dumps(events)
