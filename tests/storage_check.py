@@ -10,9 +10,8 @@ from bunqueue_py import QueueManager
 from bunqueue_py.model.codec import options_text
 from bunqueue_py.model.job import COMPLETED, ExtrasRow
 from bunqueue_py.model.links import INLINE_EDGES
-from bunqueue_py.model.options import KeyClaim
+from bunqueue_py.model.options import KeyTerms
 from bunqueue_py.model.rows import (
-    CLAIM,
     ENTERED,
     EXTRAS,
     ID,
@@ -21,6 +20,7 @@ from bunqueue_py.model.rows import (
     RESULT,
     RESULT_SIZE,
     RUN_AT,
+    TERMS,
     JobRow,
     stored_row,
 )
@@ -84,8 +84,8 @@ def check_storage(manager: QueueManager, path: str) -> None:
             assert _that_matter(stored, now) == kept, "settings of a group"
         for holder in queue.unique_keys.deleted_owners():
             key = (HELD_KEY_KIND, held_key_name(queue.name, holder.unique_key or ""))
-            assert isinstance(holder.key_claim, KeyClaim), "a job that is gone holds a key"
-            assert rest.pop(key, None) == held_key_body(holder.id, holder.key_claim), "a held key"
+            assert isinstance(holder.key_terms, KeyTerms), "a job that is gone holds a key"
+            assert rest.pop(key, None) == held_key_body(holder.id, holder.key_terms), "a held key"
     _check_figures(state, rest)
     for schedule in state.schedules.of(None):
         name = schedule_name(schedule.queue.name, schedule.id)
@@ -138,7 +138,7 @@ def _bare(row: JobRow, now: int, claimed: bool) -> tuple[Any, ...]:
     parts = list(row)
     parts[RESULT] = parts[-3] = None
     parts[OPTIONS] = options_text(row[OPTIONS])
-    extras, claim = row[EXTRAS], row[CLAIM]
+    extras, terms = row[EXTRAS], row[TERMS]
     if row[3] == 0 and row[RUN_AT] <= now:
         parts[ENTERED] = parts[RUN_AT] = 0
     if extras is not None:
@@ -163,7 +163,7 @@ def _bare(row: JobRow, now: int, claimed: bool) -> tuple[Any, ...]:
         )
         if extras == ExtrasRow():
             extras = None
-    parts[EXTRAS], parts[CLAIM] = extras, claim
+    parts[EXTRAS], parts[TERMS] = extras, terms
     return tuple(parts)
 
 

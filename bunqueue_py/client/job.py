@@ -191,7 +191,7 @@ class Job(JobSnapshot):
     def deduplication_key(self) -> str | None:
         """The deduplication key that it was added with. Another job may own the key now; see
         `queue.deduplication.owner(key)`."""
-        return None if self._claim is None else self._claim[0]
+        return None if self._terms is None else self._terms[0]
 
     @property
     def group(self) -> str | None:

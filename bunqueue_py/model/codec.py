@@ -20,7 +20,7 @@ from .import_path import ByPath, import_path
 from .job import STILL_GATED, AttemptRow, DeadLetterRow, ExtrasRow
 from .links import INLINE_EDGES, WAIT, LinksRow, check_edges
 from .options import CHECKS, OPTION_FIELDS, REPLACE, SKIP, Keep, Options
-from .rows import CLAIM, CUSTOM_ID, EXTRAS, OPTIONS, RESULT_SIZE, ClaimRow, JobRow
+from .rows import CUSTOM_ID, EXTRAS, OPTIONS, RESULT_SIZE, TERMS, JobRow, TermsRow
 from .timing import DEFAULT_BACKOFF, Backoff, Plan, plan_from
 
 encode = _make_encode()
@@ -116,7 +116,7 @@ def row_parts(row: JobRow) -> list[Any]:
         *row[:OPTIONS],
         _options_text(row[OPTIONS]),
         row[CUSTOM_ID],
-        row[CLAIM],
+        row[TERMS],
         None if extras is None else extras_parts(extras, every_edge=True),
         row[RESULT_SIZE],
     ]
@@ -147,12 +147,12 @@ _read_options = lru_cache(1024)(read_options)
 
 def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20) -> JobRow:
     """Reverses `row_parts`, and adds the payload."""
-    *head, options, custom_id, claim, extras, result_size = parts
+    *head, options, custom_id, terms, extras, result_size = parts
     return (  # type: ignore[return-value]
         *head,
         _read_options(options, max_timeline),
         custom_id,
-        None if claim is None else read_claim(claim),
+        None if terms is None else read_terms(terms),
         None if extras is None else read_extras(extras),
         data,
         None,
@@ -160,8 +160,8 @@ def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20)
     )
 
 
-def read_claim(parts: Any) -> ClaimRow:
-    """Reads a claim."""
+def read_terms(parts: Any) -> TermsRow:
+    """Reads the terms of a deduplication key."""
     key, ttl_ms, mode, held, until_ms = _checked(parts, list)
     _require(key.__class__ is str and held.__class__ is bool)
     _require(is_int(mode, SKIP, REPLACE + 1))

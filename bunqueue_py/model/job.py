@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from .cancel import Cancellation
 from .failure import Failure
 from .links import Links, LinksRow, links_from
-from .options import AnyClaim, Options
+from .options import AnyTerms, Options
 
 PENDING, GATED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
 STATE_NAMES = ("pending", "gated", "active", "completed", "failed", "removed")
@@ -99,7 +99,7 @@ class JobRecord:
     number; `requeue` deletes it.
     `entered_ms`: when it entered its state, so for a finished job when it finished.
     `last_token`: kept after the delivery has ended, to recognize late calls of its worker.
-    `unique_key`, `key_claim`: its deduplication key, and for how long and how it claims that.
+    `unique_key`, `key_terms`: its deduplication key, and for how long and how it holds that.
     `result_size`: in bytes, -1 if there is no result.
     """
 
@@ -120,7 +120,7 @@ class JobRecord:
     last_token: str | None
     custom_id: str | None
     unique_key: str | None
-    key_claim: AnyClaim
+    key_terms: AnyTerms
     extras: JobExtras | None
     state: int
 
@@ -137,7 +137,7 @@ class JobRecord:
         self.attempts_made = 0
         self.key = self.result_size = NOWHERE
         self.started_ms = self.delivery = self.last_token = None
-        self.custom_id = self.unique_key = self.key_claim = self.extras = None
+        self.custom_id = self.unique_key = self.key_terms = self.extras = None
         self.state = PENDING
 
     # -- transitions -------------------------------------------------------------------------

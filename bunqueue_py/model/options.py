@@ -1,6 +1,6 @@
 """The options of a job. Every way of adding a job checks them here, once.
 
-`Options` are the settings that many jobs share. `PerJobOptions`, the custom id and the claim to a
+`Options` are the settings that many jobs share. `PerJobOptions`, the custom id and the terms of a
 deduplication key belong to one job.
 """
 
@@ -156,15 +156,15 @@ OPTION_FIELDS = tuple(sorted(each.name for each in fields(Options) if each.init)
 SKIP, EXTEND, REPLACE = range(3)
 
 LOST = 0
-"""The `until_ms` of a claim after another job took the key, or it was released."""
+"""The `until_ms` of terms after another job took the key, or it was released."""
 
 
 @dataclass(slots=True, eq=False)
-class KeyClaim:
-    """One job's claim to its deduplication key.
+class KeyTerms:
+    """How, and for how long, one job holds its deduplication key.
 
     `mode`: SKIP, EXTEND or REPLACE. `held`: whether it was given hold="ttl". `until_ms`: when the
-    claim expires, `None` for never.
+    terms expire, `None` for never.
     """
 
     ttl_ms: int | None
@@ -177,16 +177,16 @@ class KeyClaim:
         self.until_ms = None if self.ttl_ms is None else now + self.ttl_ms
 
 
-AnyClaim = KeyClaim | int | None
-"""The claim of a record. `None`: it owns its key as long as it lives. An integer: at most that many
-milliseconds after its admission. Nearly every claim is one of these two, which saves creating an
+AnyTerms = KeyTerms | int | None
+"""The terms of a record. `None`: it owns its key as long as it lives. An integer: at most that many
+milliseconds after its admission. Nearly all terms are one of these two, which saves creating an
 object for each job, and the garbage collector checking it.
 """
 
 
-def is_held(claim: AnyClaim) -> bool:
+def is_held(terms: AnyTerms) -> bool:
     """Whether the key stays taken after the job has ended."""
-    return isinstance(claim, KeyClaim) and claim.held
+    return isinstance(terms, KeyTerms) and terms.held
 
 
 _MODES = {"skip": SKIP, "extend": EXTEND, "replace": REPLACE}
@@ -220,10 +220,10 @@ ONLY_NAMES = PerJobOptions()
 
 def per_job_options(
     given: dict[str, Any], wall: Callable[[], int]
-) -> tuple[PerJobOptions, str | None, str | None, AnyClaim]:
+) -> tuple[PerJobOptions, str | None, str | None, AnyTerms]:
     """Takes the options of one job out of `given` and checks them.
 
-    Returns them with its custom id, its deduplication key and the claim to that. `wall` is that of
+    Returns them with its custom id, its deduplication key and the terms of that. `wall` is that of
     `OptionsCache.resolve`.
     """
     delay = given.pop("delay", None)
@@ -242,7 +242,7 @@ def per_job_options(
         custom_id = checked_name(custom_id, "custom_id")
     delay_ms = 0 if delay is None else to_ms(delay, "delay")
     tags = _checked_tags(given.pop("tags", ()))
-    key, claim = checked_key(given.pop("deduplication", None))
+    key, terms = checked_key(given.pop("deduplication", None))
     group, limit = _group_and_limit(given.pop("group", None), given.pop("group_limit", None))
     trace = _checked_trace(given.pop(TRACE, None))
     depends_on: tuple[object, ...] = ()
@@ -261,11 +261,11 @@ def per_job_options(
         or depends_on
     ):
         own = PerJobOptions(delay_ms, run_at_ms, tags, group, limit, trace, depends_on, policy)
-    return own, custom_id, key, claim
+    return own, custom_id, key, terms
 
 
-def checked_key(value: object) -> tuple[str | None, AnyClaim]:
-    """Returns the key and the claim of a `Deduplication`; `None` twice for `None`."""
+def checked_key(value: object) -> tuple[str | None, AnyTerms]:
+    """Returns the key and the terms of a `Deduplication`; `None` twice for `None`."""
     if value.__class__ is not Deduplication and not isinstance(value, Deduplication):
         if value is None:
             return None, None
@@ -293,7 +293,7 @@ def checked_key(value: object) -> tuple[str | None, AnyClaim]:
     held = hold == "ttl"
     if held and ttl_ms is None:
         raise ValidationError("deduplication: hold='ttl' needs a ttl, not None")
-    return key, KeyClaim(ttl_ms, _MODES[mode], held)
+    return key, KeyTerms(ttl_ms, _MODES[mode], held)
 
 
 def _checked_trace(value: Any) -> str | None:
@@ -321,11 +321,11 @@ def _checked_tags(tags: Sequence[str]) -> tuple[str, ...]:
 # -- checking them all -----------------------------------------------------------------------------
 
 
-_NOTHING: tuple[PerJobOptions | None, str | None, str | None, AnyClaim] = (None, None, None, None)
+_NOTHING: tuple[PerJobOptions | None, str | None, str | None, AnyTerms] = (None, None, None, None)
 
-Resolved = tuple["Options", int, PerJobOptions | None, str | None, str | None, AnyClaim]
+Resolved = tuple["Options", int, PerJobOptions | None, str | None, str | None, AnyTerms]
 """The shared options, the priority, the options of this job alone (`None` if it has none, and
-neither custom id nor key), its custom id, its deduplication key, and the claim to that."""
+neither custom id nor key), its custom id, its deduplication key, and the terms of that."""
 
 
 class OptionsCache:
@@ -376,8 +376,8 @@ class OptionsCache:
                 ):
                     return self.default, 0, ONLY_NAMES, custom_id, None, None
             elif "deduplication" in given:
-                key, claim = checked_key(given["deduplication"])
-                return self.default, 0, ONLY_NAMES, None, key, claim
+                key, terms = checked_key(given["deduplication"])
+                return self.default, 0, ONLY_NAMES, None, key, terms
             given = given.copy()
         priority = given.pop("priority", 0)
         if type(priority) is not int or not -MAX_PRIORITY <= priority <= MAX_PRIORITY:
@@ -393,11 +393,11 @@ class OptionsCache:
                 known = None
             if known is not None:
                 return known, priority, None, None, None, None
-        own, custom_id, key, claim = (
+        own, custom_id, key, terms = (
             _NOTHING if _OWN.isdisjoint(given) else per_job_options(given, wall)
         )
         shared = self._settings(given) if given else self.default
-        return shared, priority, own, custom_id, key, claim
+        return shared, priority, own, custom_id, key, terms
 
     def _settings(self, given: dict[str, Any]) -> Options:
         """Returns the shared object for these settings."""

@@ -14,13 +14,13 @@ from typing_extensions import Self
 
 from ..types import JobState
 from .job import ACTIVE, NOWHERE, PENDING, ExtrasRow, JobRecord, extras_from, extras_row
-from .options import SKIP, AnyClaim, KeyClaim, Options
+from .options import SKIP, AnyTerms, KeyTerms, Options
 
 INLINE_BYTES = 4096
 """Up to this length, a payload or result is stored in the job's row. A longer one has a row of its
 own, so that a change of state does not write it again."""
 
-ClaimRow = tuple[str, int | None, int, bool, int | None]
+TermsRow = tuple[str, int | None, int, bool, int | None]
 """key, ttl_ms, mode, held, until_ms"""
 
 JobRow = tuple[
@@ -37,7 +37,7 @@ JobRow = tuple[
     str,
     Options,
     str | None,
-    ClaimRow | None,
+    TermsRow | None,
     ExtrasRow | None,
     bytes | None,
     bytes | None,
@@ -62,7 +62,7 @@ ATTEMPTS_MADE: Final = 9
 NAME: Final = 10
 OPTIONS: Final = 11
 CUSTOM_ID: Final = 12
-CLAIM: Final = 13
+TERMS: Final = 13
 EXTRAS: Final = 14
 DATA: Final = 15
 RESULT: Final = 16
@@ -87,7 +87,7 @@ def row_of(record: JobRecord, seq: int, result: bytes | None = None) -> JobRow:
         record.name,
         record.options,
         record.custom_id,
-        None if key is None else claim_row(key, record.key_claim),
+        None if key is None else terms_row(key, record.key_terms),
         None if extras is None else extras_row(extras),
         record.data,
         result,
@@ -151,18 +151,18 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
         record.name,
         record.options,
         record.custom_id,
-        claim,
+        terms,
         extras,
         inline,
         _,
         record.result_size,
     ) = row
     record.key = NOWHERE
-    record.delivery = record.last_token = record.unique_key = record.key_claim = record.extras = (
+    record.delivery = record.last_token = record.unique_key = record.key_terms = record.extras = (
         None
     )
-    if claim is not None:
-        record.unique_key, record.key_claim = _key_claim_from(claim)
+    if terms is not None:
+        record.unique_key, record.key_terms = _key_terms_from(terms)
     if extras is not None:
         record.extras = extras_from(extras, record.options.max_timeline)
     found = inline if data is None else data
@@ -174,18 +174,18 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
 _new = JobRecord.__new__
 
 
-def claim_row(key: str, claim: AnyClaim) -> ClaimRow:
-    """Returns the claim to a key as it is in rows."""
-    if isinstance(claim, KeyClaim):
-        return key, claim.ttl_ms, claim.mode, claim.held, claim.until_ms
-    return key, claim, SKIP, False, None
+def terms_row(key: str, terms: AnyTerms) -> TermsRow:
+    """Returns the terms of a key as they are in rows."""
+    if isinstance(terms, KeyTerms):
+        return key, terms.ttl_ms, terms.mode, terms.held, terms.until_ms
+    return key, terms, SKIP, False, None
 
 
-def _key_claim_from(row: ClaimRow) -> tuple[str, AnyClaim]:
+def _key_terms_from(row: TermsRow) -> tuple[str, AnyTerms]:
     key, ttl_ms, mode, held, until_ms = row
     if mode == SKIP and not held and until_ms is None:
         return key, ttl_ms
-    return key, KeyClaim(ttl_ms, mode, held, until_ms)
+    return key, KeyTerms(ttl_ms, mode, held, until_ms)
 
 
 class Marks(NamedTuple):
@@ -258,7 +258,7 @@ class JobSnapshot:
     _started_ms: int | None = _place(STARTED)
     _attempts_made: int = _place(ATTEMPTS_MADE)
     _custom_id: str | None = _place(CUSTOM_ID)
-    _claim: ClaimRow | None = _place(CLAIM)
+    _terms: TermsRow | None = _place(TERMS)
     _extras: ExtrasRow | None = _place(EXTRAS)
 
     _manager: Any

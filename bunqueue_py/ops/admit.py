@@ -17,7 +17,7 @@ from ..errors import (
     ValidationError,
 )
 from ..model.job import ACTIVE, REMOVED, JobRecord
-from ..model.options import ONLY_NAMES, AnyClaim, KeyClaim, Options, PerJobOptions, is_held
+from ..model.options import ONLY_NAMES, AnyTerms, KeyTerms, Options, PerJobOptions, is_held
 from ..shard.deadlines import TTL
 from ..shard.queue_state import QueueState
 from ..shard.unique_keys import key_conflict, key_of
@@ -272,13 +272,13 @@ def _is_duplicate(queue: QueueState, record: JobRecord, now: int) -> bool:
 
 
 def first_run(
-    state: State, options: Options, own: PerJobOptions | None, claim: AnyClaim
+    state: State, options: Options, own: PerJobOptions | None, terms: AnyTerms
 ) -> tuple[Options, PerJobOptions | None]:
     """The options of a new job with `repeat`, with its first run planned. Raises `ValidationError`,
     also for a key that outlives its job: the next run would be a duplicate."""
     plan = options.repeat
     assert plan is not None
-    if is_held(claim):
+    if is_held(terms):
         raise ValidationError(
             "repeat cannot go with hold='ttl': the next run would be a duplicate of the last"
         )
@@ -332,9 +332,9 @@ def _successor(
     options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=moment))
     successor = JobRecord(state.new_id(), queue, record.name, options, record.priority, record.data)
     successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
-    claim = record.key_claim
-    successor.key_claim = (
-        KeyClaim(claim.ttl_ms, claim.mode) if isinstance(claim, KeyClaim) else claim
+    terms = record.key_terms
+    successor.key_terms = (
+        KeyTerms(terms.ttl_ms, terms.mode) if isinstance(terms, KeyTerms) else terms
     )
     extras = record.extras
     own = PerJobOptions(

@@ -12,7 +12,6 @@ from ..errors import JobNotFoundError, JobStateError
 from ..model.job import COMPLETED, JobRecord
 from ..model.options import is_held
 from ..model.rows import (
-    CLAIM,
     DATA,
     EXTRAS,
     INLINE_BYTES,
@@ -21,6 +20,7 @@ from ..model.rows import (
     RESULT_SIZE,
     SEQ,
     STATE,
+    TERMS,
     JobRow,
     JobSnapshot,
     Marks,
@@ -55,13 +55,13 @@ def leave_to_file(queue: QueueState, record: JobRecord) -> None:
     """Prepares a completed record for its deletion from memory. The shard's lock is held. If it
     still holds its deduplication key, the key is stored separately, since freeing it later will not
     find the record."""
-    if not is_held(record.key_claim):
+    if not is_held(record.key_terms):
         return
     mark_held_key(queue, record)
     dirty = queue.shard.dirty
     assert dirty is not None
     row = row_of(record, seq_of(record) or 0)
-    dirty.put_row((*row[:CLAIM], None, *row[EXTRAS:]))
+    dirty.put_row((*row[:TERMS], None, *row[EXTRAS:]))
 
 
 def read_archived_job(state: State, job_id: str) -> JobRow | None:

@@ -11,7 +11,7 @@ from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
 from ..shard.deadlines import TTL
 from ..shard.finished import Finished
 from ..shard.queue_state import QueueState
-from ..shard.unique_keys import begin_claim, key_conflict
+from ..shard.unique_keys import begin_terms, key_conflict
 from ..state import State
 from ..stores.dependencies import RETRIED, Effect
 from ..types import FailureReason, JobState
@@ -79,7 +79,7 @@ def revive(
             state.results.drop(record.id)
     queue.counted.pop(record.id, None)
     # first, because a rebuild must find that the live job may have its key
-    begin_claim(record, now)
+    begin_terms(record, now)
     record.revive(now, automatic=automatic)
     if aged:
         # only now, see `drop_ttl`

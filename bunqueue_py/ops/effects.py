@@ -10,7 +10,7 @@ from ..model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
 from ..model.checks import LOG_LEVELS, MAX_LOG_TEXT
 from ..model.failure import Failure
 from ..model.job import COMPLETED, Delivery, JobRecord
-from ..model.options import KeyClaim
+from ..model.options import KeyTerms
 from ..model.rows import INLINE_BYTES, stored_row
 from ..model.schedule import (
     PROGRESS_KIND,
@@ -135,18 +135,18 @@ def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = Tr
 def mark_held_key(queue: QueueState, record: JobRecord) -> None:
     """Marks the key that a deleted record still holds, if it does. `UniqueKeys` marks the end of
     that."""
-    dirty, claim, key = queue.shard.dirty, record.key_claim, record.unique_key
-    if dirty is None or key is None or not isinstance(claim, KeyClaim) or not claim.held:
+    dirty, terms, key = queue.shard.dirty, record.key_terms, record.unique_key
+    if dirty is None or key is None or not isinstance(terms, KeyTerms) or not terms.held:
         return
     if queue.unique_keys.owners.get(key) is record:
         dirty.mark_rest(
-            HELD_KEY_KIND, held_key_name(queue.name, key), held_key_body(record.id, claim)
+            HELD_KEY_KIND, held_key_name(queue.name, key), held_key_body(record.id, terms)
         )
 
 
-def held_key_body(job_id: str, claim: KeyClaim) -> list[object]:
+def held_key_body(job_id: str, terms: KeyTerms) -> list[object]:
     """The key of a deleted job in a form that JSON can hold."""
-    return [job_id, claim.ttl_ms, claim.mode, claim.until_ms]
+    return [job_id, terms.ttl_ms, terms.mode, terms.until_ms]
 
 
 def mark_queue(queue: QueueState) -> None:

@@ -19,14 +19,14 @@ from ..model.failure import Failure, bounded
 from ..model.job import ACTIVE, COMPLETED, FAILED, PENDING, Delivery, JobRecord
 from ..model.limits import RateWindow
 from ..model.links import put_edges, read_chunk
-from ..model.options import REPLACE, SKIP, KeyClaim, is_held
+from ..model.options import REPLACE, SKIP, KeyTerms, is_held
 from ..model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
 from ..model.schedule import PROGRESS_KIND, SCHEDULE_KIND
 from ..shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
 from ..shard.queue_state import QueueState, restore_group, restore_settings
 from ..shard.ready_queue import LIMIT, departed_key
 from ..shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
-from ..shard.unique_keys import claim_holds
+from ..shard.unique_keys import terms_apply
 from ..state import State
 from ..storage.base import BeginCommit, Recovered
 from ..stores.results import LogLine, Proof
@@ -251,7 +251,7 @@ def hold_keys(records: Iterable[JobRecord], now: int) -> None:
     """Restores the keys that finished jobs still hold. The rebuild finds those of live jobs by
     itself."""
     for record in records:
-        if record.state > ACTIVE and is_held(record.key_claim) and claim_holds(record, now):
+        if record.state > ACTIVE and is_held(record.key_terms) and terms_apply(record, now):
             record.queue.unique_keys.restore_held(record)
 
 
@@ -289,7 +289,7 @@ def _key_holder(
     """A record that stands for the deleted job which still holds its key."""
     record = JobRecord(job_id, queue, "", state.options.default, 0, b"")
     record.created_ms = record.run_at_ms = record.entered_ms = 0
-    record.unique_key, record.key_claim = key, KeyClaim(ttl_ms, mode, True, until_ms)
+    record.unique_key, record.key_terms = key, KeyTerms(ttl_ms, mode, True, until_ms)
     record.remove()
     return record
 
@@ -467,9 +467,9 @@ def _move_moments_back(state: State, shift: int) -> None:
         record.created_ms = max(0, record.created_ms - shift)
         if record.started_ms is not None:
             record.started_ms = max(0, record.started_ms - shift)
-        claim = record.key_claim
-        if isinstance(claim, KeyClaim) and claim.until_ms:
-            claim.until_ms = max(1, claim.until_ms - shift)
+        terms = record.key_terms
+        if isinstance(terms, KeyTerms) and terms.until_ms:
+            terms.until_ms = max(1, terms.until_ms - shift)
         if extras is not None and extras.dead_letter is not None:
             extras.dead_letter.since_ms = max(0, extras.dead_letter.since_ms - shift)
         if extras is not None and extras.last_retry_ms is not None:

@@ -97,9 +97,9 @@ def draft(
     cache, own = state.options, None
     shared, priority = cache.default, 0
     if options:
-        shared, priority, own, custom_id, key, claim = cache.resolve(options, state.wall)
+        shared, priority, own, custom_id, key, terms = cache.resolve(options, state.wall)
         if shared.repeat is not None:
-            shared, own = first_run(state, shared, own, claim)
+            shared, own = first_run(state, shared, own, terms)
     try:
         name = cache.names[name]
     except (KeyError, TypeError):
@@ -107,7 +107,7 @@ def draft(
     encoded = encode(state, data, "data")
     record = JobRecord(state.new_id(), queue, name, shared, priority, encoded)
     if own is not None:
-        record.custom_id, record.unique_key, record.key_claim = custom_id, key, claim
+        record.custom_id, record.unique_key, record.key_terms = custom_id, key, terms
     return record, own
 
 

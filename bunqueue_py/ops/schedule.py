@@ -21,7 +21,7 @@ from ..errors import (
     ValidationError,
 )
 from ..model.job import ACTIVE, JobRecord
-from ..model.options import ONLY_NAMES, AnyClaim, JobSpec, KeyClaim, Options, PerJobOptions
+from ..model.options import ONLY_NAMES, AnyTerms, JobSpec, KeyTerms, Options, PerJobOptions
 from ..model.schedule import (
     Definition,
     Progress,
@@ -82,7 +82,7 @@ def define_schedule(
 
 def _resolve_options(
     state: State, options: dict[str, Any]
-) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyClaim]:
+) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyTerms]:
     return state.options.resolve(dict(options), state.wall)
 
 
@@ -441,14 +441,14 @@ def _add_job(
 
 
 def _scheduled_record(job_id: str, schedule: Schedule) -> tuple[JobRecord, PerJobOptions | None]:
-    name, data, options, priority, own, custom_id, key, claim = schedule.template
+    name, data, options, priority, own, custom_id, key, terms = schedule.template
     record = JobRecord(job_id, schedule.queue, name, options, priority, data)
     if own is None:
         return record, None
     record.custom_id, record.unique_key = custom_id, key
-    # each job needs a claim of its own, since that has moments
-    record.key_claim = (
-        KeyClaim(claim.ttl_ms, claim.mode, claim.held) if isinstance(claim, KeyClaim) else claim
+    # each job needs terms of its own, since they have moments
+    record.key_terms = (
+        KeyTerms(terms.ttl_ms, terms.mode, terms.held) if isinstance(terms, KeyTerms) else terms
     )
     return record, own
 

@@ -7,7 +7,7 @@ from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING
 
 from ..model.job import ACTIVE, REMOVED, JobRecord
-from ..model.options import EXTEND, LOST, REPLACE, KeyClaim, is_held
+from ..model.options import EXTEND, LOST, REPLACE, KeyTerms, is_held
 
 if TYPE_CHECKING:
     from .queue_state import QueueState
@@ -22,7 +22,7 @@ HeldEntry = tuple[int, int, JobRecord]
 class UniqueKeys:
     """Maps each key to the job that owns it.
 
-    A record has its key in `unique_key`, and in `claim` until when it owns it. Whether a claim has
+    A record has its key in `unique_key`, and in `key_terms` how long it owns it. Whether that has
     expired is checked when it matters. A key with hold="live" is free when its job ends. A key
     with hold="ttl" stays taken after that. Then the job may be deleted and only `owners` knows the
     key, so a rebuild keeps these entries.
@@ -49,7 +49,7 @@ class UniqueKeys:
     def owner(self, key: str, now: int) -> JobRecord | None:
         """Returns the job that owns the key. It may be finished or deleted if hold is "ttl"."""
         record = self.owners.get(key)
-        return record if record is not None and claim_holds(record, now) else None
+        return record if record is not None and terms_apply(record, now) else None
 
     def find_duplicate(self, newcomer: JobRecord, now: int) -> JobRecord | None:
         """Returns the job of which `newcomer` is a duplicate; `None` if it may be added.
@@ -57,17 +57,17 @@ class UniqueKeys:
         Extends the ttl of that job if the newcomer has mode="extend".
         """
         owner = self.duplicate_of(newcomer, now)
-        claim = newcomer.key_claim
-        if owner is not None and isinstance(claim, KeyClaim) and claim.mode == EXTEND:
-            _extend_claim(owner, claim.ttl_ms, now)
+        terms = newcomer.key_terms
+        if owner is not None and isinstance(terms, KeyTerms) and terms.mode == EXTEND:
+            _extend_terms(owner, terms.ttl_ms, now)
         return owner
 
     def duplicate_of(self, newcomer: JobRecord, now: int) -> JobRecord | None:
         """Returns what `find_duplicate` would, and changes nothing."""
-        owner, claim = self.owner(key_of(newcomer), now), newcomer.key_claim
+        owner, terms = self.owner(key_of(newcomer), now), newcomer.key_terms
         if owner is None or owner.state > ACTIVE:
             return owner
-        return None if isinstance(claim, KeyClaim) and claim.mode == REPLACE else owner
+        return None if isinstance(terms, KeyTerms) and terms.mode == REPLACE else owner
 
     def take(self, record: JobRecord, now: int) -> JobRecord | None:
         """Gives the record its key, after `find_duplicate` has allowed it, and starts its ttl.
@@ -78,17 +78,17 @@ class UniqueKeys:
         prior = self.owners.get(key_of(record))
         if prior is not None:
             self._report_freed(prior)
-        begin_claim(record, now)
+        begin_terms(record, now)
         self.owners[key_of(record)] = record
-        if is_held(record.key_claim):
+        if is_held(record.key_terms):
             self._hold(record, now)
-        if prior is None or prior is record or not claim_holds(prior, now):
+        if prior is None or prior is record or not terms_apply(prior, now):
             return None
         if prior.state < ACTIVE:
-            # it keeps its claim: if an exception prevents its removal, the rebuild finds two jobs
-            # that claim the key, and removes it
+            # it keeps its terms: if an exception prevents its removal, the rebuild finds two jobs
+            # that want the key, and removes it
             return prior
-        _end_claim(prior)
+        _end_terms(prior)
         return None
 
     def restore_held(self, record: JobRecord) -> None:
@@ -100,7 +100,7 @@ class UniqueKeys:
     def free(self, record: JobRecord) -> None:
         """Frees the key of a finished job, unless it is held or belongs to another job."""
         key = key_of(record)
-        if not is_held(record.key_claim) and self.owners.get(key) is record:
+        if not is_held(record.key_terms) and self.owners.get(key) is record:
             del self.owners[key]
 
     def release(self, key: str, now: int) -> bool:
@@ -108,10 +108,10 @@ class UniqueKeys:
         owner = self.owners.get(key)
         if owner is None:
             return False
-        taken = claim_holds(owner, now)
+        taken = terms_apply(owner, now)
         self._report_freed(owner)
         # this comes first, so that a rebuild after an exception does not give the key back
-        _end_claim(owner)
+        _end_terms(owner)
         del self.owners[key]
         return taken
 
@@ -137,16 +137,16 @@ class UniqueKeys:
         owners = {
             key: record
             for key, record in self.owners.items()
-            if record.state > ACTIVE and is_held(record.key_claim) and claim_holds(record, now)
+            if record.state > ACTIVE and is_held(record.key_terms) and terms_apply(record, now)
         }
         replaced = []
         for record in records:
-            key, claim = record.unique_key, record.key_claim
-            if record.state > ACTIVE or key is None or not claim_holds(record, now):
+            key, terms = record.unique_key, record.key_terms
+            if record.state > ACTIVE or key is None or not terms_apply(record, now):
                 continue
-            if isinstance(claim, KeyClaim) and claim.until_ms is None:
+            if isinstance(terms, KeyTerms) and terms.until_ms is None:
                 # it was interrupted between its admission and the start of its ttl
-                claim.begin(now)
+                terms.begin(now)
             prior = owners.get(key)
             owners[key] = record
             if prior is None:
@@ -154,7 +154,7 @@ class UniqueKeys:
             if prior.state < ACTIVE:
                 replaced.append(prior)
             else:
-                _end_claim(prior)
+                _end_terms(prior)
         for key, record in self.owners.items():
             if owners.get(key) is not record:
                 self._report_freed(record)
@@ -187,7 +187,7 @@ class UniqueKeys:
         _, number, record = self.held[0]
         key = key_of(record)
         if self.owners.get(key) is record:
-            if claim_holds(record, now):
+            if terms_apply(record, now):
                 heappush(self.held, (_until(record), number, record))
             else:
                 self._report_freed(record)
@@ -197,7 +197,7 @@ class UniqueKeys:
     def _sweep(self) -> None:
         held: list[HeldEntry] = []
         for record in self.owners.values():
-            if is_held(record.key_claim):
+            if is_held(record.key_terms):
                 held.append((_until(record), len(held), record))
         heapify(held)
         self.numbers = len(held)
@@ -208,11 +208,11 @@ class UniqueKeys:
         waiting_to_go = {id(record) for _, _, record in self.held}
         for key, record in self.owners.items():
             assert record.unique_key == key, "a key under another name"
-            claim = record.key_claim
-            if isinstance(claim, KeyClaim):
-                assert claim.until_ms != LOST, "an owner that lost its key"
-                assert (claim.until_ms is None) == (claim.ttl_ms is None), "a ttl that never began"
-            if is_held(claim):
+            terms = record.key_terms
+            if isinstance(terms, KeyTerms):
+                assert terms.until_ms != LOST, "an owner that lost its key"
+                assert (terms.until_ms is None) == (terms.ttl_ms is None), "a ttl that never began"
+            if is_held(terms):
                 assert id(record) in waiting_to_go, "a held key that would never go"
             else:
                 assert record.state <= ACTIVE, "a key outlives its job"
@@ -221,10 +221,10 @@ class UniqueKeys:
         assert len(heap) <= 2 * len(self.owners) + SWEEP_AT + 2, "stale held keys pile up"
 
     def check_complete(self, records: Iterable[JobRecord], now: int) -> None:
-        """Asserts that every live record with a valid claim owns its key."""
+        """Asserts that every live record with valid terms owns its key."""
         for record in records:
             key = record.unique_key
-            if record.state <= ACTIVE and key is not None and claim_holds(record, now):
+            if record.state <= ACTIVE and key is not None and terms_apply(record, now):
                 assert self.owners.get(key) is record, "a live job without its key"
 
 
@@ -234,53 +234,53 @@ def key_of(record: JobRecord) -> str:
     return record.unique_key
 
 
-def claim_holds(record: JobRecord, now: int) -> bool:
+def terms_apply(record: JobRecord, now: int) -> bool:
     """Whether the record still owns its key: it has neither expired nor gone to another job."""
-    claim = record.key_claim
-    if claim is None:
+    terms = record.key_terms
+    if terms is None:
         return True
-    if isinstance(claim, int):
-        return record.created_ms + claim > now
-    return claim.until_ms is None or claim.until_ms > now
+    if isinstance(terms, int):
+        return record.created_ms + terms > now
+    return terms.until_ms is None or terms.until_ms > now
 
 
-def begin_claim(record: JobRecord, now: int) -> None:
-    """Starts the ttl of the record's claim, if it has one."""
-    claim = record.key_claim
-    if isinstance(claim, KeyClaim):
-        claim.begin(now)
-    elif claim is not None and now != record.created_ms:
-        record.key_claim = KeyClaim(claim, until_ms=now + claim)
+def begin_terms(record: JobRecord, now: int) -> None:
+    """Starts the ttl of the record's key, if it has one."""
+    terms = record.key_terms
+    if isinstance(terms, KeyTerms):
+        terms.begin(now)
+    elif terms is not None and now != record.created_ms:
+        record.key_terms = KeyTerms(terms, until_ms=now + terms)
 
 
-def _end_claim(record: JobRecord) -> None:
-    """Ends the record's claim, because it has lost its key."""
-    claim = record.key_claim
-    if isinstance(claim, KeyClaim):
-        claim.until_ms = LOST
+def _end_terms(record: JobRecord) -> None:
+    """Ends the record's terms, because it has lost its key."""
+    terms = record.key_terms
+    if isinstance(terms, KeyTerms):
+        terms.until_ms = LOST
     else:
-        record.key_claim = KeyClaim(claim, until_ms=LOST)
+        record.key_terms = KeyTerms(terms, until_ms=LOST)
 
 
-def _extend_claim(record: JobRecord, ttl_ms: int | None, now: int) -> None:
+def _extend_terms(record: JobRecord, ttl_ms: int | None, now: int) -> None:
     """Restarts the ttl now, with `ttl_ms` or else its own length. Never makes it end earlier."""
-    claim = record.key_claim
-    if claim is None:
+    terms = record.key_terms
+    if terms is None:
         return
-    if isinstance(claim, int):
-        claim = record.key_claim = KeyClaim(claim, until_ms=record.created_ms + claim)
+    if isinstance(terms, int):
+        terms = record.key_terms = KeyTerms(terms, until_ms=record.created_ms + terms)
     if ttl_ms is None:
-        ttl_ms = claim.ttl_ms
-    if ttl_ms is not None and claim.until_ms is not None:
-        claim.until_ms = max(claim.until_ms, now + ttl_ms)
+        ttl_ms = terms.ttl_ms
+    if ttl_ms is not None and terms.until_ms is not None:
+        terms.until_ms = max(terms.until_ms, now + ttl_ms)
 
 
 def _until(record: JobRecord) -> int:
     """When the record's held key expires. Every held key has a ttl."""
-    claim = record.key_claim
-    assert isinstance(claim, KeyClaim)
-    assert claim.until_ms is not None
-    return claim.until_ms
+    terms = record.key_terms
+    assert isinstance(terms, KeyTerms)
+    assert terms.until_ms is not None
+    return terms.until_ms
 
 
 def key_conflict(queue: QueueState, record: JobRecord, now: int) -> str | None:

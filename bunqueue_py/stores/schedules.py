@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, NamedTuple
 
-from ..model.options import AnyClaim, Options, PerJobOptions
+from ..model.options import AnyTerms, Options, PerJobOptions
 from ..model.schedule import Definition, Progress
 from ..sync import LEAF, make_lock
 
@@ -16,7 +16,7 @@ SWEEP_AT = 64
 
 
 class Template(NamedTuple):
-    """What every job of a scheduler is made from. Without `own` it has no id, key or claim."""
+    """What every job of a scheduler is made from. Without `own` it has no id, key or terms."""
 
     name: str
     data: bytes
@@ -25,7 +25,7 @@ class Template(NamedTuple):
     own: PerJobOptions | None
     custom_id: str | None
     key: str | None
-    claim: AnyClaim
+    terms: AnyTerms
 
 
 _UNPLANNED = Progress(None)

@@ -10,7 +10,7 @@ from typing import Any
 
 from ..client.job import Job
 from ..model.events import JobEvent, RawEvent
-from ..model.rows import CLAIM, CUSTOM_ID, DATA, EXTRAS, NAME, OPTIONS, QUEUE, SEQ
+from ..model.rows import CUSTOM_ID, DATA, EXTRAS, NAME, OPTIONS, QUEUE, SEQ, TERMS
 
 
 @dataclass(frozen=True)
@@ -261,7 +261,7 @@ class JobHistory:
                 number = self._numbers[known] = len(self._shared)
                 # this reference keeps the identities from being used again
                 self._shared.append(shared)
-            own = (row[SEQ:NAME], row[CUSTOM_ID], row[CLAIM], row[DATA:])
+            own = (row[SEQ:NAME], row[CUSTOM_ID], row[TERMS], row[DATA:])
             rows.append((number, job._id, job.token, job.duplicate, *own))
         try:
             return marshal.dumps(rows)
@@ -272,10 +272,10 @@ class JobHistory:
         if isinstance(packed, dict):
             return packed
         jobs, manager = {}, self._manager()
-        for number, job_id, token, duplicate, numbers, custom_id, claim, rest in marshal.loads(
+        for number, job_id, token, duplicate, numbers, custom_id, terms, rest in marshal.loads(
             packed
         ):
             queue, name, options, extras, state = self._shared[number]
-            row = (job_id, queue, *numbers, name, options, custom_id, claim, extras, *rest)
+            row = (job_id, queue, *numbers, name, options, custom_id, terms, extras, *rest)
             jobs[job_id] = Job.of(manager, row, state, token, duplicate)
         return jobs

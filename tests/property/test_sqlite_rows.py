@@ -20,7 +20,7 @@ from bunqueue_py.model.job import (
     JobExtras,
     JobRecord,
 )
-from bunqueue_py.model.options import EXTEND, REPLACE, SKIP, AnyClaim, Keep, KeyClaim, Options
+from bunqueue_py.model.options import EXTEND, REPLACE, SKIP, AnyTerms, Keep, KeyTerms, Options
 from bunqueue_py.model.rows import (
     DATA,
     INLINE_BYTES,
@@ -113,13 +113,13 @@ def sides(draw: Any) -> JobExtras:
 
 
 @st.composite
-def claims(draw: Any) -> AnyClaim:
+def claims(draw: Any) -> AnyTerms:
     ttl_ms = draw(st.none() | durations)
     mode = draw(st.sampled_from([SKIP, EXTEND, REPLACE]))
     held, until_ms = draw(st.booleans()), draw(st.none() | moments)
     if mode == SKIP and not held and until_ms is None:
         return ttl_ms
-    return KeyClaim(ttl_ms, mode, held, until_ms)
+    return KeyTerms(ttl_ms, mode, held, until_ms)
 
 
 @st.composite
@@ -138,7 +138,7 @@ def records(draw: Any) -> tuple[JobRecord, bytes | None]:
     record.result_size = -1 if result is None else len(result)
     record.custom_id = draw(st.none() | texts)
     record.unique_key = draw(st.none() | texts)
-    record.key_claim = None if record.unique_key is None else draw(claims())
+    record.key_terms = None if record.unique_key is None else draw(claims())
     record.extras = draw(st.none() | sides())
     return record, result
 

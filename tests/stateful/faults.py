@@ -284,7 +284,7 @@ MUTATIONS = (
     Mutation(
         "held key freed with its job",
         "shard/unique_keys.py",
-        r"if not is_held\(record\.key_claim\) and self\.owners\.get\(key\) is record",
+        r"if not is_held\(record\.key_terms\) and self\.owners\.get\(key\) is record",
         "if self.owners.get(key) is record",
     ),
     Mutation(
@@ -361,8 +361,8 @@ MUTATIONS = (
     Mutation(
         "a held key forgotten by a restart",
         "ops/persist.py",
-        r"if record\.state > ACTIVE and is_held\(record\.key_claim\)",
-        "if record.state < ACTIVE and is_held(record.key_claim)",
+        r"if record\.state > ACTIVE and is_held\(record\.key_terms\)",
+        "if record.state < ACTIVE and is_held(record.key_terms)",
         SQLITE,
     ),
     Mutation(
@@ -487,7 +487,7 @@ MUTATIONS = (
     Mutation(
         "the clean-up frees keys whose time was extended",
         "shard/unique_keys.py",
-        r"if claim_holds\(record, now\):\n( +heappush)",
+        r"if terms_apply\(record, now\):\n( +heappush)",
         r"if False:\n\1",
         ("tests/unit/test_deduplication.py",),
     ),

@@ -256,8 +256,9 @@ def test_stats_have_the_backlog_and_lost_events_of_each_listener(
 @pytest.mark.parametrize("in_time", [True, False])
 def test_close_waits_for_events_that_were_buffered_before_an_unsubscribe(in_time: bool) -> None:
     received, go_on = [], threading.Event()
+    types = ["paused", "resumed"]
     manager = QueueManager()
-    unsubscribe = manager.events.subscribe(lambda event: received.append(go_on.wait()), "q")
+    unsubscribe = manager.events.subscribe(lambda event: received.append(go_on.wait()), types=types)
     manager.pause("q")
     manager.resume("q")
     unsubscribe()

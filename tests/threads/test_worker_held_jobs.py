@@ -180,7 +180,7 @@ def test_blocking_the_interpreter_briefly_loses_no_short_lock(queue: Queue, seco
 
 
 @pytest.mark.parametrize("prefetch", [1, 3])
-def test_a_thread_claims_as_many_jobs_as_prefetch_says(queue: Queue, prefetch: int) -> None:
+def test_a_thread_termss_as_many_jobs_as_prefetch_says(queue: Queue, prefetch: int) -> None:
     gate = Gate()
     queue.add_bulk([("n", n) for n in range(10)])
     with Worker(queue, gate, prefetch=prefetch):

@@ -24,7 +24,7 @@ from bunqueue_py.model.job import (
     JobRecord,
 )
 from bunqueue_py.model.links import MET, Links
-from bunqueue_py.model.options import EXTEND, Keep, KeyClaim, Options
+from bunqueue_py.model.options import EXTEND, Keep, KeyTerms, Options
 from bunqueue_py.model.rows import (
     DATA,
     EXTRAS,
@@ -94,8 +94,8 @@ def worn_record() -> JobRecord:
     record.state = PENDING
     record.started_ms, record.attempts_made = 1100, 2
     record.custom_id = "invoice-7"
-    record.unique_key, record.key_claim = "key", KeyClaim(5000, EXTEND, True)
-    record.key_claim.begin(1000)
+    record.unique_key, record.key_terms = "key", KeyTerms(5000, EXTEND, True)
+    record.key_terms.begin(1000)
     extras = record.need_extras()
     failure = Failure(FailureReason.TIMEOUT, "too slow", ("line 1", "line 2"))
     extras.anchored = True
@@ -540,10 +540,10 @@ WRONG_ROWS = {
     "attempts are negative": with_meta("welcome", "", 1000, None, -1, -1),
     "size is a float": with_meta("welcome", "", 1000, None, 0, 1.0),
     "custom id is a number": with_meta(*PLAIN, 7, None, None),
-    "claim is text": with_meta(*PLAIN, None, "key", None),
-    "claim without a mode": with_meta(*PLAIN, None, ["key", None, 9, False, None], None),
-    "claim with a number for hold": with_meta(*PLAIN, None, ["key", None, 0, 0, None], None),
-    "claim with a number for its key": with_meta(*PLAIN, None, [1, None, 0, False, None], None),
+    "terms are text": with_meta(*PLAIN, None, "key", None),
+    "terms without a mode": with_meta(*PLAIN, None, ["key", None, 9, False, None], None),
+    "terms with a number for hold": with_meta(*PLAIN, None, ["key", None, 0, 0, None], None),
+    "terms with a number for its key": with_meta(*PLAIN, None, [1, None, 0, False, None], None),
     "side is a list": with_meta(*PLAIN, None, None, []),
     "group is a number": with_meta(*PLAIN, None, None, {"group": 1}),
     "tags are text": with_meta(*PLAIN, None, None, {"tags": "abc"}),

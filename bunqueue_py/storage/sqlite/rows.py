@@ -5,7 +5,7 @@ and reading all of them when the file is opened.
 | ---------------- | ------- |
 | id, queue, seq, state, priority, run_at, entered | what can be searched for; times in ms |
 | meta   | JSON array: name, options, created, started, attempts made, size of the result (-1 if |
-|        | none), custom id, claim, extras. The last three are left out if the job has none of |
+|        | none), custom id, terms, extras. The last three are left out if the job has none of |
 |        | them. If it also never started, and entered its state when created, only the first two |
 |        | are there |
 | data   | payload, or 0 if it is in the table `payloads` |
@@ -40,9 +40,9 @@ from ...model.codec import (
     encode,
     extras_text,
     options_text,
-    read_claim,
     read_extras,
     read_options,
+    read_terms,
 )
 from ...model.job import FAILED, STILL_GATED, ExtrasRow
 from ...model.options import MAX_PRIORITY, Options
@@ -53,8 +53,8 @@ from ...model.rows import (
     INLINE_BYTES,
     NAME,
     RESULT_SIZE,
-    ClaimRow,
     JobRow,
+    TermsRow,
     keeps_result,
 )
 from .connection import SQLITE_ERRORS, Connection, explained, sqlite3
@@ -152,9 +152,9 @@ class RowEncoder:
 
 
 def _meta(head: str, row: JobRow) -> str | bytearray:
-    created, started, attempts, _, _, custom_id, claim, extras = row[CREATED:DATA]
+    created, started, attempts, _, _, custom_id, terms, extras = row[CREATED:DATA]
     result_size = row[RESULT_SIZE]
-    plain = custom_id is None and claim is None and extras is None
+    plain = custom_id is None and terms is None and extras is None
     if plain and started is None and not attempts and result_size < 0 and created == row[ENTERED]:
         # the same text for most waiting jobs, so that it is parsed only once when the file is
         # opened
@@ -163,15 +163,15 @@ def _meta(head: str, row: JobRow) -> str | bytearray:
         start = _NOT_STARTED if started is None else started
         text = f"{head},{created},{start},{attempts},{result_size}"
         if not plain:
-            text += _meta_end(custom_id, claim, extras)
+            text += _meta_end(custom_id, terms, extras)
         text += "]"
     return text if text.isascii() else bindable(text)
 
 
-def _meta_end(custom_id: str | None, claim: ClaimRow | None, extras: ExtrasRow | None) -> str:
+def _meta_end(custom_id: str | None, terms: TermsRow | None, extras: ExtrasRow | None) -> str:
     text = "null,null"
-    if custom_id is not None or claim is not None:
-        text = "".join(encode([custom_id, claim], 0))[1:-1]
+    if custom_id is not None or terms is not None:
+        text = "".join(encode([custom_id, terms], 0))[1:-1]
     if extras is None:
         return f",{text},null"
     padding = _GATED_PADDING if extras.timeline == STILL_GATED else ""
@@ -226,7 +226,7 @@ class RowDecoder:
                     and 0 <= entered < LIMIT
                 ):
                     raise ValueError("a column is not of its kind, or out of its bounds")
-                name, options, created, started, attempts, size, custom_id, claim, extras = (
+                name, options, created, started, attempts, size, custom_id, terms, extras = (
                     metas.get(meta) or self._parse_meta(meta)
                 )
             # a value of the wrong type can cause any of these
@@ -256,7 +256,7 @@ class RowDecoder:
                     name,
                     options,
                     custom_id,
-                    claim,
+                    terms,
                     extras,
                     data,
                     result if result.__class__ is bytes else None,
@@ -270,7 +270,7 @@ class RowDecoder:
         it entered its state."""
         name, text, *more = _parse_json(text_of(meta))
         created, started, attempts, size, *rest = more or (0, None, 0, -1)
-        custom_id, claim, extras = rest or (None, None, None)
+        custom_id, terms, extras = rest or (None, None, None)
         _check_meta(name, created, started, attempts, size, custom_id)
         found = (
             sys.intern(name),  # one object for all jobs of that name
@@ -280,7 +280,7 @@ class RowDecoder:
             attempts,
             size,
             custom_id,
-            None if claim is None else read_claim(claim),
+            None if terms is None else read_terms(terms),
             None if extras is None else read_extras(extras),
         )
         if not more:
