@@ -10,6 +10,7 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from types import MethodType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from .client.engine import ManagedWorker, WaitHandle
@@ -91,10 +92,13 @@ class LocalEngine:
         self.runs_threads = threaded
         #: how a background task or heartbeat that has failed is tried again
         self._retry = self._add_tasks()
-        self.begin: Callable[[str, str | None], bool] = partial(pull.begin_handler, state)
-        self.push: Callable[..., Any] = partial(push.push, state)
-        self.pull: Callable[..., Any] = partial(pull.pull, state)
-        self.ack: Callable[[str, str | None, bytes | None], Outcome] = partial(run_end.ack, state)
+        # bound like methods, which Python calls faster than a `partial`
+        self.begin: Callable[[str, str | None], bool] = MethodType(pull.begin_handler, state)
+        self.push: Callable[..., Any] = MethodType(push.push, state)
+        self.pull: Callable[..., Any] = MethodType(pull.pull, state)
+        self.ack: Callable[[str, str | None, bytes | None], Outcome] = MethodType(
+            run_end.ack, state
+        )
         self.decode: Callable[[bytes], Any] = state.loads
         #: False once the storage is closed, or if there is none
         self.storage_is_open = storage is not None

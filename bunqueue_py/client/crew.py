@@ -17,6 +17,7 @@ from ..errors import (
     ValidationError,
 )
 from ..model.limits import RateWindow
+from ..model.rows import OPTIONS
 from ..ops import run_end, workers
 from ..sync import LEAF, make_lock, spawn
 from .crew_base import FIRST_PAUSE_MS, CrewBase, CrewSetup, CrewStatus, Finished, Slot, next_pause
@@ -439,7 +440,7 @@ class Crew(CrewBase):
                     self._handler_failed(job, coroutine_error(result) or error, work_done=True)
                     slot.current = None
                     return
-            if job._options.durable:
+            if job._row[OPTIONS].durable:
                 # not added to `held`, since the heartbeat thread must not wait for a disk
                 self._flush(slot, (job, data))
             else:

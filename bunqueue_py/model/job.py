@@ -66,8 +66,7 @@ class Delivery:
     begun: bool
     timeout_ms: int | None
 
-    # There is no `__init__`, because calling it costs more than what it would do. Code that hands
-    # out a single job sets the fields itself.
+    # There is no `__init__`, because calling it costs more than a call of `of`.
 
     @staticmethod
     def of(

@@ -26,7 +26,7 @@ from ..stores.dependencies import GONE
 from ..types import JobState
 from .dependencies import begin_waiting, dependency_status
 from .dependents import links_of, mark_edges
-from .effects import emit, mark, mark_held_key, mark_new
+from .effects import emit, mark, mark_held_key
 from .finish import complete, delete_record, fail_for_good, remove_job
 from .sections import changing, check_gate, check_open
 
@@ -44,7 +44,6 @@ def admit(
     own: PerJobOptions | None,
     now: int,
     done_on_file: frozenset[str] = NOTHING,
-    *,
     fresh: bool = False,
 ) -> tuple[JobRecord, JobState]:
     """Puts the record into its place and announces it, or finds the job that has its custom id or
@@ -89,7 +88,7 @@ def admit(
     else:
         job_state = queue.state_of(record, now, state.wall())
     if shard.dirty is not None:
-        mark_new(queue, record)
+        shard.dirty.add(record)
     if record.options.ttl_ms is not None:
         due = now + record.options.ttl_ms
         shard.deadlines.push(due, TTL, record)

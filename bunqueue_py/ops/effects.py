@@ -92,15 +92,6 @@ def mark(queue: QueueState, record: JobRecord) -> None:
         dirty.mark(record)
 
 
-def mark_completed(queue: QueueState, record: JobRecord, result: bytes | None) -> None:
-    """Marks a completed record, with its encoded result."""
-    dirty = queue.shard.dirty
-    if dirty is not None:
-        if result is not None:
-            dirty.set_result(record.id, result, -1)
-        dirty.mark(record)
-
-
 def mark_data(queue: QueueState, record: JobRecord, before: bytes) -> None:
     """Marks a record whose data was replaced; `before` is the old data."""
     dirty = queue.shard.dirty

@@ -15,7 +15,7 @@ from ..state import State
 from ..stores.results import Proof
 from .archive import file_keeps_completed, leave_to_file
 from .dependents import links_of, note_deletion, note_end, settle_met
-from .effects import cancel_reason, delete_log, emit, interrupt, mark, mark_completed, mark_deleted
+from .effects import cancel_reason, delete_log, emit, interrupt, mark, mark_deleted
 from .tally import note_run, record_minute
 
 
@@ -52,7 +52,9 @@ def complete(
         shard.finished += 1
         shard.finished_bytes += len(record.data) + (size if size > 0 else 0)
         if shard.dirty is not None:
-            mark_completed(queue, record, data)
+            if data is not None:
+                shard.dirty.set_result(job_id, data, -1)
+            shard.dirty.mark(record)
         if keep is not False:
             _apply_retention(state, queue, record, keep, now)
     if shard.watched:

@@ -35,7 +35,6 @@ def pull(
     lease_ms: int | None,
     owner: str | None,
     group: GroupChoice = ANY,
-    *,
     waiter: Waiter | None = None,
     prefetch: bool = False,
 ) -> list[JobSnapshot]:
@@ -334,7 +333,7 @@ def start_run(
         if tell is not None:
             tell(queue, record.id, now, None)
         if shard.dirty is not None:
-            mark(queue, record)
+            shard.dirty.mark(record)
     return state.snapshot(record, _ACTIVE)
 
 
