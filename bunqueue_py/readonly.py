@@ -195,7 +195,7 @@ def _refusing_method(name: str) -> Callable[..., NoReturn]:
     return refuse
 
 
-for _name in {*vars(ManagerCalls), *_CALLS_OF_QUEUE_MANAGER} - READS:
+for _name in {*dir(ManagerCalls), *_CALLS_OF_QUEUE_MANAGER} - READS:
     if not _name.startswith("_"):
         setattr(ReadonlyManager, _name, _refusing_method(_name))
 ReadonlyManager.backend = property(  # type: ignore[assignment]

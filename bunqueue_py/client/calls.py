@@ -5,19 +5,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from typing_extensions import Unpack
 
-from ..durations import ms_to_moment, optional_moment, shown, timeout_to_ms, to_ms
+from ..durations import ms_to_moment, shown, timeout_to_ms, to_ms
 from ..errors import LockError, StorageError, UnrecoverableError, ValidationError
 from ..model.checks import checked_iterable, checked_log_line
 from ..model.failure import bounded, describe
 from ..model.figures import ManagerStats, MinuteCount, ending_index
 from ..model.flow_node import FlowNode, FlowPlan, plan_flow
 from ..model.import_path import Tracing
-from ..model.limits import MAX_PER_WINDOW
 from ..model.options import (
     MAX_BATCH,
     MAX_PRIORITY,
@@ -28,69 +27,47 @@ from ..model.options import (
     checked_name,
     checked_queue_name,
 )
-from ..model.schedule import Scheduler
-from ..model.settings import (
-    dead_letter_filter,
-    dlq_config,
-    dlq_settings,
-    stall_config,
-    stall_settings,
-)
-from ..model.timing import MAX_RUNS, checked_timing
 from ..observe.metrics import manager_stats, minute_counts
 from ..ops import (
-    admit,
     change,
     control,
-    dead_letters,
-    expiry,
     flows,
     query,
     run_end,
-    schedule,
     sections,
     wait,
     workers,
 )
 from ..ops.push import encode, push_batch
-from ..state import State
 from ..sync import LEAF, make_lock
 from ..types import (
     ANY,
     Deduplication,
-    DlqConfig,
-    DlqStats,
     Duration,
     GroupChoice,
     JobCounts,
     JobState,
-    LimitStatus,
     LogEntry,
     LogPage,
     Outcome,
-    RateLimit,
-    StallConfig,
     StateName,
 )
-from .job import Ack, DlqEntry, Job, dlq_entry
+from .job import Ack, Job
+from .part_calls import PartCalls, identify, name_of_queue
 from .schedulers import ManagerSchedulers
 
 if TYPE_CHECKING:
     from .engine import Engine, EngineUser
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 DEFAULT_LOCK = 30
-MAX_PREVIEW = 1_000
 _AT_ONCE: int = 0
 _STATE_NAMES = ", ".join(query.ALL_STATES)
 
 
-class ManagerCalls:
+class ManagerCalls(PartCalls):
     """The calls that all managers have, whatever their engine is."""
 
-    _engine: Engine
     decode: Callable[[bytes], Any]
     """Decodes data. This is the serializer's own function, since every `job.data` calls it."""
 
@@ -117,18 +94,6 @@ class ManagerCalls:
             current = self._engine
         if current is not engine:
             user._switch_engine(current)
-
-    def _do(
-        self, verb: Callable[Concatenate[State, P], T], /, *args: P.args, **options: P.kwargs
-    ) -> T:
-        return self._engine.do(verb, *args, **options)
-
-    def _do_if_open(
-        self, verb: Callable[Concatenate[State, P], T], /, *args: P.args, **options: P.kwargs
-    ) -> T:
-        """`_do` for verbs that do not notice by themselves that the manager is closed."""
-        self._engine.check_open()
-        return self._engine.do(verb, *args, **options)
 
     @property
     def backend(self) -> Engine:
@@ -163,7 +128,7 @@ class ManagerCalls:
         if deduplication is not None:
             options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
         return self._engine.push(
-            queue if queue.__class__ is str else _queue_name(queue),
+            queue if queue.__class__ is str else name_of_queue(queue),
             data,
             name,
             options,  # type: ignore[arg-type]
@@ -172,7 +137,7 @@ class ManagerCalls:
     def push_batch(self, queue: Any, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         """Adds up to 100,000 jobs at once and returns them in order. If one is invalid, none is
         added; the error names it as `jobs[i]`."""
-        return self._do(push_batch, _queue_name(queue), specs)  # type: ignore[arg-type]
+        return self._do(push_batch, name_of_queue(queue), specs)  # type: ignore[arg-type]
 
     def pull(
         self,
@@ -191,7 +156,7 @@ class ManagerCalls:
         takes only jobs of that group, with `None` only jobs without one.
         """
         found = self._engine.pull(
-            queue if queue.__class__ is str else _queue_name(queue),
+            queue if queue.__class__ is str else name_of_queue(queue),
             1,
             0 if timeout is _AT_ONCE else timeout_to_ms(timeout),
             30_000 if lock_duration is DEFAULT_LOCK else _lease_ms(lock_duration),
@@ -213,7 +178,7 @@ class ManagerCalls:
         """Takes up to `max_jobs` (1 to 100,000) jobs, as `pull` does. Waits only for the first."""
         checked_int(max_jobs, "max_jobs", 1, MAX_BATCH)
         return self._engine.pull(
-            _queue_name(queue),
+            name_of_queue(queue),
             max_jobs,
             timeout_to_ms(timeout),
             _lease_ms(lock_duration),
@@ -232,7 +197,7 @@ class ManagerCalls:
         if job.__class__ is Job and token is None:
             job_id, token = job._id, job.token
         else:
-            job_id, token = _identify(job, token)
+            job_id, token = identify(job, token)
         data = None
         if result is not None:
             try:
@@ -257,7 +222,7 @@ class ManagerCalls:
             if job.__class__ is Job and token is None:
                 job_id, token = job._id, job.token
             else:
-                job_id, token = _identify(job, token)
+                job_id, token = identify(job, token)
             data = None
             if result is not None:
                 try:
@@ -308,7 +273,7 @@ class ManagerCalls:
         """Ends the run of a pulled job with an error. The job is retried if it has attempts left,
         unless `unrecoverable` is set or the error is an `UnrecoverableError`. Raises `LockError` as
         `ack` does."""
-        job_id, token = _identify(job, token)
+        job_id, token = identify(job, token)
         if not isinstance(error, (str, BaseException)):
             raise ValidationError(f"error must be text or an exception, not {shown(error)}")
         checked_bool(unrecoverable, "unrecoverable")
@@ -321,7 +286,7 @@ class ManagerCalls:
     def release(self, job: Job | str, *, token: str | None = None, delay: Duration = 0) -> bool:
         """Gives a pulled job back: to its old place in the queue, or to run after `delay`. Does not
         count as an attempt. Returns False if the lock was lost."""
-        job_id, token = _identify(job, token)
+        job_id, token = identify(job, token)
         return self._do(workers.release, job_id, token, to_ms(delay, "delay"))
 
     def release_owner(self, owner: str) -> int:
@@ -333,16 +298,16 @@ class ManagerCalls:
     def heartbeat(self, job: Job | str, *, token: str | None = None) -> bool:
         """Renews the lock of a pulled job, or shows that a run without a lock is still alive.
         Returns False if the lock was lost."""
-        return self._do(workers.renew, *_identify(job, token), None)
+        return self._do(workers.renew, *identify(job, token), None)
 
     def heartbeat_batch(self, jobs: Iterable[Job | str]) -> list[bool]:
         """`heartbeat` for up to 100,000 pulled jobs."""
-        return self._do(workers.renew_batch, [_identify(job, None) for job in _checked_items(jobs)])
+        return self._do(workers.renew_batch, [identify(job, None) for job in _checked_items(jobs)])
 
     def extend_lock(self, job: Job | str, duration: Duration, *, token: str | None = None) -> bool:
         """Locks a pulled job for `duration` from now, and again for that long at each heartbeat.
         Returns False if the lock was lost."""
-        job_id, token = _identify(job, token)
+        job_id, token = identify(job, token)
         return self._do(workers.renew, job_id, token, to_ms(duration, "duration", zero=False))
 
     def update_progress(
@@ -355,7 +320,7 @@ class ManagerCalls:
     ) -> None:
         """Stores the progress of a pulled job, 0 to 100. Raises `LockError` if its lock was
         lost."""
-        job_id, token = _identify(job, token)
+        job_id, token = identify(job, token)
         if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
             raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
         if message is not None:
@@ -369,7 +334,7 @@ class ManagerCalls:
     ) -> None:
         """Adds a line to the log of a pulled job; see `Job.log`. Raises `LockError` if its lock was
         lost, `JobNotFoundError`, `ValidationError`."""
-        job_id, token = _identify(job, token)
+        job_id, token = identify(job, token)
         self._do(workers.add_log, job_id, token, *checked_log_line(text, level))
 
     def flush(self, timeout: Duration | None = None) -> None:
@@ -391,9 +356,9 @@ class ManagerCalls:
         if (job_id is None) == (custom_id is None) or (job_id is None) == (queue is None):
             raise ValidationError("give job_id alone, or queue and custom_id")
         if job_id is not None:
-            found = self._do(query.get_job, _identify(job_id, None)[0])
+            found = self._do(query.get_job, identify(job_id, None)[0])
         else:
-            name, known = _queue_name(queue), checked_name(custom_id, "custom_id")
+            name, known = name_of_queue(queue), checked_name(custom_id, "custom_id")
             found = self._do_if_open(query.get_by_custom_id, name, known)
         if found is None:
             self._engine.check_open()
@@ -401,25 +366,25 @@ class ManagerCalls:
 
     def get_state(self, job_id: Job | str) -> JobState:
         """Returns the job's state; `JobState.UNKNOWN` if there is no such job."""
-        return self._do_if_open(query.get_state, _identify(job_id, None)[0])
+        return self._do_if_open(query.get_state, identify(job_id, None)[0])
 
     def get_result(self, job_id: Job | str) -> Any:
         """Returns the result of a completed job; `None` in any other state. Raises
         `ResultExpiredError` if the result was deleted."""
-        return self._do_if_open(query.get_result, _identify(job_id, None)[0])
+        return self._do_if_open(query.get_result, identify(job_id, None)[0])
 
     def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """Waits until the job has completed, and returns its result. Raises `JobFailedError`,
         `JobNotFoundError`, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`."""
         return self._do_if_open(
-            wait.wait_for_result, _identify(job_id, None)[0], timeout_to_ms(timeout)
+            wait.wait_for_result, identify(job_id, None)[0], timeout_to_ms(timeout)
         )
 
     async def wait_for_async(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """`wait_for` as a coroutine. `await job` calls it."""
         timeout_ms = timeout_to_ms(timeout)
         return await self._do_if_open(
-            wait.wait_for_result_async, _identify(job_id, None)[0], timeout_ms
+            wait.wait_for_result_async, identify(job_id, None)[0], timeout_ms
         )
 
     async def _pull_async(
@@ -435,7 +400,7 @@ class ManagerCalls:
         checked_int(max_jobs, "max_jobs", 1, MAX_BATCH)
         waiter = self._engine.async_handle(group if group is ANY else _checked_group(group))
         return await self._engine.claim_async(
-            _queue_name(queue),
+            name_of_queue(queue),
             max_jobs,
             _lease_ms(lock_duration),
             owner if owner is None else checked_name(owner, "owner"),
@@ -447,7 +412,7 @@ class ManagerCalls:
         """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
         checked_int(offset, "offset", 0, 1 << 40)
         checked_int(limit, "limit", 0, 1_000_000)
-        lines, total = self._do(workers.log_page, _identify(job_id, None)[0], offset, limit)
+        lines, total = self._do(workers.log_page, identify(job_id, None)[0], offset, limit)
         return LogPage([LogEntry(x.level, ms_to_moment(x.at_ms), x.text) for x in lines], total)
 
     def stats(self) -> ManagerStats:
@@ -468,7 +433,7 @@ class ManagerCalls:
         """Returns how many jobs of the queue "completed" or "failed" in each minute; see
         `Queue.metrics`."""
         which = ending_index(kind)
-        return self._do(minute_counts, _queue_name(queue), which)
+        return self._do(minute_counts, name_of_queue(queue), which)
 
     def get_jobs(
         self,
@@ -486,7 +451,7 @@ class ManagerCalls:
         checked_int(limit, "limit", 0, 1_000_000)
         return self._do_if_open(
             query.get_jobs,  # type: ignore[arg-type]
-            _queue_name(queue),
+            name_of_queue(queue),
             _checked_states(states),
             offset,
             limit,
@@ -501,12 +466,12 @@ class ManagerCalls:
     ) -> Iterator[Job]:
         """Iterates over all jobs of the queue in those states (`None`: all); see
         `Queue.iter_jobs`."""
-        name, wanted = _queue_name(queue), _checked_states(states)
+        name, wanted = name_of_queue(queue), _checked_states(states)
         return self._do_if_open(query.iter_jobs, name, wanted)  # type: ignore[arg-type]
 
     def counts_per_priority(self, queue: Any) -> dict[int, int]:
         """Returns how many jobs wait, by priority; see `Queue.counts_per_priority`."""
-        return self._do_if_open(query.counts_per_priority, _queue_name(queue))
+        return self._do_if_open(query.counts_per_priority, name_of_queue(queue))
 
     def queues(self) -> list[str]:
         """Returns the names of all queues, sorted."""
@@ -517,7 +482,7 @@ class ManagerCalls:
         in memory; with `keep_completed=None` the file may have more."""
         if queue is None:
             return self._do_if_open(query.total_counts)
-        return self._do_if_open(query.counts, _queue_name(queue))
+        return self._do_if_open(query.counts, name_of_queue(queue))
 
     def known_queue(self, name: str) -> str:
         """Creates the queue if it does not exist, and returns its name."""
@@ -527,39 +492,39 @@ class ManagerCalls:
             self._do(query.make_queue, name)
         return name
 
-    # -- control: called by `Queue` and its parts --------------------------------------------
+    # -- control: called by `Queue` ----------------------------------------------------------
     # With both a job and a queue, a job of another queue is not found.
 
     def pause(self, queue: Any) -> None:
         """See `Queue.pause`."""
-        self._do(control.set_paused, _queue_name(queue), True)
+        self._do(control.set_paused, name_of_queue(queue), True)
 
     def resume(self, queue: Any) -> None:
         """See `Queue.resume`."""
-        self._do(control.set_paused, _queue_name(queue), False)
+        self._do(control.set_paused, name_of_queue(queue), False)
 
     def is_paused(self, queue: Any) -> bool:
         """See `Queue.is_paused`."""
-        return self._do_if_open(query.is_paused, _queue_name(queue))
+        return self._do_if_open(query.is_paused, name_of_queue(queue))
 
     def drain(self, queue: Any, delayed: bool = True) -> int:
         """See `Queue.drain`."""
         checked_bool(delayed, "delayed")
-        return self._do(control.drain, _queue_name(queue), delayed=delayed)
+        return self._do(control.drain, name_of_queue(queue), delayed=delayed)
 
     def obliterate(self, queue: Any, force: bool = False) -> int:
         """See `Queue.obliterate`."""
         checked_bool(force, "force")
-        return self._do(control.obliterate, _queue_name(queue), force=force)
+        return self._do(control.obliterate, name_of_queue(queue), force=force)
 
     def remove(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.remove`."""
-        self._do(change.remove, _identify(job, None)[0], queue)
+        self._do(change.remove, identify(job, None)[0], queue)
         return True
 
     def retry(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.retry`."""
-        self._do(change.retry, _identify(job, None)[0], queue)
+        self._do(change.retry, identify(job, None)[0], queue)
         return True
 
     def clean(
@@ -568,7 +533,7 @@ class ManagerCalls:
         """See `Queue.clean`."""
         return self._do(
             control.clean,
-            _queue_name(queue),
+            name_of_queue(queue),
             to_ms(older_than, "older_than"),
             _checked_state(state, control.CLEANABLE),
             checked_int(limit, "limit", 0, MAX_BATCH),
@@ -579,25 +544,25 @@ class ManagerCalls:
     ) -> int:
         """See `Queue.retry_all`."""
         finished = _checked_state(state, (JobState.COMPLETED, JobState.FAILED))
-        return self._do(change.retry_all, _queue_name(queue), finished, _checked_limit(limit))
+        return self._do(change.retry_all, name_of_queue(queue), finished, _checked_limit(limit))
 
     def promote(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.promote`."""
-        return self._do(change.promote, _identify(job, None)[0], queue)
+        return self._do(change.promote, identify(job, None)[0], queue)
 
     def promote_all(self, queue: Any, limit: int | None = None) -> int:
         """See `Queue.promote_all`."""
-        return self._do(change.promote_all, _queue_name(queue), _checked_limit(limit))
+        return self._do(change.promote_all, name_of_queue(queue), _checked_limit(limit))
 
     def discard(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.discard`."""
-        return self._do(change.discard, _identify(job, None)[0], queue)
+        return self._do(change.discard, identify(job, None)[0], queue)
 
     def update_data(
         self, job: Job | str, data: Any, queue: str | None = None, *, token: str | None = None
     ) -> bool:
         """See `Queue.update_data`. `token`: needed for an active job, if `job` is an id."""
-        job_id, token = _identify(job, token)
+        job_id, token = identify(job, token)
         encoded = self._do(encode, data, "data")
         return self._do(change.update_data, job_id, queue, token, encoded)
 
@@ -612,184 +577,17 @@ class ManagerCalls:
         priority = checked_int(priority, "priority", -MAX_PRIORITY, MAX_PRIORITY)
         if lifo is not None:
             checked_bool(lifo, "lifo")
-        job_id, _ = _identify(job, None)
+        job_id, _ = identify(job, None)
         return self._do(change.change_priority, job_id, queue, priority, lifo)
 
     def change_delay(self, job: Job | str, delay: Duration, queue: str | None = None) -> bool:
         """See `Queue.change_delay`."""
-        job_id, _ = _identify(job, None)
+        job_id, _ = identify(job, None)
         return self._do(change.change_delay, job_id, queue, to_ms(delay, "delay"))
 
     def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
         """See `Queue.wait_until_empty`."""
-        self._do(wait.wait_until_empty, _queue_name(queue), timeout_to_ms(timeout))
-
-    def dlq_configure(
-        self,
-        queue: Any,
-        auto_retry: bool = False,
-        retry_interval: Duration = 3600,
-        max_retries: int = 3,
-        max_age: Duration | None = 604_800,
-        max_entries: int = 10_000,
-    ) -> None:
-        """See `DeadLetterQueue.configure`."""
-        given = dlq_settings(auto_retry, retry_interval, max_retries, max_age, max_entries)
-        self._do(dead_letters.configure_dead_letters, _queue_name(queue), given)
-
-    def dlq_config(self, queue: Any) -> DlqConfig:
-        """See `DeadLetterQueue.config`."""
-        return dlq_config(self._do_if_open(dead_letters.get_dlq_settings, _queue_name(queue)))
-
-    def dlq_entries(
-        self,
-        queue: Any,
-        reason: str | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-        offset: int = 0,
-        limit: int = 100,
-    ) -> list[DlqEntry]:
-        """See `DeadLetterQueue.entries`."""
-        checked_int(offset, "offset", 0, 1 << 40)
-        checked_int(limit, "limit", 0, 1_000_000)
-        now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable)
-        jobs = self._do(dead_letters.list_dead_letters, _queue_name(queue), wanted, offset, limit)
-        return [dlq_entry(job) for job in jobs]  # type: ignore[arg-type]
-
-    def dlq_len(self, queue: Any) -> int:
-        """Returns how many dead letters the queue has."""
-        return self._do(dead_letters.count_dead_letters, _queue_name(queue))
-
-    def dlq_stats(self, queue: Any) -> DlqStats:
-        """See `DeadLetterQueue.stats`."""
-        found = self._do(dead_letters.dead_letter_stats, _queue_name(queue))
-        return DlqStats(
-            found.by_reason.total(),
-            dict(found.by_reason.most_common()),
-            found.retriable,
-            found.retried,
-            optional_moment(found.oldest_ms),
-            optional_moment(found.newest_ms),
-        )
-
-    def dlq_retry(self, queue: str, job: Job | str) -> bool:
-        """See `DeadLetterQueue.retry`."""
-        self._do(dead_letters.retry_dead_letter, _identify(job, None)[0], queue)
-        return True
-
-    def dlq_retry_all(
-        self,
-        queue: Any,
-        reason: str | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-    ) -> int:
-        """See `DeadLetterQueue.retry_all`."""
-        now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable)
-        return self._do(dead_letters.retry_dead_letters, _queue_name(queue), wanted)
-
-    def dlq_remove(self, queue: str, job: Job | str) -> bool:
-        """See `DeadLetterQueue.remove`."""
-        self._do(dead_letters.remove_dead_letter, _identify(job, None)[0], queue)
-        return True
-
-    def deduplication_owner(self, queue: Any, key: str) -> str | None:
-        """See `DeduplicationKeys.owner`."""
-        name = _queue_name(queue)
-        return self._do(admit.key_owner, name, checked_name(key, "key"))
-
-    def deduplication_release(self, queue: Any, key: str) -> bool:
-        """See `DeduplicationKeys.release`."""
-        name = _queue_name(queue)
-        return self._do(admit.release_key, name, checked_name(key, "key"))
-
-    def dlq_purge(
-        self,
-        queue: Any,
-        reason: str | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-    ) -> int:
-        """See `DeadLetterQueue.purge`."""
-        now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable)
-        return self._do(dead_letters.purge_dead_letters, _queue_name(queue), wanted)
-
-    def stalls_configure(
-        self,
-        queue: Any,
-        enabled: bool = True,
-        interval: Duration = 30,
-        max_stalls: int = 3,
-        grace: Duration = 5,
-    ) -> None:
-        """See `StallCheck.configure`."""
-        given = stall_settings(enabled, interval, max_stalls, grace)
-        self._do(expiry.configure_stalls, _queue_name(queue), given)
-
-    def stalls_config(self, queue: Any) -> StallConfig:
-        """See `StallCheck.config`."""
-        return stall_config(self._do_if_open(expiry.get_stall_settings, _queue_name(queue)))
-
-    def set_concurrency(self, queue: str, bound: int | None, group: str | None = None) -> None:
-        """See `QueueLimits.set_concurrency` and `QueueGroup.set_concurrency`."""
-        if bound is not None:
-            bound = checked_int(bound, "concurrency", 1, MAX_PER_WINDOW)
-        self._do(control.set_concurrency, queue, group, bound)
-
-    def set_rate_limit(
-        self,
-        queue: str,
-        max: int,
-        per: Duration,
-        ttl: Duration | None = None,
-        group: str | None = None,
-    ) -> None:
-        """See `QueueLimits.set_rate_limit` and `QueueGroup.set_rate_limit`."""
-        max = checked_int(max, "max", 1, MAX_PER_WINDOW)
-        per_ms = to_ms(per, "per", zero=False)
-        ttl_ms = None if ttl is None else to_ms(ttl, "ttl", zero=False)
-        self._do(control.set_rate, queue, group, max, per_ms, ttl_ms)
-
-    def clear_rate_limit(self, queue: str, group: str | None = None) -> None:
-        """See `QueueLimits.clear_rate_limit`."""
-        self._do(control.clear_rate, queue, group)
-
-    def cool_down(self, queue: str, duration: Duration, group: str | None = None) -> None:
-        """See `QueueLimits.cool_down`."""
-        self._do(control.cool_down, queue, group, to_ms(duration, "duration"))
-
-    def limit_status(self, queue: str) -> LimitStatus:
-        """See `QueueLimits.status`."""
-        view = self._do(control.limits_of, queue)
-        return LimitStatus(
-            concurrency=view.concurrency,
-            active=view.active,
-            rate_limit=None if view.max is None else RateLimit(view.max, view.per_ms / 1000),
-            rate_limit_ends_at=optional_moment(view.ends_ms),
-            used=view.used,
-            cooling_until=optional_moment(view.cool_until_ms),
-            opens_at=optional_moment(view.opens_ms),
-        )
-
-    def pause_group(self, queue: str, group: str, paused: bool) -> None:
-        """See `QueueGroup.pause` and `QueueGroup.resume`."""
-        self._do(control.set_group_paused, queue, group, paused)
-
-    def group_view(self, queue: str, group: str) -> tuple[dict[int, int], int, bool]:
-        """Returns the group's waiting jobs by priority, its number of active jobs, and whether it
-        is paused."""
-        return self._do(control.group_of, queue, group)
-
-    def group_names(self, queue: str) -> list[str]:
-        """Returns the names of the queue's groups that have jobs or settings, sorted."""
-        return self._do(control.group_names, queue)
+        self._do(wait.wait_until_empty, name_of_queue(queue), timeout_to_ms(timeout))
 
     @property
     def schedulers(self) -> ManagerSchedulers:
@@ -798,61 +596,6 @@ class ManagerCalls:
 
     cron = schedulers
     """Another name for `schedulers`."""
-
-    def scheduler_upsert(
-        self,
-        queue: Any,
-        schedule_id: str,
-        *,
-        cron: str | None = None,
-        every: Duration | None = None,
-        tz: str = "UTC",
-        limit: int | None = None,
-        immediately: bool = False,
-        catch_up: bool = False,
-        skip_if_no_worker: bool = False,
-        prevent_overlap: bool = True,
-        job: JobSpec | None = None,
-    ) -> Scheduler:
-        """See `QueueSchedulers.upsert`."""
-        name, known = _queue_name(queue), checked_name(schedule_id, "id")
-        flags = (
-            checked_bool(immediately, "immediately"),
-            checked_bool(catch_up, "catch_up"),
-            checked_bool(skip_if_no_worker, "skip_if_no_worker"),
-            checked_bool(prevent_overlap, "prevent_overlap"),
-        )
-        if limit is not None:
-            limit = checked_int(limit, "limit", 1, MAX_RUNS)
-        timing = checked_timing(every, cron, tz)
-        spec = JobSpec(known) if job is None else job
-        definition, template = self._do_if_open(
-            schedule.define_schedule, timing, limit, flags, spec
-        )
-        return self._do(schedule.upsert_schedule, name, known, definition, template)
-
-    def scheduler_get(self, queue: Any, schedule_id: str) -> Scheduler | None:
-        """See `QueueSchedulers.get`."""
-        return self._do(schedule.get_schedule, _queue_name(queue), checked_name(schedule_id, "id"))
-
-    def scheduler_remove(self, queue: Any, schedule_id: str) -> bool:
-        """See `QueueSchedulers.remove`."""
-        return self._do(
-            schedule.remove_schedule, _queue_name(queue), checked_name(schedule_id, "id")
-        )
-
-    def scheduler_list(self, queue: Any = None) -> list[Scheduler]:
-        """See `ManagerSchedulers.list`."""
-        return self._do(schedule.list_schedules, None if queue is None else _queue_name(queue))
-
-    def scheduler_preview(self, queue: Any, schedule_id: str, n: int) -> list[datetime]:
-        """See `QueueSchedulers.preview`."""
-        checked_int(n, "n", 0, MAX_PREVIEW)
-        name, known = _queue_name(queue), checked_name(schedule_id, "id")
-        found = self._do(schedule.preview_schedule, name, known, n)
-        if found is None:
-            raise ValidationError(f"queue {name!r} has no scheduler {known!r}")
-        return found
 
     # -- flows: called by `FlowProducer` and `Job` -------------------------------------------
 
@@ -866,7 +609,7 @@ class ManagerCalls:
     def add_child(self, job: Job | str, node: FlowNode) -> Job:
         """See `Job.add_child`."""
         self._engine.check_open()
-        job_id, token = _identify(job, None)
+        job_id, token = identify(job, None)
         parent = flows.FlowParent(job_id, token, token is not None)
         found = self._do(flows.add_flows, plan_flow([node], "node"), parent=parent)
         return found[-1]  # type: ignore[return-value]
@@ -878,48 +621,31 @@ class ManagerCalls:
         checked_int(offset, "offset", 0, 1 << 40)
         if limit is not None:
             checked_int(limit, "limit", 0, 1 << 40)
-        return self._do(flows.dependency_results, _identify(job, None)[0], offset, limit)
+        return self._do(flows.dependency_results, identify(job, None)[0], offset, limit)
 
     def failed_children(self, job: Job | str) -> dict[str, str]:
         """See `Job.failed_children`."""
-        return self._do(flows.failed_dependencies, _identify(job, None)[0])
+        return self._do(flows.failed_dependencies, identify(job, None)[0])
 
     def ignored_failures(self, job: Job | str) -> dict[str, str]:
         """See `Job.ignored_failures`."""
-        return self._do(flows.ignored_failures, _identify(job, None)[0])
+        return self._do(flows.ignored_failures, identify(job, None)[0])
 
     def unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.unprocessed_children`."""
-        return self._do(flows.unprocessed_children, _identify(job, None)[0])
+        return self._do(flows.unprocessed_children, identify(job, None)[0])
 
     def remove_dependency(self, job: Job | str, other: Job | str) -> bool:
         """See `Job.remove_dependency`."""
-        return self._do(flows.remove_dependency, _identify(job, None)[0], _identify(other, None)[0])
+        return self._do(flows.remove_dependency, identify(job, None)[0], identify(other, None)[0])
 
     def remove_unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.remove_unprocessed_children`."""
-        return self._do(flows.remove_unprocessed_children, _identify(job, None)[0])
-
-
-def _queue_name(queue: Any) -> str:
-    """Checks a queue given by name or as a `Queue`, and returns its name."""
-    # `add_bulk` tells a Queue from a Job, which has a name too
-    return checked_queue_name(queue.name if hasattr(queue, "add_bulk") else queue)
+        return self._do(flows.remove_unprocessed_children, identify(job, None)[0])
 
 
 def _checked_group(group: GroupChoice) -> GroupChoice:
     return group if group is None or group is ANY else checked_name(group, "group")
-
-
-def _identify(job: Any, token: str | None) -> tuple[str, str | None]:
-    """Returns the id and token of a job given as a `Job` or by id. A given token comes first."""
-    if job.__class__ is Job:
-        return job._id, job.token if token is None else token
-    if isinstance(job, Job):
-        return job.id, job.token if token is None else token
-    if not isinstance(job, str):
-        raise ValidationError(f"job must be a Job or a job id, not {shown(job)}")
-    return job, token
 
 
 def _lease_ms(duration: Duration | None) -> int | None:

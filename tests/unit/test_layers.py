@@ -31,7 +31,7 @@ PACKAGE = "bunqueue_py"
 # the other modules use the engine only through that one.
 FOUNDATION = frozenset("errors types durations serializers _json_tags clock sync".split())
 # with the package's __init__, which runs before either of the two rooms
-CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "schedulers"})
+CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "part_calls", "schedulers"})
 NOUNS = frozenset({"shard", "stores", "storage"})  # do not know each other
 BELOW_STATE = NOUNS | {"foundation", "model", "config"}
 BELOW_FRONT = BELOW_STATE | {"state", "ops", "tasks", "observe"}
