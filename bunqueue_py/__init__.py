@@ -16,7 +16,7 @@ Imports go downward only:
 from sys import modules as _modules
 
 from .client.flow_producer import FlowProducer, FlowResult
-from .client.job import Ack, DlqEntry, Job, JobLogFilter
+from .client.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult
 from .client.queue import Queue
 from .client.queue_events import QueueEvents
 from .client.worker import Worker
@@ -60,6 +60,7 @@ from .model.figures import (
     ManagerStats,
     MinuteCount,
     OverdueHandler,
+    QueueOverview,
     QueueStats,
     StorageStats,
     StorageStatus,
@@ -70,7 +71,7 @@ from .model.figures import (
 )
 from .model.flow_node import FlowNode
 from .model.options import JobOptions, JobSpec
-from .model.schedule import Scheduler
+from .model.schedule import ScheduledJob, Scheduler
 from .model.timing import Backoff
 from .model.webhooks import Webhook, WebhookTest
 from .serializers import JsonSerializer, PickleSerializer, Serializer
@@ -81,6 +82,7 @@ from .types import (
     Attempt,
     BatchOptions,
     Deduplication,
+    DlqCause,
     DlqConfig,
     DlqStats,
     Duration,
@@ -111,6 +113,7 @@ __all__ = [
     "CronError",
     "Deduplication",
     "DelayJob",
+    "DlqCause",
     "DlqConfig",
     "DlqEntry",
     "DlqStats",
@@ -155,6 +158,7 @@ __all__ = [
     "Queue",
     "QueueEvents",
     "QueueManager",
+    "QueueOverview",
     "QueueStats",
     "RateLimit",
     "RateLimited",
@@ -162,8 +166,10 @@ __all__ = [
     "Repeat",
     "Report",
     "ResultExpiredError",
+    "ScheduledJob",
     "Scheduler",
     "SchemaVersionError",
+    "SearchResult",
     "SerializationError",
     "Serializer",
     "SqliteStorage",

@@ -7,6 +7,7 @@ import logging
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from itertools import islice
@@ -27,30 +28,41 @@ from .errors import (
     ValidationError,
 )
 from .model.checks import check_clock
+from .model.codec import LIMIT, is_int
 from .model.failure import Failure
-from .model.figures import MinuteCount
+from .model.figures import MinuteCount, QueueOverview, queue_overview
 from .model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, DeadLetterInfo, JobRecord
+from .model.links import put_edges, read_chunk
 from .model.options import Options, checked_queue_name
 from .model.rows import DATA, QUEUE, RESULT, RESULT_SIZE, SEQ, STATE, JobRow, record_from, row_of
 from .model.schedule import (
+    HISTORY_KIND,
     PROGRESS_KIND,
     SCHEDULE_KIND,
     Definition,
     Progress,
+    ScheduledJob,
     Scheduler,
     definition_from,
+    history_from,
+    history_view,
     planned_moments,
     progress_from,
+    schedule_name,
     scheduler_view,
 )
+from .model.search import ALL_JOBS, SEARCHED_BYTES, CauseCount, JobFilter, count_causes, flow_roots
 from .model.settings import DeadLetterFilter
 from .observe import metrics
-from .ops import dead_letters, query, schedule, workers
+from .ops import dead_letters, query, schedule, search, workers
 from .ops.dead_letters import LetterStats
+from .ops.dependents import EDGES_KIND, links_of
 from .ops.effects import LOG_KIND, read_log_line
 from .ops.tally import MINUTES_KIND, read_hour
 from .serializers import JsonSerializer, Serializer
+from .shard.dirty import minutes_name
 from .shard.finished import dead_letter_info
+from .shard.tally import last_hour, last_two_hours, unpacked
 from .storage.sqlite.connection import Connection
 from .storage.sqlite.database import read_meta
 from .storage.sqlite.paths import PathInput, absolute
@@ -61,11 +73,15 @@ from .storage.sqlite.reader import (
     count_priorities,
     failed_jobs,
     find_job,
+    find_rest,
     jobs_after,
     jobs_with_text,
+    linked_jobs,
     list_jobs,
     list_rest,
     list_rest_of,
+    oldest_ready,
+    start_of_payload,
 )
 from .storage.sqlite.rows import RowDecoder, UndecodableRowError, text_of
 from .stores.results import LogLine
@@ -171,9 +187,10 @@ class ReadonlyManager(ManagerCalls):
 
 READS = frozenset(
     """
-    close counts counts_per_priority cron decode dlq_entries dlq_len dlq_stats get_job get_jobs
-    get_result get_state is_paused iter_jobs job_logs known_queue minute_counts now queues
-    scheduler_get scheduler_list scheduler_preview schedulers
+    close counts counts_per_priority cron decode dlq_causes dlq_entries dlq_len dlq_stats find_jobs
+    get_job get_jobs get_result get_state is_paused iter_jobs job_logs known_queue minute_counts now
+    overview queues recent_flows scheduler_get scheduler_history scheduler_list scheduler_preview
+    schedulers
     """.split()
 )
 """The calls that a view answers. All others raise `StorageError`."""
@@ -229,21 +246,48 @@ class _FileEngine:
     # -- jobs --------------------------------------------------------------------------------
 
     def queue_names(self) -> list[str]:
-        counts, settings = self._overview(None)
+        counts, settings = self._counts_and_settings(None)
         return sorted(filter(_names_a_queue, counts.keys() | settings.keys()))
 
     def make_queue(self, name: str) -> None:
         """Does nothing. `Queue(name, view)` also works for a queue that does not exist."""
 
     def counts(self, queue: str | None = None) -> JobCounts:
-        counts, settings = self._overview(queue)
+        counts, settings = self._counts_and_settings(queue)
         sums: Counter[str] = Counter()
         for name, found in counts.items():
-            parts = Counter(vars(found))
-            if settings.get(name, {}).get("paused"):
-                parts["paused"] = parts.pop("waiting") + parts.pop("prioritized")
-            sums.update(parts)
+            sums.update(vars(_with_pause(found, settings.get(name, {}))))
         return JobCounts(**sums)
+
+    def overview(self) -> list[QueueOverview]:
+        now = self.clock.timeline_ms()
+
+        def minutes_of(connection: Connection, name: str) -> list[int]:
+            hours = {}
+            for hour in last_two_hours(now):
+                rows = find_rest(connection, MINUTES_KIND, minutes_name(name, hour))
+                hours[hour] = next(self._parsed(rows, lambda _, body: unpacked(str(body))), [])
+            return last_hour(hours, now)
+
+        def read(connection: Connection) -> list[QueueOverview]:
+            counts, oldest = count_jobs(connection, now), oldest_ready(connection, now)
+            settings, queues = _settings(connection), []
+            for name in sorted(filter(_names_a_queue, counts.keys() | settings.keys())):
+                own = settings.get(name, {})
+                queues.append(
+                    queue_overview(
+                        name,
+                        _with_pause(counts.get(name, JobCounts()), own),
+                        now - oldest[name] if name in oldest else None,
+                        bool(own.get("paused")),
+                        own["paused_at"] if is_int(own.get("paused_at"), 0, LIMIT) else None,
+                        None,
+                        minutes_of(connection, name),
+                    )
+                )
+            return queues
+
+        return self.reader.read(read)
 
     def counts_per_priority(self, queue: str) -> dict[int, int]:
         return self.reader.read(lambda connection: count_priorities(connection, queue))
@@ -328,18 +372,66 @@ class _FileEngine:
             if len(rows) < _PAGE or not after:
                 return
 
+    def find_jobs(
+        self,
+        queue: str,
+        states: Sequence[JobState],
+        wanted: JobFilter,
+        offset: int,
+        limit: int,
+        look_at: int,
+    ) -> search.Found:
+        now = self.clock.timeline_ms()
+
+        def read(connection: Connection) -> search.Found:
+            counts = count_jobs(connection, now, queue).get(queue, JobCounts())
+            total = sum(getattr(counts, state.name.lower()) for state in states)
+            rows = list_jobs(
+                connection, queue, states, now, limit=look_at, newest_first=True, with_data=False
+            )
+            matches = rows
+            if wanted != ALL_JOBS:
+                ids = {record.id for record in _matching(connection, rows, wanted)}
+                matches = [row for row in rows if row[0] in ids]
+            page = self._jobs(matches[offset : offset + limit], now, with_data=False)
+            return [*page], len(matches), len(rows), total
+
+        return self.reader.read(read)
+
+    def recent_flows(self, limit: int, look_at: int) -> search.Found:
+        def read(connection: Connection) -> tuple[list[JobRecord], int]:
+            rows, total = linked_jobs(connection, look_at)
+            records = {record.id: record for record in _records(rows)}
+            chunks = list_rest(connection, EDGES_KIND)
+            for key, edges in self._parsed(chunks, lambda key, body: (key, read_chunk(body))):
+                record = records.get(key.partition("\0")[0])
+                links = None if record is None else links_of(record)
+                if links is not None:
+                    put_edges(links, edges)
+            return flow_roots(records.values()), total
+
+        roots, total = self.reader.read(read)
+        now = self.clock.timeline_ms()
+        page = [self._job(row_of(root, 0), now, with_data=False) for root in roots[:limit]]
+        return [*page], len(roots), min(total, look_at), total
+
     # -- dead letters ------------------------------------------------------------------------
 
     def dlq_entries(
         self, queue: str, wanted: DeadLetterFilter, offset: int, limit: int
     ) -> list[Job]:
         def page(connection: Connection) -> list[StoredRow]:
-            records = (r for r in _records(failed_jobs(connection, queue)) if wanted.matches(r))
+            records = _dead_letters(connection, queue, wanted)
             found = [record.id for record in islice(records, offset, offset + limit)]
             rows = [find_job(connection, job_id) for job_id in found]
             return [row for row in rows if row is not None]
 
         return self._jobs(self.reader.read(page), self.clock.timeline_ms())
+
+    def dlq_causes(self, queue: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+        return self.reader.read(
+            lambda connection: count_causes(_dead_letters(connection, queue, wanted))
+        )
 
     def dlq_len(self, queue: str) -> int:
         return self.counts(queue).failed
@@ -370,6 +462,13 @@ class _FileEngine:
     def scheduler_preview(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
         found = self._schedules(queue, schedule_id)
         return planned_moments(found[0][2], found[0][3], n) if found else None
+
+    def scheduler_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
+        name = schedule_name(queue, schedule_id)
+        rows = self.reader.read(lambda connection: find_rest(connection, HISTORY_KIND, name))
+        for history in self._parsed(rows, lambda _, body: history_from(body)):
+            return history_view(history, self.get_state)
+        return [] if self._schedules(queue, schedule_id) else None
 
     def _scheduler(
         self, queue: str, schedule_id: str, definition: Definition, progress: Progress
@@ -422,10 +521,12 @@ class _FileEngine:
         for key, body in rows:
             try:
                 yield parse(text_of(key), json.loads(text_of(body)))
-            except (ValueError, RecursionError) as error:
+            except (ValueError, TypeError, RecursionError) as error:
                 _log.warning("%s is left out: %r", shown(key), error)
 
-    def _overview(self, queue: str | None) -> tuple[dict[str, JobCounts], dict[str, Any]]:
+    def _counts_and_settings(
+        self, queue: str | None
+    ) -> tuple[dict[str, JobCounts], dict[str, Any]]:
         now = self.clock.timeline_ms()
         return self.reader.read(
             lambda connection: (count_jobs(connection, now, queue), _settings(connection))
@@ -461,6 +562,11 @@ _ANSWERS: dict[Callable[..., Any], Callable[..., Any]] = {
     dead_letters.count_dead_letters: _FileEngine.dlq_len,
     dead_letters.list_dead_letters: _FileEngine.dlq_entries,
     dead_letters.dead_letter_stats: _FileEngine.dlq_stats,
+    dead_letters.dead_letter_causes: _FileEngine.dlq_causes,
+    search.overview: _FileEngine.overview,
+    search.find_jobs: _FileEngine.find_jobs,
+    search.recent_flows: _FileEngine.recent_flows,
+    schedule.schedule_history: _FileEngine.scheduler_history,
     workers.log_page: _FileEngine.job_logs,
     metrics.minute_counts: _FileEngine.minute_counts,
     query.counts: _FileEngine.counts,
@@ -503,6 +609,30 @@ def _records(rows: Iterable[StoredRow]) -> Iterator[JobRecord]:
             yield _record_of(decoder.row(raw))
         except UndecodableRowError as error:
             _log_left_out(error)
+
+
+def _matching(
+    connection: Connection, rows: Iterable[StoredRow], wanted: JobFilter
+) -> Iterator[JobRecord]:
+    for record in _records(rows):
+        if wanted.text is not None:
+            record.data = start_of_payload(connection, record.id, SEARCHED_BYTES)
+        if wanted.matches(record):
+            yield record
+
+
+def _dead_letters(
+    connection: Connection, queue: str, wanted: DeadLetterFilter
+) -> Iterator[JobRecord]:
+    return filter(
+        wanted.matches, _matching(connection, failed_jobs(connection, queue), wanted.search)
+    )
+
+
+def _with_pause(counts: JobCounts, settings: dict[str, Any]) -> JobCounts:
+    if not settings.get("paused"):
+        return counts
+    return replace(counts, waiting=0, prioritized=0, paused=counts.waiting + counts.prioritized)
 
 
 def _log_left_out(error: UndecodableRowError) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Literal, NamedTuple
@@ -291,7 +291,11 @@ class LimitStatus:
 
 @dataclass(frozen=True)
 class Attempt:
-    """One failed run of a job. `duration` is in seconds."""
+    """One failed run of a job. `duration` is in seconds.
+
+    `error_type`: the class of the exception, such as "ValueError" or "shop.bank.GatewayTimeout";
+    `None` if the run ended without one. `worker`: the name of its worker, or the `owner` of a pull.
+    """
 
     attempt: int
     started_at: datetime | None
@@ -299,6 +303,9 @@ class Attempt:
     reason: str
     error: str
     duration: float | None
+    # left out of comparisons, which programs make with attempts that they have created without them
+    error_type: str | None = field(default=None, compare=False, repr=False)
+    worker: str | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True)
@@ -354,6 +361,23 @@ class DlqStats:
     retried: int
     oldest: datetime | None
     newest: datetime | None
+
+
+@dataclass(frozen=True)
+class DlqCause:
+    """The dead letters of a queue that have the same `name` and `cause`.
+
+    `cause`: the class of their exception, or their `FailureReason` if there was none. `oldest` and
+    `newest`: when the first and the last of them failed. `newest_id`, `error`: of the last one.
+    """
+
+    name: str
+    cause: str
+    count: int
+    oldest: datetime
+    newest: datetime
+    newest_id: str
+    error: str
 
 
 @dataclass(frozen=True)

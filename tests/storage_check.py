@@ -24,7 +24,13 @@ from bunqueue_py.model.rows import (
     JobRow,
     stored_row,
 )
-from bunqueue_py.model.schedule import PROGRESS_KIND, SCHEDULE_KIND, definition_body, schedule_name
+from bunqueue_py.model.schedule import (
+    HISTORY_KIND,
+    PROGRESS_KIND,
+    SCHEDULE_KIND,
+    definition_body,
+    schedule_name,
+)
 from bunqueue_py.ops.archive import file_keeps_completed
 from bunqueue_py.ops.dependents import EDGES_KIND, PROOF_KIND, edges_name, links_of, proof_body
 from bunqueue_py.ops.effects import LOG_KIND, QUEUE_KIND, held_key_body
@@ -94,6 +100,7 @@ def check_storage(manager: QueueManager, path: str) -> None:
         come = rest.pop((PROGRESS_KIND, name), None)
         assert come is not None, "a scheduler without progress"
         assert come[2:] == list(schedule.progress), "how far a scheduler has come"
+        assert rest.pop((HISTORY_KIND, name), {}) == _as_json(schedule.history), "its last jobs"
     _ties(state, rest)
     assert not rest, f"something on disk of which memory knows nothing: {rest}"
 

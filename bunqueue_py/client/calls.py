@@ -13,8 +13,8 @@ from typing_extensions import Unpack
 from ..durations import ms_to_moment, shown, timeout_to_ms, to_ms
 from ..errors import LockError, StorageError, UnrecoverableError, ValidationError
 from ..model.checks import checked_iterable, checked_log_line
-from ..model.failure import bounded, describe
-from ..model.figures import ManagerStats, MinuteCount, ending_index
+from ..model.failure import bounded, describe, type_of_error
+from ..model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
 from ..model.flow_node import FlowNode, FlowPlan, plan_flow
 from ..model.import_path import Tracing
 from ..model.options import (
@@ -27,6 +27,7 @@ from ..model.options import (
     checked_name,
     checked_queue_name,
 )
+from ..model.search import SearchTerms, job_filter
 from ..observe.metrics import manager_stats, minute_counts
 from ..ops import (
     change,
@@ -34,6 +35,7 @@ from ..ops import (
     flows,
     query,
     run_end,
+    search,
     sections,
     wait,
     workers,
@@ -52,7 +54,7 @@ from ..types import (
     Outcome,
     StateName,
 )
-from .job import Ack, Job
+from .job import Ack, Job, SearchResult
 from .part_calls import PartCalls, identify, name_of_queue
 from .schedulers import ManagerSchedulers
 
@@ -253,6 +255,7 @@ class ManagerCalls(PartCalls):
             error,
             unrecoverable=True,
             work_done=True,
+            error_type=type_of_error(error),
         )
         return Outcome(False, "unserializable") if outcome.applied else outcome
 
@@ -280,7 +283,14 @@ class ManagerCalls(PartCalls):
         unrecoverable = unrecoverable or isinstance(error, UnrecoverableError)
         text, stack = describe(error)
         return self._do(
-            run_end.fail, job_id, token, text, stack, error, unrecoverable=unrecoverable
+            run_end.fail,
+            job_id,
+            token,
+            text,
+            stack,
+            error,
+            unrecoverable=unrecoverable,
+            error_type=type_of_error(error),
         ).outcome
 
     def release(self, job: Job | str, *, token: str | None = None, delay: Duration = 0) -> bool:
@@ -459,6 +469,28 @@ class ManagerCalls(PartCalls):
             with_data=checked_bool(with_data, "with_data"),
         )
 
+    def find_jobs(
+        self,
+        queue: Any,
+        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        *,
+        offset: int = 0,
+        limit: int = 100,
+        look_at: int = 10_000,
+        **terms: Unpack[SearchTerms],
+    ) -> SearchResult:
+        """Searches the queue's jobs; see `Queue.find`."""
+        found = self._do(
+            search.find_jobs,
+            name_of_queue(queue),
+            _checked_states(states),
+            job_filter(terms),
+            checked_int(offset, "offset", 0, 1 << 40),
+            checked_int(limit, "limit", 0, 1_000_000),
+            checked_int(look_at, "look_at", 1, 1_000_000),
+        )
+        return SearchResult(*found)  # type: ignore[arg-type]
+
     def iter_jobs(
         self,
         queue: Any,
@@ -483,6 +515,18 @@ class ManagerCalls(PartCalls):
         if queue is None:
             return self._do_if_open(query.total_counts)
         return self._do_if_open(query.counts, name_of_queue(queue))
+
+    def overview(self) -> list[QueueOverview]:
+        """Returns all queues, sorted by name: their counts, how long jobs have waited, since when
+        they are paused, and their last hour.
+
+        >>> from bunqueue_py import QueueManager
+        >>> with QueueManager() as manager:
+        ...     job = manager.push("sums", [1, 2, 3])
+        ...     [(queue.name, queue.ready, queue.paused) for queue in manager.overview()]
+        [('sums', 1, False)]
+        """
+        return self._do(search.overview)
 
     def known_queue(self, name: str) -> str:
         """Creates the queue if it does not exist, and returns its name."""
@@ -558,6 +602,13 @@ class ManagerCalls(PartCalls):
         """See `Queue.discard`."""
         return self._do(change.discard, identify(job, None)[0], queue)
 
+    def cancel(self, job: Job | str, reason: str | None = None, queue: str | None = None) -> bool:
+        """Fails an active job for good, whichever worker or process runs it; see
+        `Worker.cancel`."""
+        if reason is not None and not isinstance(reason, str):
+            raise ValidationError(f"reason must be text, not {shown(reason)}")
+        return self._do(workers.cancel, identify(job, None)[0], queue, reason)
+
     def update_data(
         self, job: Job | str, data: Any, queue: str | None = None, *, token: str | None = None
     ) -> bool:
@@ -605,6 +656,12 @@ class ManagerCalls(PartCalls):
         if not len(plan):
             return []
         return self._do(flows.add_flows, plan, chain=chain)  # type: ignore[arg-type]
+
+    def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
+        """See `FlowProducer.recent`."""
+        checked_int(limit, "limit", 0, 1_000_000)
+        checked_int(look_at, "look_at", 1, 1_000_000)
+        return SearchResult(*self._do(search.recent_flows, limit, look_at))  # type: ignore[arg-type]
 
     def add_child(self, job: Job | str, node: FlowNode) -> Job:
         """See `Job.add_child`."""

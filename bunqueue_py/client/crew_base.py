@@ -23,7 +23,7 @@ from ..errors import (
     WaitForChildren,
 )
 from ..model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
-from ..model.failure import describe, plain_attribute, remote_of
+from ..model.failure import describe, plain_attribute, remote_of, type_of_error
 from ..model.import_path import Tracing
 from ..model.limits import RateWindow
 from ..ops import control, run_end, workers
@@ -365,6 +365,7 @@ class CrewBase:
                 error,
                 unrecoverable=work_done or not self._retries(error),
                 work_done=work_done,
+                error_type=type_of_error(error),
                 cause=cause or FailureReason.UNKNOWN,
             )
         except StorageError as problem:

@@ -11,7 +11,7 @@ from ..model.checks import checked_int, checked_iterable
 from ..model.flow_node import MAX_LEVELS, FlowNode, FlowPlan, plan_flow
 from ..types import JobState
 from .calls import ManagerCalls
-from .job import Job
+from .job import Job, SearchResult
 
 _MARKS = {
     JobState.COMPLETED: "done",
@@ -147,6 +147,11 @@ class FlowProducer:
         if any(child is final for child in root.children):
             raise ValidationError("nodes must not have the final one among them")
         return self.add(root)
+
+    def recent(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
+        """Finds the newest flows among the `look_at` (1 to 1,000,000) jobs that were added last.
+        Each is given by its root: the job at the top of a tree, or at the end of a chain."""
+        return self._manager.recent_flows(limit, look_at)
 
     def get(self, job: Job | str, depth: int = 10) -> FlowResult:
         """Reads a job and the jobs below it, `depth` levels in all (1 to 100). Children that were

@@ -115,6 +115,13 @@ class Job(JobSnapshot):
         return ms_to_moment(self._run_at_ms)
 
     @property
+    def entered_at(self) -> datetime:
+        """When it entered its state."""
+        # nothing is noted at the moment when a delayed job becomes due
+        ready = self._state in (JobState.WAITING, JobState.PRIORITIZED)
+        return ms_to_moment(max(self._entered_ms, self._run_at_ms if ready else 0))
+
+    @property
     def started_at(self) -> datetime | None:
         """When its latest run started."""
         return optional_moment(self._started_ms)
@@ -181,6 +188,12 @@ class Job(JobSnapshot):
         """The last lines of that error's traceback, up to `stack_trace_limit`."""
         extras = self._extras
         return [] if extras is None or extras.failure is None else list(extras.failure.stack)
+
+    @property
+    def failed_attempts(self) -> list[Attempt]:
+        """Its last 50 failed runs, oldest first. A retry by hand keeps them."""
+        extras = self._extras
+        return [] if extras is None else [_attempt_from(row) for row in extras.attempts]
 
     @property
     def custom_id(self) -> str | None:
@@ -422,6 +435,17 @@ class Ack(NamedTuple):
 
 
 @dataclass(frozen=True)
+class SearchResult:
+    """What a search has found. `jobs` is a page of its `matches`; their data is read at the first
+    access. Of the `total` jobs that it could have searched, it has `looked_at` the newest."""
+
+    jobs: Sequence[Job]
+    matches: int
+    looked_at: int
+    total: int
+
+
+@dataclass(frozen=True)
 class DlqEntry:
     """A dead letter: a job that has failed for good.
 
@@ -451,7 +475,7 @@ def dlq_entry(job: Job) -> DlqEntry:
         entered_at=ms_to_moment(extras.dead_letter.since_ms),
         reason=str(extras.failure.reason),
         error=extras.failure.error,
-        attempts=[_attempt_from(row) for row in extras.attempts],
+        attempts=job.failed_attempts,
         retry_count=extras.dlq_retries,
         last_retry_at=optional_moment(extras.last_retry_ms),
         next_retry_at=optional_moment(extras.dead_letter.next_retry_ms),
@@ -468,6 +492,8 @@ def _attempt_from(row: AttemptRow) -> Attempt:
         reason=str(row.failure.reason),
         error=row.failure.error,
         duration=None if started is None else (row.failed_ms - started) / 1000,
+        error_type=row.error_type,
+        worker=row.worker,
     )
 
 

@@ -1,5 +1,5 @@
-"""`PartCalls`: the calls of a manager behind `queue.dlq`, `queue.limits`, `queue.schedulers` and the
-other parts of a queue. `ManagerCalls` adds those about jobs and whole queues."""
+"""`PartCalls`: the calls of a manager behind `queue.dlq`, `queue.limits`, `queue.schedulers` and
+the other parts of a queue. `ManagerCalls` adds those about jobs and whole queues."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
-from ..durations import optional_moment, shown, to_ms
+from typing_extensions import Unpack
+
+from ..durations import ms_to_moment, optional_moment, shown, to_ms
 from ..errors import ValidationError
 from ..model.limits import MAX_PER_WINDOW
 from ..model.options import (
@@ -17,7 +19,8 @@ from ..model.options import (
     checked_name,
     checked_queue_name,
 )
-from ..model.schedule import Scheduler
+from ..model.schedule import ScheduledJob, Scheduler
+from ..model.search import SearchTerms
 from ..model.settings import (
     dead_letter_filter,
     dlq_config,
@@ -35,6 +38,7 @@ from ..ops import (
 )
 from ..state import State
 from ..types import (
+    DlqCause,
     DlqConfig,
     DlqStats,
     Duration,
@@ -96,14 +100,40 @@ class PartCalls:
         retriable: bool | None = None,
         offset: int = 0,
         limit: int = 100,
+        **terms: Unpack[SearchTerms],
     ) -> list[DlqEntry]:
         """See `DeadLetterQueue.entries`."""
         checked_int(offset, "offset", 0, 1 << 40)
         checked_int(limit, "limit", 0, 1_000_000)
         now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable)
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
         jobs = self._do(dead_letters.list_dead_letters, name_of_queue(queue), wanted, offset, limit)
         return [dlq_entry(job) for job in jobs]  # type: ignore[arg-type]
+
+    def dlq_causes(
+        self,
+        queue: Any,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
+    ) -> list[DlqCause]:
+        """See `DeadLetterQueue.causes`."""
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return [
+            DlqCause(
+                name=group.name,
+                cause=group.cause,
+                count=group.count,
+                oldest=ms_to_moment(group.oldest_ms),
+                newest=ms_to_moment(group.newest_ms),
+                newest_id=group.newest_id,
+                error=group.error,
+            )
+            for group in self._do(dead_letters.dead_letter_causes, name_of_queue(queue), wanted)
+        ]
 
     def dlq_len(self, queue: Any) -> int:
         """Returns how many dead letters the queue has."""
@@ -133,11 +163,16 @@ class PartCalls:
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
+        *,
+        spread: Duration = 0,
+        **terms: Unpack[SearchTerms],
     ) -> int:
         """See `DeadLetterQueue.retry_all`."""
         now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable)
-        return self._do(dead_letters.retry_dead_letters, name_of_queue(queue), wanted)
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return self._do(
+            dead_letters.retry_dead_letters, name_of_queue(queue), wanted, to_ms(spread, "spread")
+        )
 
     def dlq_remove(self, queue: str, job: Job | str) -> bool:
         """See `DeadLetterQueue.remove`."""
@@ -161,10 +196,11 @@ class PartCalls:
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
     ) -> int:
         """See `DeadLetterQueue.purge`."""
         now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable)
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
         return self._do(dead_letters.purge_dead_letters, name_of_queue(queue), wanted)
 
     def stalls_configure(
@@ -288,8 +324,27 @@ class PartCalls:
     def scheduler_preview(self, queue: Any, schedule_id: str, n: int) -> list[datetime]:
         """See `QueueSchedulers.preview`."""
         checked_int(n, "n", 0, MAX_PREVIEW)
+        return self._do_with_scheduler(schedule.preview_schedule, queue, schedule_id, n)
+
+    def scheduler_run_now(self, queue: Any, schedule_id: str) -> Job:
+        """See `QueueSchedulers.run_now`."""
+        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)  # type: ignore[return-value]
+
+    def scheduler_pause(self, queue: Any, schedule_id: str, paused: bool) -> None:
+        """See `QueueSchedulers.pause` and `QueueSchedulers.resume`."""
+        checked_bool(paused, "paused")
+        self._do_with_scheduler(schedule.set_schedule_paused, queue, schedule_id, paused)
+
+    def scheduler_history(self, queue: Any, schedule_id: str) -> list[ScheduledJob]:
+        """See `QueueSchedulers.history`."""
+        return self._do_with_scheduler(schedule.schedule_history, queue, schedule_id)
+
+    def _do_with_scheduler(
+        self, verb: Callable[..., T | None], queue: Any, schedule_id: str, *args: Any
+    ) -> T:
+        """Runs a verb that returns `None` if there is no such scheduler."""
         name, known = name_of_queue(queue), checked_name(schedule_id, "id")
-        found = self._do(schedule.preview_schedule, name, known, n)
+        found = self._do(verb, name, known, *args)
         if found is None:
             raise ValidationError(f"queue {name!r} has no scheduler {known!r}")
         return found

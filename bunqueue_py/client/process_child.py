@@ -189,7 +189,7 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
                 error = None
     if error is None:
         error = HandlerError(text)
-    remote_of(error, RemoteError(text, tuple(stack), frozenset(classes)))
+    remote_of(error, RemoteError(text, tuple(stack), tuple(classes)))
     if undecodable is not None:
         undecodable_of(error, undecodable)
     return error

@@ -491,7 +491,7 @@ class ProcessCrew(Crew):
         text = f"the process of worker {self._name!r} died while it ran the job ({how})"
         for job in jobs:
             error = HandlerError(text)
-            remote_of(error, RemoteError(text, (), frozenset()))
+            remote_of(error, RemoteError(text, (), ()))
             self._end_failed(job, error, cause=FailureReason.WORKER_LOST)
 
     # -- runs that others end, such as `Worker.cancel` ---------------------------------------

@@ -20,8 +20,10 @@ from ..model.options import (
     checked_name,
     checked_queue_name,
 )
+from ..model.search import SearchTerms
 from ..types import (
     Deduplication,
+    DlqCause,
     DlqConfig,
     DlqStats,
     Duration,
@@ -33,7 +35,7 @@ from ..types import (
     StateName,
 )
 from .calls import ManagerCalls
-from .job import DlqEntry, Job
+from .job import DlqEntry, Job, SearchResult
 from .schedulers import QueueSchedulers
 
 
@@ -229,15 +231,31 @@ class DeadLetterQueue(QueuePart):
         retriable: bool | None = None,
         offset: int = 0,
         limit: int = 100,
+        **terms: Unpack[SearchTerms],
     ) -> list[DlqEntry]:
         """Returns a page of the dead letters with their attempts, oldest first.
 
         The filters: `reason` is a `FailureReason`. `older_than` and `newer_than` are an age or a
-        time, compared with `entered_at`. `retriable`: whether an automatic retry is planned. With a
-        filter, the call reads all dead letters of the queue.
+        time, compared with `entered_at`. `retriable`: whether an automatic retry is planned.
+        `name`, `error`, `cause` and `text`: see `Queue.find`. With a filter, the call reads all
+        dead letters of the queue.
         """
         return self._manager.dlq_entries(
-            self._queue, reason, older_than, newer_than, retriable, offset, limit
+            self._queue, reason, older_than, newer_than, retriable, offset, limit, **terms
+        )
+
+    def causes(
+        self,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
+    ) -> list[DlqCause]:
+        """Counts the dead letters that match the filters of `entries()` by their name and the class
+        of their error. The largest group comes first."""
+        return self._manager.dlq_causes(
+            self._queue, reason, older_than, newer_than, retriable, **terms
         )
 
     def stats(self) -> DlqStats:
@@ -256,10 +274,16 @@ class DeadLetterQueue(QueuePart):
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
+        *,
+        spread: Duration = 0,
+        **terms: Unpack[SearchTerms],
     ) -> int:
         """Retries all dead letters that match the filters of `entries()`, except those that
-        `retry()` would refuse. Returns how many."""
-        return self._manager.dlq_retry_all(self._queue, reason, older_than, newer_than, retriable)
+        `retry()` would refuse. Returns how many. With `spread`, they become ready one after the
+        other over that time, which spares a service that has just come back."""
+        return self._manager.dlq_retry_all(
+            self._queue, reason, older_than, newer_than, retriable, spread=spread, **terms
+        )
 
     def purge(
         self,
@@ -267,9 +291,12 @@ class DeadLetterQueue(QueuePart):
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
     ) -> int:
         """Removes all dead letters that match the filters of `entries()`. Returns how many."""
-        return self._manager.dlq_purge(self._queue, reason, older_than, newer_than, retriable)
+        return self._manager.dlq_purge(
+            self._queue, reason, older_than, newer_than, retriable, **terms
+        )
 
     def remove(self, job: Job | str) -> bool:
         """Removes one dead letter. Raises `JobNotFoundError`, `JobStateError`."""
@@ -471,6 +498,34 @@ class Queue:
             limit=limit,
             newest_first=newest_first,
             with_data=with_data,
+        )
+
+    def find(
+        self,
+        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        *,
+        offset: int = 0,
+        limit: int = 100,
+        look_at: int = 10_000,
+        **terms: Unpack[SearchTerms],
+    ) -> SearchResult:
+        """Searches the `look_at` (1 to 1,000,000) newest jobs in those states (`None`: all), and
+        returns a page of those that match all terms, newest first.
+
+        `name`: the job's name. `error`: a part of its last error. `cause`: what `dlq.causes()`
+        calls that error. `text`: a part of its id, custom id, name, last error, or of the first
+        64 KiB of its encoded data. Case does not matter for `error` and `text`.
+
+        >>> from bunqueue_py import QueueManager
+        >>> with QueueManager() as manager:
+        ...     emails = Queue("emails", manager)
+        ...     jobs = emails.add_bulk([("welcome", "Ada"), ("welcome", "Bob")])
+        ...     found = emails.find(text="ada")
+        ...     found.jobs[0].data, found.matches, found.looked_at
+        ('Ada', 1, 2)
+        """
+        return self._manager.find_jobs(
+            self._name, states, offset=offset, limit=limit, look_at=look_at, **terms
         )
 
     def iter_jobs(

@@ -7,15 +7,17 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from ..model.options import JobSpec
-from ..model.schedule import Scheduler
+from ..model.schedule import ScheduledJob, Scheduler
 from ..types import Duration
 
 if TYPE_CHECKING:
     from .calls import ManagerCalls
+    from .job import Job
 
 # defined here, since `list` is a method in the classes below
 Moments = list[datetime]
 Schedulers = list[Scheduler]
+ScheduledJobs = list[ScheduledJob]
 
 
 class QueueSchedulers:
@@ -106,6 +108,24 @@ class QueueSchedulers:
         Raises `ValidationError` if there is no such scheduler."""
         return self._manager.scheduler_preview(self._queue, id, n)
 
+    def run_now(self, id: str) -> Job:
+        """Adds the scheduler's job at once, even during a pause or while the previous one runs. Its
+        plan and its number of runs do not change. Raises like `preview` and `Queue.add`."""
+        return self._manager.scheduler_run_now(self._queue, id)
+
+    def pause(self, id: str) -> None:
+        """Has the scheduler add no jobs until `resume`. The pause outlasts restarts and `upsert`.
+        Raises like `preview`."""
+        self._manager.scheduler_pause(self._queue, id, True)
+
+    def resume(self, id: str) -> None:
+        """Ends the pause. The runs that it has left out are not made up for."""
+        self._manager.scheduler_pause(self._queue, id, False)
+
+    def history(self, id: str) -> ScheduledJobs:
+        """Returns what became of its last ten jobs, newest first. Raises like `preview`."""
+        return self._manager.scheduler_history(self._queue, id)
+
 
 class ManagerSchedulers:
     """`manager.schedulers`: the schedulers of all queues. The calls are those of
@@ -139,3 +159,19 @@ class ManagerSchedulers:
     def preview(self, queue: Any, id: str, n: int) -> Moments:
         """See `QueueSchedulers.preview`."""
         return self._manager.scheduler_preview(queue, id, n)
+
+    def run_now(self, queue: Any, id: str) -> Job:
+        """See `QueueSchedulers.run_now`."""
+        return self._manager.scheduler_run_now(queue, id)
+
+    def pause(self, queue: Any, id: str) -> None:
+        """See `QueueSchedulers.pause`."""
+        self._manager.scheduler_pause(queue, id, True)
+
+    def resume(self, queue: Any, id: str) -> None:
+        """See `QueueSchedulers.resume`."""
+        self._manager.scheduler_pause(queue, id, False)
+
+    def history(self, queue: Any, id: str) -> ScheduledJobs:
+        """See `QueueSchedulers.history`."""
+        return self._manager.scheduler_history(queue, id)

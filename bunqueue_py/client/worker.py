@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from typing_extensions import Self
 
-from ..durations import shown, timeout_to_ms, to_ms
+from ..durations import timeout_to_ms, to_ms
 from ..errors import BunqueueError, ManagerClosedError, ValidationError
 from ..model.events import DirectMailbox, LogThrottle, log
 from ..model.limits import MAX_PER_WINDOW
 from ..model.options import checked_int, checked_name
-from ..ops import control, workers
+from ..ops import control
 from ..sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
 from ..types import BatchOptions, Duration, RateLimit, Recycle
 from .calls import ManagerCalls
@@ -159,6 +159,7 @@ class Worker(Emitter[WorkerEvent]):
             queue = Queue(queue, manager)
         elif manager is not None and queue.manager is not manager:
             raise ValidationError("manager is not the one that the queue belongs to")
+        self._manager = queue.manager
         self._engine = engine = queue.manager.backend
         check_no_generator(handler, engine.serializer)
         if engine.crew_class is None and not engine.runs_threads and not engine.is_inert:
@@ -412,12 +413,7 @@ class Worker(Emitter[WorkerEvent]):
         if the handler does not return within 5 s. Raises `JobNotFoundError`, and `JobStateError`
         for a job that has not started.
         """
-        if reason is not None and not isinstance(reason, str):
-            raise ValidationError(f"reason must be text, not {shown(reason)}")
-        job_id = job.id if isinstance(job, Job) else job
-        if not isinstance(job_id, str):
-            raise ValidationError(f"job must be a Job or a job id, not {shown(job)}")
-        return self._engine.do(workers.cancel, job_id, self._queue, reason)
+        return self._manager.cancel(job, reason, self._queue)
 
     def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
         """Takes no more jobs, and waits for running handlers up to `timeout` (`None`: the worker's

@@ -79,8 +79,8 @@ def extras_parts(extras: ExtrasRow, *, every_edge: bool = False) -> dict[str, An
     parts.update(extras.unknown)
     if extras.attempts:
         parts["attempts"] = [
-            (row.attempt, row.started_ms, row.failed_ms, row.failure.reason, row.failure.error)
-            for row in extras.attempts
+            (attempt, started_ms, failed_ms, failure.reason, failure.error, error_type, worker)
+            for attempt, started_ms, failed_ms, failure, error_type, worker in extras.attempts
         ]
     if extras.links is not None:
         parent_id, on_failure, edges = extras.links
@@ -232,9 +232,12 @@ def _failure(parts: Any) -> Failure | None:
 
 
 def _attempt(parts: Any) -> AttemptRow:
-    attempt, started_ms, failed_ms, reason, error = _checked(parts, list)
+    attempt, started_ms, failed_ms, reason, error, *more = _checked(parts, list)
+    error_type, worker = map(_text_or_none, more or (None, None))  # schema 2 has neither
     failure = Failure(_reason(reason), _checked(error, str))
-    return AttemptRow(_time(attempt), _time_or_none(started_ms), _time(failed_ms), failure)
+    return AttemptRow(
+        _time(attempt), _time_or_none(started_ms), _time(failed_ms), failure, error_type, worker
+    )
 
 
 def _dead_letter(parts: Any) -> DeadLetterRow | None:

@@ -29,7 +29,7 @@ class RemoteError(NamedTuple):
 
     text: str
     stack: tuple[str, ...]
-    classes: frozenset[str]
+    classes: tuple[str, ...]
 
 
 class HandlerError(Exception):
@@ -99,6 +99,15 @@ def describe(error: BaseException | str) -> tuple[str, tuple[str, ...]]:
         message = f"(its text is not to be had: __str__ raised {type(broken).__name__})"
     text = bounded(f"{kind}: {message}" if message else kind)
     return text, _stack(error, text)
+
+
+def type_of_error(error: BaseException | str) -> str | None:
+    """Returns the full name of the exception's class; `None` for an error that is only a text."""
+    kind, remote = type(error), remote_of(error)
+    if issubclass(kind, str) or (remote is not None and not remote.classes):
+        return None
+    path = f"{kind.__module__}:{kind.__qualname__}" if remote is None else remote.classes[0]
+    return bounded(path.removeprefix("builtins:").replace(":", "."), _MAX_LINE_CHARACTERS)
 
 
 def _stack(error: BaseException | str, text: str) -> tuple[str, ...]:

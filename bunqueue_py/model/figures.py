@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from ..durations import shown
+from ..durations import optional_moment, shown
 from ..errors import ValidationError
 from ..types import JobCounts
 
@@ -66,6 +66,48 @@ class QueueStats(NamedTuple):
     paused: bool
     totals: Totals
     throughput: Throughput
+
+
+@dataclass(frozen=True)
+class QueueOverview:
+    """One queue at a glance.
+
+    `oldest_ready_age`: for how many seconds its oldest ready job has been ready; `None` if none is.
+    `paused_since`: `None` if it is not `paused`, or if its file does not say. `concurrency`: how
+    many jobs its workers can run at once; `None` in a read-only view. `completed_by_minute` and
+    `failed_by_minute`: how many jobs have ended in each of the last 60 minutes, this one last.
+    """
+
+    name: str
+    counts: JobCounts
+    oldest_ready_age: float | None
+    paused: bool
+    paused_since: datetime | None
+    concurrency: int | None
+    completed_by_minute: tuple[int, ...] = field(repr=False)
+    failed_by_minute: tuple[int, ...] = field(repr=False)
+
+    @property
+    def ready(self) -> int:
+        """How many jobs wait for a worker, or for the end of the pause."""
+        return self.counts.waiting + self.counts.prioritized + self.counts.paused
+
+
+def queue_overview(
+    name: str,
+    counts: JobCounts,
+    waited_ms: int | None,
+    paused: bool,
+    paused_ms: int | None,
+    concurrency: int | None,
+    minutes: list[int],
+) -> QueueOverview:
+    """Converts what an engine has read. `minutes` has two counts for each minute."""
+    age = None if waited_ms is None else max(0, waited_ms) / 1000
+    since = optional_moment(paused_ms) if paused else None
+    return QueueOverview(
+        name, counts, age, paused, since, concurrency, tuple(minutes[::2]), tuple(minutes[1::2])
+    )
 
 
 class StorageStats(NamedTuple):

@@ -219,7 +219,7 @@ class JobRecord:
         self.delivery = None
         self._charge(extras, charged, lost)
 
-    def revive(self, now: int, *, automatic: bool = False) -> None:
+    def revive(self, now: int, *, automatic: bool = False, delay_ms: int = 0) -> None:
         """failed or completed -> pending, with its attempts, stalls and progress reset.
 
         The history of attempts stays. `automatic`: this is an automatic retry of a dead letter,
@@ -239,7 +239,7 @@ class JobRecord:
         self.attempts_made = 0
         self.result_size = -1
         self.started_ms = None
-        self.run_at_ms = now
+        self.run_at_ms = now + delay_ms
         self.entered_ms = now
         self.key = NOWHERE
         self.state = PENDING
@@ -318,9 +318,11 @@ class JobRecord:
             extras = self.extras = extras.own_copy()
         return extras
 
-    def attempt_row(self, failure: Failure, now: int) -> AttemptRow:
+    def attempt_row(self, failure: Failure, now: int, error_type: str | None = None) -> AttemptRow:
         """Returns what the history would have of the current run if it failed now."""
-        return AttemptRow(self.attempts_made + 1, self.started_ms, now, failure)
+        owner = None if self.delivery is None else self.delivery.owner
+        worker = None if owner is None else str(owner)  # plain text, which keeps no worker alive
+        return AttemptRow(self.attempts_made + 1, self.started_ms, now, failure, error_type, worker)
 
     def _charge(self, extras: JobExtras, row: AttemptRow | None, lost: bool) -> None:
         if row is not None:
@@ -383,6 +385,8 @@ class AttemptRow(NamedTuple):
     started_ms: int | None
     failed_ms: int
     failure: Failure
+    error_type: str | None = None
+    worker: str | None = None
 
 
 @dataclass(slots=True, eq=False)

@@ -13,14 +13,23 @@ from typing import Any, NamedTuple
 
 from ..durations import ms_to_moment, optional_moment, shown, to_ms
 from ..errors import ValidationError
-from ..types import Deduplication, KeepJobs
+from ..types import Deduplication, JobState, KeepJobs
+from .checks import checked_bool, checked_int, checked_name
+from .codec import LIMIT
 from .import_path import ByPath, import_path
 from .options import JobSpec, check_known
 from .timing import Backoff, Timing, timing_from
 
 SCHEDULE_KIND = "schedule"
 PROGRESS_KIND = "schedule_run"
-"""The kinds of the two stored parts of a scheduler. Only the second changes with every run."""
+HISTORY_KIND = "schedule_jobs"
+SCHEDULE_KINDS = (SCHEDULE_KIND, PROGRESS_KIND, HISTORY_KIND)
+"""The kinds of the stored parts of a scheduler. The first does not change when it runs."""
+
+MAX_HISTORY = 10
+History = dict[str, tuple[int, JobState]]
+"""The last jobs of a scheduler by id, oldest first: when each was added, and how it had ended when
+it was deleted. The state of a job that still exists is looked up instead."""
 
 _DURATIONS = frozenset(("delay", "timeout", "ttl", "stall_timeout"))
 _UNCHANGED = frozenset(
@@ -43,9 +52,9 @@ class Scheduler:
 
     `job`: what it adds. `runs`: number of jobs that it has added. `skipped`: number of planned
     times at which it added none although a manager was open. `next_run_at`: `None` when its `limit`
-    is reached. `last_run_at`: when it added `last_job_id`. `last_planned_at`: the planned time of
-    that job. `problem`: why it cannot run, if this machine does not know its time zone or the extra
-    `cron` is not installed.
+    is reached or it is `paused`. `last_run_at`: when it added `last_job_id`. `last_planned_at`: the
+    planned time of that job. `problem`: why it cannot run, if this machine does not know its time
+    zone or the extra `cron` is not installed.
     """
 
     id: str
@@ -66,6 +75,17 @@ class Scheduler:
     last_planned_at: datetime | None
     last_job_id: str | None
     problem: str | None = None
+    paused: bool = False
+
+
+@dataclass(frozen=True)
+class ScheduledJob:
+    """A job that a scheduler has added, and what became of it. `state` outlasts a finished job that
+    was deleted; it is `unknown` for one that was removed before it finished."""
+
+    job_id: str
+    added_at: datetime
+    state: JobState
 
 
 class Definition(NamedTuple):
@@ -103,6 +123,7 @@ class Progress(NamedTuple):
     last_ms: int | None = None
     fired_ms: int | None = None
     job_id: str | None = None
+    paused: bool = False
 
 
 def schedule_name(queue: str, schedule_id: str) -> str:
@@ -139,6 +160,7 @@ def scheduler_view(
         last_planned_at=optional_moment(progress.last_ms),
         last_job_id=progress.job_id,
         problem=problem,
+        paused=progress.paused,
     )
 
 
@@ -194,7 +216,27 @@ def progress_from(body: Any) -> tuple[Progress, int, int]:
         raise ValueError("a number is not of its kind")
     if found.job_id is not None and found.job_id.__class__ is not str:
         raise ValueError("an id that is no text")
+    checked_bool(found.paused, "paused")
     return found, now, wall
+
+
+def history_from(body: Any) -> History:
+    """Reads a stored history. Damaged data raises `ValueError` or `TypeError`."""
+    return {
+        checked_name(job_id, "job_id"): (checked_int(at_ms, "time", 0, LIMIT), JobState(end))
+        for job_id, (at_ms, end) in dict(body).items()
+    }
+
+
+def history_view(history: History, state_of: Callable[[str], JobState]) -> list[ScheduledJob]:
+    """Returns what users see of a history, newest first. `state_of` looks a job up."""
+    jobs = []
+    for job_id, (at_ms, end) in reversed(history.items()):
+        state = state_of(job_id)
+        jobs.append(
+            ScheduledJob(job_id, ms_to_moment(at_ms), end if state is JobState.UNKNOWN else state)
+        )
+    return jobs
 
 
 def option_parts(options: dict[str, Any]) -> dict[str, Any]:

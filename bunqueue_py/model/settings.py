@@ -12,6 +12,7 @@ from ..errors import ValidationError
 from ..types import DlqConfig, Duration, FailureReason, StallConfig
 from .job import JobRecord
 from .options import checked_bool, checked_int
+from .search import ALL_JOBS, JobFilter, SearchTerms, job_filter
 
 MAX_DEAD_LETTERS = 1_000_000
 MAX_STALLS = 1_000_000
@@ -101,9 +102,11 @@ class DeadLetterFilter(NamedTuple):
     older_ms: int | None = None
     newer_ms: int | None = None
     retriable: bool | None = None
+    search: JobFilter = ALL_JOBS
 
     def matches(self, record: JobRecord) -> bool:
-        """Whether the filter selects this dead letter."""
+        """Whether the filter selects this dead letter, apart from `search`, for which the caller
+        should hold no lock."""
         extras = record.extras
         assert extras is not None and extras.dead_letter is not None and extras.failure is not None
         dead_letter = extras.dead_letter
@@ -122,10 +125,11 @@ ALL_DEAD_LETTERS = DeadLetterFilter()
 
 def dead_letter_filter(
     now: int,
-    reason: object = None,
-    older_than: Duration | datetime | None = None,
-    newer_than: Duration | datetime | None = None,
-    retriable: object = None,
+    reason: object,
+    older_than: Duration | datetime | None,
+    newer_than: Duration | datetime | None,
+    retriable: object,
+    terms: SearchTerms,
 ) -> DeadLetterFilter:
     """Checks the arguments of a filter. Ages are counted back from `now`."""
     if reason is not None:
@@ -139,6 +143,7 @@ def dead_letter_filter(
         _time_limit_ms(older_than, "older_than", now),
         _time_limit_ms(newer_than, "newer_than", now),
         None if retriable is None else checked_bool(retriable, "retriable"),
+        job_filter(terms),
     )
 
 

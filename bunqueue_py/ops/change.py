@@ -61,7 +61,13 @@ def refuse_retry(state: State, queue: QueueState, record: JobRecord, now: int) -
 
 
 def revive(
-    state: State, queue: QueueState, record: JobRecord, now: int, *, automatic: bool = False
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    now: int,
+    *,
+    automatic: bool = False,
+    delay_ms: int = 0,
 ) -> None:
     """Makes a finished job pending again. The shard's lock is held, and `refusal_of_retry` has
     found no reason against it. `automatic`: a retry that the queue's dead-letter settings ask for;
@@ -80,7 +86,7 @@ def revive(
     queue.counted.pop(record.id, None)
     # first, because a rebuild must find that the live job may have its key
     begin_terms(record, now)
-    record.revive(now, automatic=automatic)
+    record.revive(now, automatic=automatic, delay_ms=delay_ms)
     if aged:
         # only now, see `drop_ttl`
         queue.shard.deadlines.count_stale()

@@ -34,6 +34,7 @@ def set_paused(state: State, queue_name: str, paused: bool) -> None:
     with queue.lock, changing(state, shard):
         if queue.paused is paused:
             return
+        queue.paused_ms = state.now() if paused else None
         queue.paused = paused
         mark_queue(queue)
         if state.events.any:

@@ -6,12 +6,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 from ..errors import JobStateError
 from ..model.job import FAILED, JobRecord
 from ..model.rows import JobSnapshot
+from ..model.search import CauseCount, count_causes
 from ..model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings
 from ..shard.deadlines import DEAD_EXPIRY
 from ..shard.finished import dead_letter_info
@@ -84,11 +85,11 @@ def list_dead_letters(
             records = islice(queue.dead.records.values(), offset, offset + limit)
             return [snapshot_now(state, queue, record) for record in records]
     views: list[JobSnapshot] = []
-    for batch in _letter_batches(state, queue):
+    for batch in _letter_batches(state, queue, wanted):
         with queue.lock:
             check_gate(state, queue.shard)
             for record in batch:
-                if queue.dead.records.get(record.id) is record and wanted.matches(record):
+                if _is_wanted(queue, record, wanted):
                     offset -= 1
                     if offset < 0 and len(views) < limit:
                         views.append(snapshot_now(state, queue, record))
@@ -128,13 +129,34 @@ def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
     )
 
 
-def _letter_batches(state: State, queue: QueueState) -> Iterator[list[JobRecord]]:
-    """The current dead letters in lists of up to 256. Each may be gone when its turn comes."""
+def dead_letter_causes(state: State, queue_name: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+    """The matching dead letters by name and cause. O(dead letters), in batches."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return []
+    return count_causes(chain.from_iterable(_letter_batches(state, queue, wanted)))
+
+
+def _letter_batches(
+    state: State, queue: QueueState, wanted: DeadLetterFilter = ALL_DEAD_LETTERS
+) -> Iterator[list[JobRecord]]:
+    """The matching dead letters in lists of up to 256. Each may be gone when its turn comes."""
     with queue.lock:
         check_gate(state, queue.shard)
         records = list(queue.dead.records.values())
     for i in range(0, len(records), _LETTERS_AT_ONCE):
-        yield records[i : i + _LETTERS_AT_ONCE]
+        batch = records[i : i + _LETTERS_AT_ONCE]
+        if wanted != ALL_DEAD_LETTERS:
+            batch = [record for record in batch if wanted.search.matches(record)]
+            with queue.lock:
+                check_gate(state, queue.shard)
+                batch = [record for record in batch if _is_wanted(queue, record, wanted)]
+        yield batch
+
+
+def _is_wanted(queue: QueueState, record: JobRecord, wanted: DeadLetterFilter) -> bool:
+    return queue.dead.records.get(record.id) is record and wanted.matches(record)
 
 
 # -- by users ------------------------------------------------------------------------------------
@@ -154,28 +176,38 @@ def retry_dead_letter(state: State, job_id: str, queue_name: str) -> None:
     after_change(state, shard)
 
 
-def retry_dead_letters(state: State, queue_name: str, wanted: DeadLetterFilter) -> int:
+def retry_dead_letters(
+    state: State, queue_name: str, wanted: DeadLetterFilter, spread_ms: int
+) -> int:
     """Retries the matching dead letters that exist at the start, in batches. One that cannot be
-    retried is skipped, with an event. Returns how many were retried."""
+    retried is skipped, with an event. They become ready at even steps over `spread_ms`. Returns
+    how many were retried."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:
         return 0
-    return sum(_retry_batch(state, queue, batch, wanted) for batch in _letter_batches(state, queue))
+    batches = list(_letter_batches(state, queue, wanted))
+    total = sum(map(len, batches))
+    delays = (spread_ms * i // total for i in range(total))
+    return sum(_retry_batch(state, queue, batch, wanted, delays) for batch in batches)
 
 
 def _retry_batch(
-    state: State, queue: QueueState, batch: list[JobRecord], wanted: DeadLetterFilter
+    state: State,
+    queue: QueueState,
+    batch: list[JobRecord],
+    wanted: DeadLetterFilter,
+    delays: Iterator[int],
 ) -> int:
     retried = 0
     shard = queue.shard
     with queue.lock, changing(state, shard):
         now = state.now()
         for record in batch:
-            if queue.dead.records.get(record.id) is record and wanted.matches(record):
+            if _is_wanted(queue, record, wanted):
                 refused = refusal_of_retry(state, queue, record, now)
                 if refused is None:
-                    revive(state, queue, record, now)
+                    revive(state, queue, record, now, delay_ms=next(delays))
                     retried += 1
                 else:
                     _emit_skipped(state, queue, record, refused, now)
@@ -200,7 +232,9 @@ def purge_dead_letters(state: State, queue_name: str, wanted: DeadLetterFilter) 
     queue = state.queues.get(queue_name)
     if queue is None:
         return 0
-    gone = sum(_purge_batch(state, queue, batch, wanted) for batch in _letter_batches(state, queue))
+    gone = sum(
+        _purge_batch(state, queue, batch, wanted) for batch in _letter_batches(state, queue, wanted)
+    )
     if gone and state.events.any:
         with queue.lock:
             emit(state, queue, "cleaned", None, state.now(), {"count": gone})
@@ -214,7 +248,7 @@ def _purge_batch(
     shard = queue.shard
     with queue.lock, changing(state, shard):
         for record in batch:
-            if queue.dead.records.get(record.id) is record and wanted.matches(record):
+            if _is_wanted(queue, record, wanted):
                 delete_record(state, queue, record, remember=True)
                 gone += 1
     after_change(state, shard)

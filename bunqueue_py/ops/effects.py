@@ -13,8 +13,10 @@ from ..model.job import COMPLETED, Delivery, JobRecord
 from ..model.options import KeyTerms
 from ..model.rows import INLINE_BYTES, stored_row
 from ..model.schedule import (
+    HISTORY_KIND,
     PROGRESS_KIND,
     SCHEDULE_KIND,
+    SCHEDULE_KINDS,
     definition_body,
     progress_body,
     schedule_name,
@@ -260,6 +262,7 @@ def mark_schedule(state: State, queue: QueueState, schedule: Schedule) -> None:
         name = schedule_name(queue.name, schedule.id)
         dirty.mark_rest(SCHEDULE_KIND, name, definition_body(schedule.definition))
         mark_progress(state, queue, schedule)
+        mark_history(schedule)
 
 
 def mark_progress(state: State, queue: QueueState, schedule: Schedule) -> None:
@@ -272,11 +275,19 @@ def mark_progress(state: State, queue: QueueState, schedule: Schedule) -> None:
         )
 
 
+def mark_history(schedule: Schedule) -> None:
+    """Marks the scheduler's last jobs."""
+    dirty = schedule.queue.shard.dirty
+    if dirty is not None and schedule.history:
+        name = schedule_name(schedule.queue.name, schedule.id)
+        dirty.mark_rest(HISTORY_KIND, name, schedule.history.copy())
+
+
 def mark_schedule_gone(queue: QueueState, schedule: Schedule) -> None:
     """Marks a scheduler that is about to be deleted."""
     dirty = queue.shard.dirty
     if dirty is not None:
-        for kind in (SCHEDULE_KIND, PROGRESS_KIND):
+        for kind in SCHEDULE_KINDS:
             dirty.mark_rest(kind, schedule_name(queue.name, schedule.id), None)
 
 

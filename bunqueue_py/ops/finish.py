@@ -13,9 +13,10 @@ from ..shard.queue_state import QueueState, finished_size
 from ..shard.ready_queue import departed_key, seq_of
 from ..state import State
 from ..stores.results import Proof
+from ..types import JobState
 from .archive import file_keeps_completed, leave_to_file
 from .dependents import links_of, note_deletion, note_end, settle_met
-from .effects import cancel_reason, delete_log, emit, interrupt, mark, mark_deleted
+from .effects import cancel_reason, delete_log, emit, interrupt, mark, mark_deleted, mark_history
 from .tally import note_run, record_minute
 
 
@@ -208,6 +209,11 @@ def delete_record(
         state.results.drop(record.id)
     if state.logs.jobs and record.id in state.logs.jobs:
         delete_log(state, queue.shard, record.id)
+    if record.id in state.schedules.of_job and was in (COMPLETED, FAILED):
+        schedule = state.schedules.of_job[record.id]
+        end = JobState.COMPLETED if was == COMPLETED else JobState.FAILED
+        schedule.history[record.id] = schedule.history[record.id][0], end
+        mark_history(schedule)
     record.remove()
     if was in (PENDING, GATED, ACTIVE):
         drop_ttl(queue, record)

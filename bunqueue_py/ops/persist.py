@@ -21,7 +21,13 @@ from ..model.limits import RateWindow
 from ..model.links import put_edges, read_chunk
 from ..model.options import REPLACE, SKIP, KeyTerms, is_held
 from ..model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
-from ..model.schedule import PROGRESS_KIND, SCHEDULE_KIND
+from ..model.schedule import (
+    HISTORY_KIND,
+    PROGRESS_KIND,
+    SCHEDULE_KIND,
+    SCHEDULE_KINDS,
+    history_from,
+)
 from ..shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
 from ..shard.queue_state import QueueState, restore_group, restore_settings
 from ..shard.ready_queue import LIMIT, departed_key
@@ -42,6 +48,7 @@ from .effects import (
     mark,
     mark_group,
     mark_held_key,
+    mark_history,
     mark_new,
     mark_queue,
     read_log_line,
@@ -182,7 +189,7 @@ def restore(
     now = state.now()
     held: list[tuple[str, Any]] = []
     logs: dict[str, list[LogLine]] = {}
-    schedules: dict[str, dict[str, Any]] = {SCHEDULE_KIND: {}, PROGRESS_KIND: {}}
+    schedules: dict[str, dict[str, Any]] = {kind: {} for kind in SCHEDULE_KINDS}
     ties = StoredDependencies()
     for kind, key, body in recovered.rest:
         if kind == HELD_KEY_KIND:
@@ -484,6 +491,8 @@ def _move_moments_back(state: State, shift: int) -> None:
                 limits.cool_until_ms = max(1, limits.cool_until_ms - shift)
             if limits.window_ends_ms is not None:
                 limits.window_ends_ms = max(1, limits.window_ends_ms - shift)
+        if queue.paused_ms is not None:
+            queue.paused_ms = max(0, queue.paused_ms - shift)
         mark_queue(queue)
         for group in groups:
             mark_group(queue, group)
@@ -513,6 +522,15 @@ def _restore_schedules(
             come = found[PROGRESS_KIND].get(name)
             with queue.lock:
                 restore_schedule(state, queue, schedule_id, body, come, shift)
+    for name, body in found[HISTORY_KIND].items():
+        queue_name, _, schedule_id = name.partition("\0")
+        schedule = schedules.find(queue_name, schedule_id)
+        if schedule is not None:
+            with _skip_unreadable(HISTORY_KIND, name):
+                for job_id, (added_ms, end) in history_from(body).items():
+                    schedules.note_job(schedule, job_id, max(0, added_ms - shift), end)
+                if shift:
+                    mark_history(schedule)
 
 
 def _remember_starts(state: State, parts: dict[str, RestoredQueue], now: int) -> None:

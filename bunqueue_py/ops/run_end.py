@@ -213,14 +213,15 @@ def fail(
     unrecoverable: bool,
     work_done: bool = False,
     cause: FailureReason = FailureReason.UNKNOWN,
+    error_type: str | None = None,
 ) -> FailResult:
     """Ends a run that failed. Charges the attempt, then plans a retry or fails the job.
 
-    `text` and `stack` are stored, `error` is what a custom back-off gets. `work_done`: the handler
-    had finished, and only its result could not be used. Then even a run that was declared lost
-    fails its job while that is pending, so that the work is not done twice. `cause` is the reason
-    if the handler gave none. Raises `StorageError` with `accepted` if the job is durable, has
-    failed for good, and that could not be committed.
+    `text`, `stack` and `error_type` are stored, `error` is what a custom back-off gets.
+    `work_done`: the handler had finished, and only its result could not be used. Then even a run
+    that was declared lost fails its job while that is pending, so that the work is not done twice.
+    `cause` is the reason if the handler gave none. Raises `StorageError` with `accepted` if the job
+    is durable, has failed for good, and that could not be committed.
     """
     record = state.index.get(job_id)
     if record is None:
@@ -246,7 +247,9 @@ def fail(
                 fail_for_good(state, queue, record, failure, now)
                 decision = RetryDecision(None, reason)
             else:
-                decision = fail_run(state, queue, record, failure, wait_ms, now)
+                decision = fail_run(
+                    state, queue, record, failure, wait_ms, now, error_type=error_type
+                )
             commit = -1
             if shard.dirty is not None:
                 commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
@@ -295,12 +298,13 @@ def fail_run(
     now: int,
     *,
     lost: bool = False,
+    error_type: str | None = None,
 ) -> RetryDecision:
     """Ends the failed run of an active job: plans a retry, or fails the job for good. The shard's
     lock is held. `lost`: the run was declared lost."""
     whole = failure
     failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
-    row = record.attempt_row(failure, now)
+    row = record.attempt_row(failure, now, error_type)
     decision = decide_retry(record, row, wait_ms, now, lost=lost)
     if decision.retry_at_ms is None:
         whole = whole._replace(reason=decision.reason)

@@ -22,11 +22,14 @@ from ..errors import (
 )
 from ..model.job import ACTIVE, JobRecord
 from ..model.options import ONLY_NAMES, AnyTerms, JobSpec, KeyTerms, Options, PerJobOptions
+from ..model.rows import JobSnapshot
 from ..model.schedule import (
     Definition,
     Progress,
+    ScheduledJob,
     Scheduler,
     definition_from,
+    history_view,
     option_parts,
     options_of,
     planned_moments,
@@ -39,8 +42,17 @@ from ..shard.ready_queue import departed_key
 from ..state import State
 from ..storage.base import longest_in_json
 from ..stores.schedules import Schedule, Staged, Template
-from .admit import admit, group_full_error
-from .effects import arm_schedule, emit, mark_new, mark_progress, mark_schedule, mark_schedule_gone
+from ..types import JobState
+from .admit import NOTHING, admission_error, admit, group_full_error
+from .effects import (
+    arm_schedule,
+    emit,
+    mark_history,
+    mark_new,
+    mark_progress,
+    mark_schedule,
+    mark_schedule_gone,
+)
 from .push import encode, ensure_queue
 from .sections import (
     after_change,
@@ -132,8 +144,13 @@ def _next_progress(state: State, schedule: Schedule | None, definition: Definiti
         progress = progress._replace(planned_ms=planned, resume_ms=first.resume_ms)
     elif progress.planned_ms is None:
         progress = progress._replace(planned_ms=timing.next_ms(now))
-    if definition.limit is not None and progress.runs >= definition.limit:
-        progress = progress._replace(planned_ms=None, resume_ms=None)
+    return _unless_stopped(definition, progress)
+
+
+def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
+    """The progress, without a next run if the scheduler is paused or has reached its limit."""
+    if progress.paused or (definition.limit is not None and progress.runs >= definition.limit):
+        return progress._replace(planned_ms=None, resume_ms=None)
     return progress
 
 
@@ -164,6 +181,79 @@ def remove_schedule(state: State, queue_name: str, schedule_id: str) -> bool:
         state.schedules.remove(schedule)
     wait_for_writer(state)
     return True
+
+
+def set_schedule_paused(
+    state: State, queue_name: str, schedule_id: str, paused: bool
+) -> bool | None:
+    """Pauses the scheduler, or has it go on from now. Returns whether that changed anything; `None`
+    if there is no such scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    queue: QueueState = schedule.queue
+    with queue.lock, changing(state, queue.shard):
+        if schedule.gone:
+            return None
+        if schedule.progress.paused is paused:
+            return False
+        timing, planned = schedule.definition.timing, None
+        if not paused:
+            planned = timing.next_ms(state.wall() if timing.by_wall else state.now())
+        progress = schedule.progress._replace(paused=paused, planned_ms=planned)
+        schedule.progress = _unless_stopped(schedule.definition, progress)
+        mark_progress(state, queue, schedule)
+        arm_schedule(state, schedule, schedule.progress.planned_ms)
+    after_change(state, queue.shard)
+    return True
+
+
+def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> JobSnapshot | None:
+    """Adds the scheduler's job outside its plan, and waits until that is on disk. Returns `None` if
+    there is no such scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    if state.storage is not None:
+        refuse_push(state, durable=True)
+    queue: QueueState = schedule.queue
+    with queue.lock, changing(state, queue.shard):
+        if schedule.gone:
+            return None
+        now = state.now()
+        record, own = _scheduled_record(state.new_id(), schedule)
+        refused = None if own is None else admission_error(state, queue, record, own, now, NOTHING)
+        if refused is not None:
+            raise refused
+        found, job_state = admit(state, queue, record, own, now)
+        if found is record:
+            state.schedules.note_job(schedule, record.id, now)
+            mark_history(schedule)
+        job = state.snapshot(found, job_state, found is not record)
+        commit = 0 if state.storage is None else state.storage.next_commit
+    after_change(state, queue.shard, commit, job._id)
+    return job
+
+
+def schedule_history(state: State, queue_name: str, schedule_id: str) -> list[ScheduledJob] | None:
+    """The scheduler's last jobs, newest first; `None` if there is no such scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    queue: QueueState = schedule.queue
+
+    def state_of(job_id: str) -> JobState:
+        record = state.index.get(job_id)
+        if record is None:
+            return JobState.WAITING if job_id == schedule.staged else JobState.UNKNOWN
+        return queue.state_of(record, state.now(), state.wall())
+
+    with queue.lock:
+        check_gate(state, queue.shard)
+        return history_view(schedule.history, state_of)
 
 
 def get_schedule(state: State, queue_name: str, schedule_id: str) -> Scheduler | None:
@@ -301,7 +391,7 @@ def _replan(state: State, schedule: Schedule) -> None:
         return  # it cannot run here
     with queue.lock:
         check_gate(state, queue.shard)
-        if schedule.gone or not schedule.definition.timing.by_wall:
+        if schedule.gone or schedule.progress.paused or not schedule.definition.timing.by_wall:
             return
         schedule.progress = schedule.progress._replace(planned_ms=planned, resume_ms=None)
         mark_progress(state, queue, schedule)
@@ -415,9 +505,14 @@ def _add_job(
     """Adds one job, or skips it for `reason`, and updates the progress. Returns the next planned
     time."""
     definition, queue = schedule.definition, schedule.queue
-    _, _, runs, skipped, _, _, last_id = schedule.progress
-    if reason is None and definition.prevent_overlap and _is_live(state, schedule, last_id):
-        reason = "overlap"
+    _, _, runs, skipped, _, _, last_id, _ = schedule.progress
+    if reason is None and definition.prevent_overlap:
+        # another one if it was added by hand
+        newest_id = next(reversed(schedule.history), last_id)
+        if _is_live(state, schedule, last_id) or (
+            newest_id != last_id and _is_live(state, schedule, newest_id)
+        ):
+            reason = "overlap"
     record, own = _scheduled_record(state.new_id(), schedule)
     if reason is None and own is not None:
         reason = _reason_to_skip(queue, record, own, now)
@@ -431,12 +526,16 @@ def _add_job(
     runs += 1
     if definition.limit is not None and runs >= definition.limit:
         next_ms = None
+    state.schedules.note_job(schedule, record.id, now)
     if state.storage is None:
         _emit_schedule_event(state, schedule, "cron_fired", planned_ms, now, record.id)
         admit(state, queue, record, own, now)
     else:
         _stage(state, schedule, record, own, planned_ms, now)
-    schedule.progress = _tuple(Progress, (next_ms, None, runs, skipped, planned_ms, now, record.id))
+        mark_history(schedule)
+    schedule.progress = _tuple(
+        Progress, (next_ms, None, runs, skipped, planned_ms, now, record.id, False)
+    )
     return next_ms
 
 

@@ -65,6 +65,7 @@ class QueueState:
         "lock",
         "name",
         "paused",
+        "paused_ms",
         "ready",
         "seq",
         "shard",
@@ -81,6 +82,8 @@ class QueueState:
         self.shard = shard
         self.lock = shard.lock
         self.paused = False
+        #: when it was last paused; older files do not say
+        self.paused_ms: int | None = None
         self.seq = 0
         #: `clear` does not reset it, because listings under way (`pages.py`) compare with it
         self.arrivals = Arrivals()
@@ -417,8 +420,16 @@ class QueueState:
         """Counts the jobs by the states that users see. O(log n); moves nothing."""
         return JobCounts(*self.by_state(now, wall))
 
-    def by_state(self, now: int, wall: int) -> tuple[int, int, int, int, int, int, int, int]:
-        """The fields of `counts` as a plain tuple, in the same order."""
+    def count_listed(self, states: Sequence[JobState], now: int, wall: int) -> int:
+        """The length of the `listing` of those states."""
+        counts = JobCounts(*self.by_state(now, wall, as_listed=True))
+        return sum(getattr(counts, state.name.lower()) for state in states)
+
+    def by_state(
+        self, now: int, wall: int, as_listed: bool = False
+    ) -> tuple[int, int, int, int, int, int, int, int]:
+        """The fields of `counts` as a plain tuple, in the same order. `as_listed`: ready jobs count
+        as such during a pause, too."""
         ready, groups = self.ready, self.groups
         waiting = len(ready)
         prioritized = ready.heap_high
@@ -435,7 +446,7 @@ class QueueState:
                 waiting, prioritized = waiting + plain, prioritized + high
                 delayed += len(index.members) - plain - high
         paused = 0
-        if self.paused:
+        if self.paused and not as_listed:
             paused, waiting, prioritized = waiting + prioritized, 0, 0
         return (
             waiting,
@@ -583,6 +594,8 @@ def settings_body(queue: QueueState) -> _Parts | None:
     body: _Parts = {}
     if queue.paused:
         body["paused"] = True
+        if queue.paused_ms is not None:
+            body["paused_at"] = queue.paused_ms
     if queue.limits is not None:
         body["limits"] = _limits_parts(queue.limits)
     if queue.stalls != StallSettings():
@@ -608,7 +621,8 @@ def restore_settings(queue: QueueState, body: _Parts) -> None:
     limits = _limits(body["limits"]) if "limits" in body else None
     stalls = _stalls(*body["stalls"]) if "stalls" in body else queue.stalls
     dlq = _dlq(*body["dlq"]) if "dlq" in body else queue.dead.settings
-    queue.paused, queue.limits = paused, limits
+    paused_ms = _checked_time(body["paused_at"], "paused_at") if "paused_at" in body else None
+    queue.paused, queue.paused_ms, queue.limits = paused, paused_ms, limits
     queue.stalls, queue.dead.settings = stalls, dlq
 
 

@@ -587,6 +587,11 @@ class ReadyQueue:
         streams += [lane.live(newest_first=newest_first) for lane in lanes if len(lane)]
         return streams
 
+    def first_entered(self) -> list[int]:
+        """When the first record of each of those iterators became ready."""
+        streams = self.entered(prioritized=True) + self.entered(prioritized=False)
+        return [next(stream).entered_ms for stream in streams]
+
     # -- listings that continue later --------------------------------------------------------
 
     def lanes_by_sign(self) -> tuple[Lane, ...]:

@@ -131,6 +131,13 @@ class Tally:
         self._count(minutes, totals)
         return _points(kind, self.hour, minutes)
 
+    def recent_hours(self, totals: Totals, now: int) -> dict[int, list[int]]:
+        """The counts that `last_hour` needs, by the number of their hour."""
+        hours = {h: unpacked(self.closed[h]) for h in last_two_hours(now) if h in self.closed}
+        hours[self.hour] = minutes = list(self.minutes)
+        self._count(minutes, totals)
+        return hours
+
     @staticmethod
     def points_of(kind: int, hour: int, text: str) -> list[tuple[int, int]]:
         """Returns (start in ms, count) of each minute in which jobs ended, for an hour that is
@@ -142,6 +149,18 @@ class Tally:
         assert len(self.minutes) in (0, 2 * _MINUTES), "an open hour"
         assert all(n >= 0 for n in self.minutes), "a negative count"
         assert self.hour not in self.closed, "an hour both open and over"
+
+
+def last_two_hours(now: int) -> tuple[int, int]:
+    """The numbers of the previous and the current hour."""
+    return now // _HOUR_MS - 1, now // _HOUR_MS
+
+
+def last_hour(hours: dict[int, list[int]], now: int) -> list[int]:
+    """Returns the two counts of each of the last 60 minutes, those of the current one last."""
+    before, current = [hours.get(hour) or [0] * (2 * _MINUTES) for hour in last_two_hours(now)]
+    end = 2 * (now // MINUTE_MS % _MINUTES + 1)
+    return before[end:] + current[:end]
 
 
 def _points(kind: int, hour: int, minutes: list[int]) -> list[tuple[int, int]]:

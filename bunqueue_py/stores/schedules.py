@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, NamedTuple
 
 from ..model.options import AnyTerms, Options, PerJobOptions
-from ..model.schedule import Definition, Progress
+from ..model.schedule import MAX_HISTORY, Definition, History, Progress
 from ..sync import LEAF, make_lock
+from ..types import JobState
 
 SWEEP_AT = 64
 """An index with fewer stale entries than this is not swept."""
@@ -50,6 +51,7 @@ class Schedule:
     armed_by_wall: bool = False
     gone: bool = False
     staged: str | None = None
+    history: History = field(default_factory=dict)
 
 
 class Staged(NamedTuple):
@@ -170,6 +172,8 @@ class Schedules:
         self._members: dict[int, Schedule] = {}
         self._next_number = 0
         self.of_queue: dict[str, dict[str, Schedule]] = {}
+        #: by the id of each job in a history, its scheduler
+        self.of_job: dict[str, Schedule] = {}
         self.offset_ms = offset_ms
         self.staged: deque[Staged] = deque()
         self.asked = False
@@ -209,6 +213,20 @@ class Schedules:
             del self.of_queue[name][schedule.id]
             if not self.of_queue[name]:
                 del self.of_queue[name]
+        for job_id in schedule.history:
+            self.of_job.pop(job_id, None)
+
+    def note_job(
+        self, schedule: Schedule, job_id: str, at_ms: int, end: JobState = JobState.UNKNOWN
+    ) -> None:
+        """Adds a job to the scheduler's history, under the lock of its shard."""
+        history = schedule.history
+        history[job_id] = at_ms, end
+        self.of_job[job_id] = schedule
+        if len(history) > MAX_HISTORY:
+            oldest = next(iter(history))
+            self.of_job.pop(oldest, None)
+            del history[oldest]
 
     def arm(self, schedule: Schedule, at_ms: int | None) -> int | None:
         """Sets when the scheduler fires next, by the clock of its timing (`None`: never). Returns

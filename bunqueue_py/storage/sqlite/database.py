@@ -42,7 +42,9 @@ _log = logging.getLogger("bunqueue_py.storage")
 APPLICATION_ID = 0x62717079
 """The letters "bqpy"."""
 
-VERSION = 2
+VERSION = 3
+READABLE = range(2, VERSION + 1)
+"""The versions whose rows can be read as they are, without a migration."""
 
 # A table has columns only for what is searched for or sorted by. Everything else about a job is one
 # JSON text.
@@ -87,7 +89,15 @@ def _add_dependencies(connection: Connection) -> None:
     changes, but releases that only know version 1 would report such rows as damaged."""
 
 
-MIGRATIONS: tuple[tuple[int, MigrationStep], ...] = ((2, _add_dependencies),)
+def _add_attempt_details(connection: Connection) -> None:
+    """Attempts name their exception and worker, and schedulers can be paused. No table changes,
+    but releases that only know version 2 would report such rows as damaged."""
+
+
+MIGRATIONS: tuple[tuple[int, MigrationStep], ...] = (
+    (2, _add_dependencies),
+    (3, _add_attempt_details),
+)
 """(version, function that brings the file there from the version before), without gaps, newest
 last. All steps run in one transaction, so a step neither begins nor ends one. Never change a step
 that was released."""
@@ -301,7 +311,7 @@ def _check_content(connection: Connection, found: Header, path: str, newest: int
         return None
     check_header(found, path, newest)
     missing = missing_tables(connection)
-    if missing and found.version == VERSION:
+    if missing and found.version in READABLE:
         raise StorageCorruptError(
             f"{shown(path)} is damaged: it has no table {', '.join(missing)}. Open a backup of it"
         )

@@ -70,13 +70,15 @@ def verify(path: str, now_ms: int, decode: Callable[[StoredRow], object]) -> Rep
     A damaged file is reported; one that cannot be read, or is not ours, raises `StorageError`. The
     owner may use the file meanwhile, but cannot shorten its log.
     """
+
+    def check(connection: Connection) -> tuple[int, list[str], JobCounts | None]:
+        return check_database(connection, path), *_find_problems(connection, path, now_ms, decode)
+
     try:
-        problems, jobs = read_transaction(
-            path, lambda connection: _find_problems(connection, path, now_ms, decode)
-        )
+        found, problems, jobs = read_transaction(path, check)
     except StorageCorruptError as error:
         problems, jobs = [str(error)], None
-    version = None if jobs is None else database.VERSION
+    version = None if jobs is None else found
     log_size = _file_size(path + "-wal")
     return Report(not problems, tuple(problems), jobs, _file_size(path), log_size, version)
 
@@ -84,7 +86,6 @@ def verify(path: str, now_ms: int, decode: Callable[[StoredRow], object]) -> Rep
 def _find_problems(
     connection: Connection, path: str, now_ms: int, decode: Callable[[StoredRow], object]
 ) -> tuple[list[str], JobCounts | None]:
-    check_database(connection, path)
     problems: list[str] = []
     jobs = None
     try:

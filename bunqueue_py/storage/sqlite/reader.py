@@ -93,17 +93,18 @@ class Reader:
         return f"Reader({self.path!r})"
 
 
-def check_database(connection: Connection, path: str) -> None:
-    """Raises `StorageError` unless it is a bunqueue_py database of the current version."""
+def check_database(connection: Connection, path: str) -> int:
+    """Returns the version of the database. Raises `StorageError` if its rows cannot be read."""
     found = read_header(connection)
     if found.blank:
         raise StorageError(f"{shown(path)} is empty: no manager has opened it yet")
     database.check_header(found, path)
-    if found.version < database.VERSION:
+    if found.version not in database.READABLE:
         raise StorageError(
             f"{shown(path)} has schema version {found.version}, and this release reads version "
             f"{database.VERSION}: open it with a QueueManager once, which migrates it"
         )
+    return found.version
 
 
 def count_jobs(
@@ -124,6 +125,16 @@ def count_jobs(
         queue: JobCounts(**{name: n or 0 for name, n in zip(names, sums, strict=True)})
         for queue, *sums in rows
     }
+
+
+def oldest_ready(connection: Connection, now_ms: int) -> dict[str, int]:
+    """Returns, by queue, since when its oldest ready job has been ready. Reads the whole table."""
+    rows = connection.execute(
+        f"SELECT queue, MIN({_ENTERED}) FROM jobs WHERE state = {PENDING} AND run_at <= :now "
+        "AND typeof(entered) = 'integer' GROUP BY queue",
+        {"now": now_ms},
+    )
+    return dict(rows.fetchall())
 
 
 def count_priorities(connection: Connection, queue: str) -> dict[int, int]:
@@ -149,6 +160,26 @@ def jobs_with_text(connection: Connection, queue: str, text: str) -> Iterator[St
     return connection.execute(
         f"{_SELECT} WHERE queue = ? AND instr(meta, ?) ORDER BY id DESC", (queue, to_json(text))
     )
+
+
+def linked_jobs(connection: Connection, look_at: int) -> tuple[list[StoredRow], int]:
+    """Returns those of the newest `look_at` jobs that may be part of a flow, newest first and
+    without payloads, and the number of all jobs."""
+    rows = connection.execute(
+        f"SELECT * FROM ({_SELECT} ORDER BY id DESC LIMIT ?) WHERE instr(meta, ?) ORDER BY id DESC",
+        (look_at, '"links":'),
+    ).fetchall()
+    return rows, connection.execute("SELECT COUNT(*) FROM jobs").fetchone()[0]
+
+
+def start_of_payload(connection: Connection, job_id: str, size: int) -> bytes:
+    """Returns the first `size` bytes of a job's payload."""
+    (data,) = connection.execute(
+        "SELECT substr(COALESCE((SELECT data FROM payloads WHERE id = :id), "
+        "(SELECT data FROM jobs WHERE id = :id)), 1, :size)",
+        {"id": job_id, "size": size},
+    ).fetchone()
+    return data if isinstance(data, bytes) else b""
 
 
 def failed_jobs(connection: Connection, queue: str) -> Iterator[StoredRow]:
@@ -220,6 +251,13 @@ def list_rest_of(connection: Connection, kind: str, owner: str) -> list[tuple[An
     return connection.execute(
         "SELECT key, body FROM rest WHERE kind = ? AND key > ? AND key < ? ORDER BY key",
         (kind, bindable(f"{owner}\0"), bindable(f"{owner}\1")),
+    ).fetchall()
+
+
+def find_rest(connection: Connection, kind: str, key: str) -> list[tuple[Any, Any]]:
+    """Like `list_rest`, but only the row with that key."""
+    return connection.execute(
+        "SELECT key, body FROM rest WHERE kind = ? AND key = ?", (kind, bindable(key))
     ).fetchall()
 
 

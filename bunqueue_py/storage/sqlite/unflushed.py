@@ -250,7 +250,7 @@ def _read_file(path: str, database_path: str) -> tuple[dict[str, Any], list[list
     # A file beside the database is its own, even if both were moved here from another folder.
     if is_other and path != database_path + SUFFIX:
         return None
-    if version != database.VERSION:
+    if version not in database.READABLE:
         raise StorageError(
             f"{shown(path)} holds changes for schema version {shown(version)}: open the database "
             "once with the release that wrote them. Nothing has been changed"

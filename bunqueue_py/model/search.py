@@ -1,0 +1,129 @@
+"""Looking through jobs: the filter of a search, dead letters by cause, and the roots of flows.
+Engines supply the records, from memory or from a file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from json.encoder import encode_basestring
+from typing import NamedTuple
+
+from typing_extensions import TypedDict
+
+from ..durations import shown
+from ..errors import ValidationError
+from .job import JobRecord
+
+SEARCHED_BYTES = 65_536
+"""How much of a job's data is searched for a text."""
+
+
+class SearchTerms(TypedDict, total=False):
+    """What to look for. A job must match all terms that are given.
+
+    `name`: its name. `error`: a part of its last error. `cause`: what `dlq.causes()` calls that
+    error. `text`: a part of its id, custom id, name, last error, or of the first 64 KiB of its
+    encoded data. Case does not matter for `error` and `text`.
+    """
+
+    name: str | None
+    error: str | None
+    cause: str | None
+    text: str | None
+
+
+class JobFilter(NamedTuple):
+    """Checked `SearchTerms`, with `error` and `text` case-folded."""
+
+    name: str | None = None
+    error: str | None = None
+    cause: str | None = None
+    text: str | None = None
+
+    def matches(self, record: JobRecord) -> bool:
+        """Whether the job has all terms. Needs no lock, and may take too long to hold one."""
+        if self.name is not None and record.name != self.name:
+            return False
+        if self.cause is not None and cause_of(record) != self.cause:
+            return False
+        failure = None if record.extras is None else record.extras.failure
+        error = "" if failure is None else failure.error
+        if self.error is not None and self.error not in error.casefold():
+            return False
+        text = self.text
+        if text is None:
+            return True
+        if text in f"{record.id}\n{record.custom_id or ''}\n{record.name}\n{error}".casefold():
+            return True
+        # not decoded: the owner of a shared file may not have the application's classes
+        data = record.data[:SEARCHED_BYTES].decode(errors="replace").casefold()
+        return text in data or encode_basestring(text)[1:-1] in data
+
+
+ALL_JOBS = JobFilter()
+
+
+def job_filter(terms: SearchTerms) -> JobFilter:
+    """Checks the terms. An empty one is refused: it would have `purge` delete everything."""
+    checked = {}
+    for term, value in terms.items():
+        if term not in JobFilter._fields:
+            raise TypeError(f"{term!r} is no filter; text filters: {', '.join(JobFilter._fields)}")
+        if value is not None:
+            if not isinstance(value, str) or not value:
+                raise ValidationError(f"{term} must be text that is not empty, not {shown(value)}")
+            checked[term] = value.casefold() if term in ("error", "text") else value
+    return JobFilter(**checked)
+
+
+def cause_of(record: JobRecord) -> str | None:
+    """The class of the job's last error, or its `FailureReason` if that was no exception."""
+    extras = record.extras
+    failure = None if extras is None else extras.failure
+    if extras is None or failure is None:
+        return None
+    # a job may fail outside a run, after attempts that failed for other reasons
+    if extras.attempts and extras.attempts[-1].failure.error == failure.error:
+        return extras.attempts[-1].error_type or str(failure.reason)
+    return str(failure.reason)
+
+
+@dataclass
+class CauseCount:
+    """Dead letters of one name and cause. `error` is that of the newest."""
+
+    name: str
+    cause: str
+    oldest_ms: int
+    count: int = 0
+    newest_ms: int = 0
+    newest_id: str = ""
+    error: str = ""
+
+
+def count_causes(records: Iterable[JobRecord]) -> list[CauseCount]:
+    """Groups dead letters, which come oldest first. Returns the largest group first."""
+    groups: dict[tuple[str, str], CauseCount] = {}
+    for record in records:
+        cause, failure = cause_of(record), None if record.extras is None else record.extras.failure
+        if cause is None or failure is None:
+            continue  # retried just now
+        group = groups.get((record.name, cause))
+        if group is None:
+            group = groups[record.name, cause] = CauseCount(record.name, cause, record.entered_ms)
+        group.count += 1
+        group.newest_ms, group.newest_id, group.error = record.entered_ms, record.id, failure.error
+    return sorted(groups.values(), key=lambda group: -group.count)
+
+
+def flow_roots(records: Iterable[JobRecord]) -> list[JobRecord]:
+    """The jobs that wait or have waited for others, and for which none of the given jobs does."""
+    tops = []
+    awaited: set[str] = set()
+    for record in records:
+        links = None if record.extras is None else record.extras.links
+        if links is not None:
+            awaited.update(links.edges)
+            if links.parent_id is None and links.edges:
+                tops.append(record)
+    return [record for record in tops if record.id not in awaited]
