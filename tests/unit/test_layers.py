@@ -29,7 +29,7 @@ PACKAGE = "bunqueue_py"
 # bunqueue_py, with two exceptions: the foundation is several modules, and client is two rooms. Its
 # front (calls, engine, job, listeners, schedulers) is what managers are made of and runs the verbs;
 # the other modules use the engine only through that one.
-FOUNDATION = frozenset("errors types durations serializers _json_tags clock sync".split())
+FOUNDATION = frozenset("errors types display durations serializers _json_tags clock sync".split())
 # with the package's __init__, which runs before either of the two rooms
 CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "part_calls", "schedulers"})
 NOUNS = frozenset({"shard", "stores", "storage"})  # do not know each other
@@ -66,6 +66,8 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     # default_manager is used by `Queue("emails")` without a manager; all others follow the rule.
     # The verbs of ops are what workers have their engine do.
     "client": frozenset({"foundation", "model", "ops", "client-front", "default_manager"}),
+    "cli": BELOW_CLIENT | {"client"},
+    "__main__": frozenset({"cli"}),
     "front door": BELOW_CLIENT | {"client"},
     "testing": BELOW_CLIENT | {"client", "front door"},  # everything; nothing imports it
 }

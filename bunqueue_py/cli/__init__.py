@@ -1,0 +1,143 @@
+"""The command `bunqueue-py`: its arguments, and which error becomes which exit code."""
+
+from __future__ import annotations
+
+import io
+import logging
+import re
+import sys
+from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace
+from collections.abc import Callable, Sequence
+from typing import NoReturn
+
+from ..default_manager import DATA_PATH
+from ..display import visible
+from ..errors import BunqueueError, SerializationError, StorageError, ValidationError
+from . import commands
+from .output import NO, UNAVAILABLE, WRONG_USE, say
+
+INTERRUPTED = 130
+_SECONDS = {"": 1, "s": 1, "m": 60, "h": 3_600, "d": 86_400}
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Runs one command, and returns its exit code."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(errors="backslashreplace")
+    given = _parser().parse_args(arguments, Namespace(at=None, json=False, serializer=None))
+    # what a manager warns of, such as the owner's other settings, is meant for applications
+    log = logging.getLogger("bunqueue_py.share")
+    level = log.level
+    log.setLevel(logging.ERROR)
+    try:
+        code: int = given.command(given)
+        return code
+    except KeyboardInterrupt:
+        return INTERRUPTED
+    except BunqueueError as error:
+        say(f"bunqueue-py: {error}")
+        if isinstance(error, (ValidationError, SerializationError)):
+            return WRONG_USE
+        return UNAVAILABLE if isinstance(error, StorageError) else NO
+    finally:
+        log.setLevel(level)
+
+
+class _Parser(ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        super().error(visible(message))
+
+
+def _seconds(text: str) -> float:
+    found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([smhd]?)", text)
+    if found is None:
+        raise ArgumentTypeError(f"{text!r} is no time: give seconds, or such as 10m, 2h or 7d")
+    return float(found[1]) * _SECONDS[found[2]]
+
+
+def _number(text: str) -> int:
+    if not re.fullmatch(r"\d{1,9}", text):
+        raise ArgumentTypeError(f"{text!r} is no number from 0 up")
+    return int(text)
+
+
+def _parser() -> ArgumentParser:
+    # without defaults, so that these may stand before or after the command
+    common = _Parser(add_help=False, argument_default=SUPPRESS)
+    common.add_argument("--at", metavar="FILE", help=f"the queues' file; by default ${DATA_PATH}")
+    common.add_argument("--json", action="store_true", help="print JSON")
+    common.add_argument(
+        "--serializer", metavar="MODULE:NAME", help="the application's serializer, if it has one"
+    )
+    parser = _Parser(
+        prog="bunqueue-py",
+        description="Look at the queues in a file, and steer them.",
+        epilog="Exit codes: 0 done, 1 the answer is no, 2 wrong use, 3 the queue cannot be had.",
+        parents=[common],
+    )
+    choices = parser.add_subparsers(required=True, metavar="COMMAND")
+
+    def command(name: str, run: Callable[[Namespace], int], text: str) -> Callable[..., object]:
+        made = choices.add_parser(name, help=text, description=text, parents=[common])
+        made.set_defaults(command=run)
+        return made.add_argument
+
+    def filters(option: Callable[..., object]) -> None:
+        option("--name", help="only jobs of this name")
+        option("--error", metavar="TEXT", help="only jobs with this text in their last error")
+        option("--find", metavar="TEXT", help="only jobs with this text in id, name, error or data")
+
+    def selection(option: Callable[..., object]) -> None:
+        option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
+        option("--all", metavar="QUEUE", help="all jobs of this queue that the filters find")
+        filters(option)
+        option("--older-than", **time, help="only jobs that have been in their state this long")
+        option("--yes", "-y", action="store_true", help="do not ask")
+
+    time = {"type": _seconds, "metavar": "TIME"}
+    job_help = "an id, or QUEUE/CUSTOM-ID"
+
+    option = command("status", commands.show_status, "show one line for each queue")
+    option("queues", nargs="*", metavar="QUEUE")
+    option("--watch", action="store_true", help="show it again every 2 seconds, until Ctrl-C")
+    option("--max-wait", **time, help="exit with 1 if a job has waited longer for a worker")
+    option("--max-failed", type=_number, metavar="N", help="exit with 1 above N dead letters")
+
+    option = command("jobs", commands.show_jobs, "list the jobs of a queue, newest first")
+    option("queue", metavar="QUEUE")
+    option("--state", choices=commands.STATES, metavar="STATE", help="%(choices)s")
+    filters(option)
+    option("--limit", type=_number, default=20, metavar="N", help="how many to show (20)")
+    option(
+        "--look-at", type=_number, default=10_000, metavar="N", help="how many to search (10000)"
+    )
+
+    option = command("job", commands.show_job, "show one job with its attempts, log and data")
+    option("job", metavar="JOB", help=job_help)
+
+    option = command("add", commands.add_job, "add a job, and print its id")
+    option("queue", metavar="QUEUE")
+    option("name", metavar="NAME")
+    option("data", nargs="?", default="null", metavar="JSON", help="its data; - reads stdin")
+    option("--delay", **time, help="run it no earlier than after this time")
+    option("--priority", type=int, metavar="N", help="higher ones run first")
+    option("--attempts", type=_number, metavar="N", help="how many runs it may have")
+    option("--custom-id", metavar="ID", help="add nothing while a job with this id is unfinished")
+    option("--wait", action="store_true", help="wait for the job, and print its result instead")
+    option("--timeout", **time, help="how long to wait at most")
+
+    option = command("retry", commands.retry_jobs, "run finished jobs or dead letters again")
+    selection(option)
+    option("--one", action="store_true", help="only the newest, to see whether it works now")
+    option("--spread", **time, help="start them one after the other over this time")
+
+    option = command("remove", commands.remove_jobs, "delete jobs")
+    selection(option)
+    states = [state for state in commands.STATES if state != "active"]
+    option("--state", choices=states, metavar="STATE", help="with --all: %(choices)s")
+
+    option = command("pause", commands.pause_queues, "start no more jobs; running ones go on")
+    option("queues", nargs="+", metavar="QUEUE")
+    option = command("resume", commands.resume_queues, "end a pause")
+    option("queues", nargs="+", metavar="QUEUE")
+    return parser

@@ -1,0 +1,125 @@
+"""What the command prints: data on stdout, words on stderr. All text is escaped here."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from collections.abc import Container, Sequence
+from typing import Any, TextIO
+from unicodedata import combining, east_asian_width
+
+from ..display import as_json_value, visible
+from ..errors import ValidationError
+
+DONE, NO, WRONG_USE, UNAVAILABLE = range(4)
+"""The exit codes."""
+
+_GAP = "  "
+_SHORTEST_CUT = 12
+_BOLD, _RED = 1, 31
+
+
+class Alert(str):
+    """A cell of a table that deserves attention."""
+
+
+def _print_to(stream: TextIO, text: str) -> bool:
+    """Returns False if the reader has gone, as `head` does. The command goes on: it may have
+    changes to finish, and its exit code still counts."""
+    try:
+        stream.write(text)
+        stream.flush()
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+        return False
+    return True
+
+
+def say(text: str, end: str = "\n") -> None:
+    """Prints words for people."""
+    _print_to(sys.stderr, visible(text) + end)
+
+
+def print_lines(lines: Sequence[str]) -> None:
+    """Prints lines of data."""
+    _print_to(sys.stdout, "".join(f"{visible(line)}\n" for line in lines))
+
+
+def print_json(value: Any) -> bool:
+    """Prints one line of JSON, in ASCII. Returns whether it has a reader."""
+    return _print_to(sys.stdout, json.dumps(as_json_value(value)) + "\n")
+
+
+def print_table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str]) -> bool:
+    """Prints aligned columns, those named in `right` flush right. For a narrow terminal the last
+    column is cut, or each row becomes a block. Returns whether the table has a reader."""
+    table = [head, *([type(cell)(visible(cell)) for cell in row] for row in rows)]
+    widths = [max(map(_width, column)) for column in zip(*table, strict=True)]
+    if sys.stdout.isatty():
+        columns = shutil.get_terminal_size().columns
+        left = columns - sum(width + len(_GAP) for width in widths[:-1])
+        if left < min(widths[-1], _SHORTEST_CUT):
+            return _print_to(sys.stdout, "".join(_block(head, row, columns) for row in table[1:]))
+        widths[-1] = min(widths[-1], left)
+    lines = []
+    for row in table:
+        cells = []
+        for title, cell, width in zip(head, row, widths, strict=True):
+            text = _cut(cell, width)
+            space = " " * (width - _width(text))
+            if row is head or isinstance(cell, Alert):
+                text = _coloured(text, _BOLD if row is head else _RED)
+            cells.append(space + text if title in right else text + space)
+        lines.append(_GAP.join(cells).rstrip() + "\n")
+    return _print_to(sys.stdout, "".join(lines))
+
+
+def _block(head: Sequence[str], row: Sequence[str], columns: int) -> str:
+    width = max(map(len, head))
+    lines = [_coloured(row[0], _BOLD)]
+    for title, cell in zip(head[1:], row[1:], strict=True):
+        if cell:
+            lines.append(_cut(f"{_GAP}{title:{width}}{_GAP}{cell}", columns))
+    return "\n".join(lines) + "\n"
+
+
+def _width(text: str) -> int:
+    if text.isascii():
+        return len(text)
+    return sum(0 if combining(c) else 2 if east_asian_width(c) in "WF" else 1 for c in text)
+
+
+def _cut(text: str, width: int) -> str:
+    if _width(text) <= width:
+        return text
+    text = text[:width]
+    while text and _width(text) > width - 3:
+        text = text[:-1]
+    return text + "..."
+
+
+def _is_screen() -> bool:
+    return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+
+
+def _coloured(text: str, code: int) -> str:
+    return f"\x1b[{code}m{text}\x1b[0m" if _is_screen() and not os.environ.get("NO_COLOR") else text
+
+
+def clear_screen() -> None:
+    """Clears the terminal, if there is one."""
+    if _is_screen():
+        _print_to(sys.stdout, "\x1b[H\x1b[2J")
+
+
+def confirm(question: str) -> bool:
+    """Asks on the terminal. Raises `ValidationError` if there is none."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise ValidationError("nothing was changed: there is no terminal to ask on, so add --yes")
+    say(f"{question} [y/N]", end=" ")
+    agreed = sys.stdin.readline().strip().lower() in ("y", "yes")
+    if not agreed:
+        say("nothing was changed")
+    return agreed

@@ -1,0 +1,81 @@
+"""Values as people read them, for the command line and the dashboard."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import fields, is_dataclass
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+from uuid import UUID
+
+HIDDEN = "(hidden)"
+MAX_DEPTH = 100
+
+_UNSAFE = re.compile(
+    r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"
+)
+_UNITS = ((86_400, "d", 3_600, "h"), (3_600, "h", 60, "m"), (60, "m", 1, "s"))
+
+
+def visible(text: str) -> str:
+    """Escapes control characters and marks of direction, which could steer a terminal or reorder
+    the text around them."""
+    return _UNSAFE.sub(lambda found: ascii(found[0])[1:-1], text)
+
+
+def visible_lines(text: str) -> str:
+    """Like `visible`, but keeps line breaks."""
+    return "\n".join(map(visible, text.split("\n")))
+
+
+def time_span(seconds: float) -> str:
+    """Returns a duration in one or two units.
+
+    >>> time_span(0.21), time_span(21), time_span(600), time_span(7950)
+    ('0.2 s', '21 s', '10 m', '2 h 12 m')
+    """
+    whole = round(seconds)
+    for size, unit, part_size, part_unit in _UNITS:
+        if whole >= size:
+            part = whole % size // part_size
+            return f"{whole // size:,} {unit}" + (f" {part} {part_unit}" if part else "")
+    return f"{max(0, seconds):.1f} s" if whole < 10 else f"{whole} s"
+
+
+def counted(number: int, noun: str) -> str:
+    """Returns "1 job" or "1,200 jobs"."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def as_json_value(value: Any, hides: Callable[[str], object] | None = None, depth: int = 0) -> Any:
+    """Converts decoded data to what strict JSON can hold. The values of keys and fields for which
+    `hides` is true are replaced."""
+    if isinstance(value, Enum):
+        value = value.value
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value)
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, (bytes, Decimal, UUID)):
+        return str(value)
+    if is_dataclass(value):
+        value = {field.name: getattr(value, field.name, None) for field in fields(value)}
+    elif hasattr(value, "_asdict"):
+        value = value._asdict()
+    if isinstance(value, Mapping) and depth < MAX_DEPTH:
+        return {
+            str(key): HIDDEN if hides and hides(str(key)) else as_json_value(part, hides, depth + 1)
+            for key, part in value.items()
+        }
+    if isinstance(value, (list, tuple, set, frozenset)) and depth < MAX_DEPTH:
+        return [as_json_value(part, hides, depth + 1) for part in value]
+    # its repr may show what is to be hidden
+    return f"<{type(value).__name__}>" if hides else repr(value)

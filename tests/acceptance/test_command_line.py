@@ -1,0 +1,124 @@
+"""The command as a program: the transcripts of its page, terminals, pipes and signals."""
+
+import os
+import re
+import signal
+import struct
+import subprocess
+import sys
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager, Worker
+from tests.acceptance.test_docs import ROOT, blocks_of
+from tests.threads.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.slow
+fcntl, termios = pytest.importorskip("fcntl"), pytest.importorskip("termios")
+COMMAND = [sys.executable, "-m", "bunqueue_py"]
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("BUNQUEUE_DATA_PATH", "jobs.db")
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    monkeypatch.setenv("TERM", "xterm")
+    for name in ("NO_COLOR", "COLUMNS"):
+        monkeypatch.delenv(name, raising=False)
+
+
+@pytest.fixture
+def dead_letter():
+    with QueueManager("jobs.db") as manager:
+        manager.push("q", name="請求書" * 3)
+        manager.fail(manager.pull("q"), "a long story " * 20, unrecoverable=True)
+
+
+@contextmanager
+def running(*command, **options):
+    with subprocess.Popen(command, env=dict(os.environ), **options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def lasting_lines(text):
+    """Without ids and times, and in no order: stdout and stderr may overtake each other."""
+    text = re.sub(r"\S*shop.py|[0-9a-f-]{36}|[\d-]{10} [\d:]{8}|[\d.]+ [sm]\b( \d+ s)?", "*", text)
+    return sorted(" ".join(line.split()) for line in text.splitlines())
+
+
+def test_the_transcripts_of_the_page_hold_beside_a_running_program():
+    program, *transcripts = blocks_of((ROOT / "docs/command_line.md").read_text(encoding="utf-8"))
+    Path("shop.py").write_text(program.code)
+    steps = [step for block in transcripts for step in re.split(r"(?m)^\$ ", block.code)[1:]]
+    assert len(steps) > 10
+    with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
+        with QueueManager("jobs.db", share="join") as manager:
+            until(lambda: manager.counts().failed == 3, "the payouts have failed")
+        for step in steps:
+            line, _, expected = step.partition("\n")
+            assert lasting_lines(subprocess.getoutput(line)) == lasting_lines(expected), line
+
+
+def on_terminal(*arguments, columns=120, typed=b""):
+    ours, theirs = os.openpty()
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", 24, columns, 0, 0))
+    with running(*COMMAND, *arguments, stdin=theirs, stdout=theirs) as process:
+        os.close(theirs)
+        os.write(ours, typed)
+        shown = b""
+        with suppress(OSError), open(ours, "rb", buffering=0) as screen:
+            while part := screen.read(4096):
+                shown += part
+        return process.wait(TIMEOUT), shown.decode()
+
+
+def test_a_terminal_gets_colour_and_lines_that_fit(dead_letter, monkeypatch):
+    assert "\x1b[31m" in on_terminal("status")[1]
+    monkeypatch.setenv("NO_COLOR", "1")
+    for arguments, columns in [(["status"], 40), (["jobs", "q"], 40), (["jobs", "q"], 100)]:
+        _, shown = on_terminal(*arguments, columns=columns)
+        assert "\x1b" not in shown
+        assert re.search("dead|[0-9a-f-]{36}", shown)
+        assert max(map(len, shown.replace("請求書", "......").splitlines())) <= columns
+
+
+def test_a_terminal_is_asked(dead_letter):
+    for typed, code, dead in [(b"\n", 1, 1), (b"y\n", 0, 0)]:
+        assert on_terminal("retry", "--all", "q", typed=typed)[0] == code
+        assert QueueManager.open_readonly("jobs.db").counts().failed == dead
+
+
+@pytest.mark.parametrize("end", ["Ctrl-C", "closed pipe"])
+def test_watching_ends_quietly(dead_letter, end):
+    # a shell has programs in the background ignore Ctrl-C, and children inherit that
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    with running(
+        *COMMAND, "status", "--watch", stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    ) as process:
+        signal.signal(signal.SIGINT, before)
+        assert process.stdout.readline().startswith(b"queue")
+        if end == "Ctrl-C":
+            process.send_signal(signal.SIGINT)
+        else:
+            process.stdout.close()
+        assert process.wait(TIMEOUT) == 0
+        assert not re.search(b"Traceback|Error", process.stderr.read())
+
+
+def test_a_service_that_starts_during_a_command_joins_it_and_takes_over(dead_letter):
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with running(*COMMAND, "add", "q", "double", "21", "--wait", **pipes) as process:
+        assert b"no worker" in process.stderr.readline()
+        with QueueManager("jobs.db", share=True) as manager:
+            assert manager.health().owner == process.pid
+            queue = Queue("q", manager)
+            with Worker(queue, lambda job: job.data * 2):
+                assert process.communicate(timeout=TIMEOUT)[0] == b"42\n"
+                assert queue.add("double", 1).result(TIMEOUT) == 2
+                assert manager.health().owner == os.getpid()

@@ -1,0 +1,192 @@
+"""The commands, called in this process: answers, exit codes and bad input."""
+
+import io
+import json
+import os
+import sqlite3
+from contextlib import closing
+from datetime import datetime, timezone
+
+import pytest
+
+from bunqueue_py import ManagerConfig, PickleSerializer, Queue, QueueManager, Worker
+from bunqueue_py.cli import main
+from bunqueue_py.testing import VirtualClock
+
+PICKLE = PickleSerializer(allow_unsafe=True)
+
+
+@pytest.fixture
+def run(path, capsys, monkeypatch):
+    def run(*arguments, stdin=b""):
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin)))
+        try:
+            code = main(["--at", str(path), *arguments])
+        except SystemExit as exit:
+            code = exit.code
+        return code, *capsys.readouterr()
+
+    return run
+
+
+@pytest.fixture
+def dead(path):
+    """The ids of three dead letters, in a file that no process has open."""
+    with QueueManager(path) as manager:
+        ids = []
+        for error in (TimeoutError("a"), TimeoutError("b"), KeyError("c")):
+            ids.append(manager.push("q", {"iban": "secret"}, attempts=1).id)
+            manager.fail(manager.pull("q"), error)
+    return ids
+
+
+def states(path, ids):
+    return [QueueManager.open_readonly(path).get_state(job_id) for job_id in ids]
+
+
+def files(path):
+    return {file.name: file.read_bytes() for file in path.parent.iterdir()}
+
+
+def test_without_a_file_both_ways_to_name_one_are_given(capsys):
+    assert main(["status"]) == 2
+    assert "--at FILE, or set BUNQUEUE_DATA_PATH" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("kind", ["none", "empty", "text", "foreign", "damaged"])
+def test_a_file_that_cannot_be_used_stays_as_it_is(run, path, kind):
+    if kind == "foreign":
+        with closing(sqlite3.connect(path)) as connection:
+            connection.execute("CREATE TABLE orders (id)")
+    elif kind == "damaged":
+        QueueManager(path).close()
+        path.write_bytes(path.read_bytes()[:200] + b"\xff" * 30_000)
+    elif kind != "none":
+        path.write_text("" if kind == "empty" else "dear diary " * 100)
+    before = files(path)
+    for arguments in (["status"], ["add", "q", "a"]):
+        code, out, err = run(*arguments)
+        assert (code, out, err.count("\n")) == (3, "", 1)
+    assert files(path) == before
+
+
+def test_reading_writes_nothing_and_only_one_job_shows_its_data(run, path, dead):
+    before = files(path)
+    for form in ([], ["--json"]):
+        for arguments in (["status"], ["jobs", "q", "--find", "secret"], ["job", dead[0]]):
+            code, out, _ = run(*arguments, *form)
+            assert (code, "secret" in out, "\x1b" in out) == (0, arguments[0] == "job", False)
+    assert json.loads(out)["attempts"][0]["error_type"] == "TimeoutError"
+    assert files(path) == before
+
+
+@pytest.mark.slow
+def test_an_owner_without_share_is_named_and_its_file_is_read(run, path, dead):
+    with QueueManager(path):
+        assert json.loads(run("status", "--json")[1])[0]["dead"] == 3
+        code, _, err = run("pause", "q")
+    assert (code, str(os.getpid()) in err, "without share" in err) == (3, True, True)
+
+
+def test_an_owner_that_shares_is_joined(run, path):
+    with QueueManager(path, share=True) as manager:
+        with Worker(Queue("q", manager), lambda job: 8 // job.data, concurrency=3):
+            assert json.loads(run("status", "--json")[1])[0]["concurrency"] == 3
+            assert run("add", "q", "a", "2", "--wait") == (0, "4\n", "")
+            assert run("add", "q", "a", "0", "--wait", "--attempts", "1")[0] == 1
+        assert run("add", "q", "a", "--wait", "--timeout", "0", "--priority", "4")[0] == 1
+        assert manager.pull("q").priority == 4
+
+
+def test_bounds_make_status_a_health_check(run, path):
+    long_ago = VirtualClock(datetime(2020, 1, 1, tzinfo=timezone.utc))
+    with QueueManager(path, clock=long_ago, background=False) as manager:
+        manager.push("late")
+        manager.push("paused")
+        manager.pause("paused")
+        manager.push("broken").discard()
+    assert run("status", "--max-wait", "1h")[0] == 1
+    assert run("status", "paused", "broken", "--max-wait", "1h", "--max-failed", "1")[0] == 0
+    assert run("status", "--max-failed", "0")[0] == 1
+
+
+def test_retry_all_says_how_many_and_needs_a_yes(run, path, dead):
+    code, _, err = run("retry", "--all", "q", "--error", "Timeout")
+    assert (code, "2 dead letters" in err, "--yes" in err) == (2, True, True)
+    assert run("retry", "--all", "q", "--older-than", "1h", "--yes")[0] == 1
+    assert run("retry", "--all", "q", "--error", "Timeout", "--one")[0] == 0
+    assert states(path, dead) == ["failed", "waiting", "failed"]
+    assert run("retry", "--all", "q", "--spread", "1d", "-y", "--json")[1] == '{"retried": 2}\n'
+    assert states(path, dead) == ["waiting", "waiting", "delayed"]
+
+
+def test_remove_takes_what_a_filter_finds_or_ids_from_stdin(run, path, dead):
+    assert run("remove", "--all", "q", "--state", "failed", "--error", "Key", "--yes")[0] == 0
+    code, _, err = run("remove", "-", stdin=f"nonsense\r\n\r\n{dead[0]}\r\n".encode())
+    assert (code, "nonsense" in err) == (1, True)
+    assert states(path, dead) == ["unknown", "failed", "unknown"]
+
+
+@pytest.mark.parametrize(
+    ("code", "arguments"),
+    [
+        *((1, ["job", text]) for text in ("x", "", "/", "q/x", "\udcff", "x" * 100_000)),
+        *((1, [command, "typo"]) for command in ("status", "jobs", "pause", "retry")),
+        *((2, ["add", "q", "a", data]) for data in ("{a}", "", "NaN", "[" * 100_000, "-")),
+        (2, ["add", "no queue", "a"]),
+        (2, ["add", "q", "a", "--delay", "soon"]),
+        (2, ["retry"]),
+        (2, ["retry", "x", "--error", "a"]),
+        (2, ["remove", "--all", "q", "--yes"]),
+        (2, ["remove", "--all", "q", "--state", "failed", "--error", "", "--yes"]),
+        (2, ["status", "--serializer", "nowhere:at_all"]),
+    ],
+)
+def test_bad_input_gets_a_sentence_and_changes_nothing(run, path, dead, code, arguments):
+    found, out, err = run(*arguments, stdin=b"\xff\x00\xfe")
+    assert (found, out) == (code, "")
+    assert 0 < len(err) < 1_000
+    counts = QueueManager.open_readonly(path).counts()
+    assert counts.total == counts.failed == 3
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_data_is_read_from_stdin(run, path, dead, encoding):
+    _, out, _ = run("add", "q", "a", "-", stdin='"Åda"\r\n'.encode(encoding))
+    assert QueueManager.open_readonly(path).get_job(out.strip()).data == "Åda"
+
+
+def test_text_cannot_steer_the_terminal(run, path):
+    text = "a\x1b[2J\u202e\x9b\u200fb"
+    with QueueManager(path) as manager:
+        job = manager.push("q", text, name=text, attempts=1)
+        held = manager.pull("q", owner=text)
+        held.log(text)
+        manager.fail(held, ValueError(text))
+    for arguments in (
+        ["jobs", "q"],
+        ["job", job.id],
+        ["retry", "--all", "q"],
+        ["status", "-" + text],
+    ):
+        shown = "".join(run(*arguments)[1:])
+        assert r"\u202e" in shown
+        assert shown.replace("\n", "").isprintable()
+
+
+def test_a_file_of_another_serializer_is_decoded_only_on_request(run, path):
+    with QueueManager(path, config=ManagerConfig(serializer=PICKLE)) as manager:
+        job = manager.push("q", "hello")
+    code, out, err = run("job", job.id)
+    assert (code, "hello" in out, "--serializer" in err) == (0, False, True)
+    assert (run("pause", "q")[0], run("add", "q", "a")[0]) == (0, 2)
+    assert "hello" in run("job", job.id, "--serializer", f"{__name__}:PICKLE")[1]
+
+
+@pytest.mark.slow
+def test_a_command_deletes_no_jobs_that_the_application_keeps(run, path):
+    with QueueManager(path, config=ManagerConfig(keep_completed=None)) as manager:
+        manager.push_batch("q", [("a", None)] * 51_000)
+        manager.ack_batch([(job, None, None) for job in manager.pull_batch("q", 51_000)])
+    assert run("pause", "q")[0] == 0
+    assert QueueManager.open_readonly(path).counts().completed == 51_000
