@@ -25,7 +25,7 @@ from bunqueue_py import (
     ManagerConfig,
     QueueManager,
 )
-from bunqueue_py.ops import finish, persist
+from bunqueue_py.ops import persist
 from bunqueue_py.shard import tally
 from bunqueue_py.shard.dirty import Dirty
 from bunqueue_py.storage.sqlite.commits import Committer
@@ -113,7 +113,6 @@ def inject(journal: Journal, killer: Killer) -> None:
     for name in methods:
         point = "swap" if name == "move_to" else "mark"
         setattr(Dirty, name, _around(killer, point, getattr(Dirty, name)))
-    finish.mark_completed = _around(killer, "mark", finish.mark_completed)
 
     commit = Committer.commit
 

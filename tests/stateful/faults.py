@@ -63,8 +63,8 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a run that would overlap comes in",
         "ops/schedule.py",
-        r"definition\.prevent_overlap and _is_live",
-        "False and _is_live",
+        r"and definition\.prevent_overlap:",
+        "and False:",
         SCHEDULES,
     ),
     Mutation(

@@ -123,23 +123,23 @@ def test_jobs_deleted_before_the_next_write_are_never_written(
     assert on_disk(manager, path) == NOTHING
 
 
-@pytest.mark.parametrize("inside", ["mark_new", "mark_completed"])
+@pytest.mark.parametrize("inside", ["add", "set_result"])
 def test_changes_of_an_interrupted_call_reach_the_disk(
     manager: QueueManager, path: Path, inside: str
 ) -> None:
     """The exception lands between the change in memory and its mark for the storage."""
 
     def interrupt(frame: FrameType, event: str, _: object) -> None:
-        if frame.f_code.co_name == inside:
+        if frame.f_code.co_name == inside and frame.f_code.co_filename.endswith("dirty.py"):
             raise KeyboardInterrupt
 
-    if inside == "mark_completed":
+    if inside == "set_result":
         manager.push("q", LONG)
         manager.flush()
     with pytest.raises(KeyboardInterrupt):
         try:
             sys.settrace(interrupt)
-            completed(manager, LONG) if inside == "mark_completed" else manager.push("q", LONG)
+            completed(manager, LONG) if inside == "set_result" else manager.push("q", LONG)
         finally:
             sys.settrace(None)
     check(manager)
@@ -147,5 +147,5 @@ def test_changes_of_an_interrupted_call_reach_the_disk(
     with QueueManager.open_readonly(path) as view:
         job = next(view.iter_jobs("q"))
         assert job.data == LONG
-        if inside == "mark_completed":
+        if inside == "set_result":
             assert view.get_result(job.id) == LONG

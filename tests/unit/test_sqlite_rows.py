@@ -213,8 +213,8 @@ def test_all_other_fields_are_in_the_meta_column() -> None:
         {
             "anchored": True,
             "attempts": [
-                [1, None, 1050, "timeout", "too slow"],
-                [2, 1100, 1200, "timeout", "too slow"],
+                [1, None, 1050, "timeout", "too slow", None, None],
+                [2, 1100, 1200, "timeout", "too slow", None, None],
             ],
             "retries": 3,
             "failure": ["timeout", "too slow", ["line 1", "line 2"]],
