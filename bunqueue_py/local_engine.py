@@ -343,8 +343,8 @@ class LocalEngine:
     def __repr__(self) -> str:
         storage = self.state.storage
         where = "in memory" if storage is None else f"on {storage!r}"
-        joined = self.joined()
-        return f"{where}, shared with {len(joined)} processes" if joined else where
+        joined = ", ".join(map(str, self.joined()))
+        return f"{where}, owned by process {os.getpid()}, joined by {joined}" if joined else where
 
     # -- calls -------------------------------------------------------------------------------
 

@@ -152,10 +152,12 @@ class QueueManager(ManagerCalls):
         try:
             engine.open()
             if self._sharing is not None:
-                self._sharing.opened(engine)
+                self._sharing.opened()
             self._at_exit = AtExit(self)
         except BaseException:
             # Ctrl-C: the caller gets no manager that it could close
+            if self._sharing is not None:
+                self._sharing.abort_open()
             engine.abort_open()
             raise
 
@@ -170,9 +172,6 @@ class QueueManager(ManagerCalls):
         **options: Any,
     ) -> LocalEngine:
         return LocalEngine(self, config, clock, ids, storage, threaded=threaded, **options)
-
-    def _is_closing(self) -> bool:
-        return self._closed is not None
 
     def _start_anew(self, engine: JoinedEngine) -> None:
         """In a forked child: goes on with that engine. The workers, listeners and threads of the
@@ -252,6 +251,8 @@ class QueueManager(ManagerCalls):
             if self._closed is None:
                 self._closed = threading.Event()
             closed = self._closed
+        if first and self._sharing is not None:
+            self._sharing.begin_to_close()
         # a process that shares its file may have taken it over just now
         engine = self._engine
         now = engine.clock.timeline_ms
@@ -281,9 +282,7 @@ class QueueManager(ManagerCalls):
             raise
         finally:
             try:
-                if self._sharing is not None:
-                    self._sharing.close()
-                ended, problem = engine.close(deadline)
+                ended, problem = (self._sharing or engine).close(deadline)
                 ended = self.events._wait_for_ended(deadline) and ended
             finally:
                 if not engine.storage_is_open:

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-import logging
 import threading
-from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from math import inf
 from typing import Any, Protocol
 
 from ..client.job import Job
-from ..errors import ManagerClosedError, StorageError
-from ..sync import LEAF, make_lock, spawn, wait_for_event
-from .channel import Disconnected, OwnerSilent
+from ..errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
+from ..ops.workers import release
+from ..sync import LEAF, make_lock, spawn
+from .channel import Connection, Disconnected, OwnerSilent
 from .codec import Codec
+from .server import name_of
 from .takeover import Run
 
-_log = logging.getLogger("bunqueue_py.share")
+_LOOK_S = 0.02
+_NO_OWNER = "its owner has ended, and no other has opened it with share=True"
 
 Packed = tuple[list[Any], list[bytes]]
 """A message as `Codec.pack` makes it."""
@@ -25,29 +29,40 @@ class Link(Protocol):
     """The way to an owner. `told` is what that says of itself."""
 
     told: dict[str, Any]
+    has_ended: bool
 
-    def call(self, message: Packed, *, waits: bool) -> Packed:
+    def call(self, message: Packed, *, waits: float) -> Packed:
         """Sends a message and returns the reply. Raises `Disconnected` if the owner has ended, and
-        `OwnerSilent` if it does not answer in time, unless the call `waits` for something."""
+        `OwnerSilent` if it does not answer in time, beyond the seconds that the call `waits`."""
 
     def close(self) -> None:
         """Ends it in good order."""
 
     def disown(self) -> None:
-        """In a forked child: closes the child's copies."""
+        """Ends it without a word to the owner."""
+
+
+class _Cancelled(Exception):
+    """The caller no longer waits for jobs."""
 
 
 class KeptCall:
     """A call that changes something, kept until that is on disk. `runs`: those that it ends."""
 
-    __slots__ = ("commit", "message", "reply", "runs")
+    __slots__ = ("adds", "commit", "link", "message", "overdue", "reply", "runs")
 
-    def __init__(self, message: list[Any]) -> None:
+    def __init__(self, message: Packed, *, adds: bool) -> None:
+        self.adds = adds
+        #: packed at once: the application may change its objects when the call has returned
         self.message = message
         self.runs: list[Run] = []
         self.reply: tuple[bool, Any] | None = None
-        #: the number of the commit that will have it, once that is known
-        self.commit: int | None = None
+        #: to the last owner that it was sent to
+        self.link: Link | None = None
+        #: that owner's commit that will have it; `None` if it waits for the end of a takeover
+        self.commit: float | None = inf
+        #: where the reply of an owner that stands still will come
+        self.overdue: tuple[Link, Connection] | None = None
 
 
 class OwnerCalls:
@@ -64,13 +79,23 @@ class OwnerCalls:
         self._timeout_s = timeout_s
         self._lock = make_lock("calls to the owner", LEAF)
         self._link: Link | None = None
+        self._ended: Link | None = None
         self._finding = False
         self._finder: threading.Thread | None = None
         self._found = threading.Event()
-        self._kept: deque[KeptCall] = deque()
+        #: held while a new owner is told of workers and listeners
+        self._introducing = threading.Lock()
+        self._kept: dict[KeptCall, None] = {}
+        #: the latest owner, its last commit, and the one that has the calls that had to wait
+        self._owner: str | None = None
+        self._committed: float = 0
+        self._settled: float = inf
+        #: why the latest owner could not be joined, or the file not be opened
+        self.problem: str | None = None
         #: by token; what has not begun when the owner ends is the next one's to hand out
         self._runs: dict[str, Run] = {}
-        self._unstarted: dict[str, Run] = {}
+        #: with the owner that must hear of their start, if it must
+        self._unstarted: dict[str, tuple[Run, Link | None]] = {}
         self.closed = False
         #: called with each new link, once everything was repeated. What it asks must go there: the
         #: thread that looks for owners cannot wait for another one
@@ -83,85 +108,131 @@ class OwnerCalls:
         """The link to the owner, if there is one now."""
         return self._link
 
-    def _await_link(self) -> Link:
+    def _await_link(self, cancelled: Callable[[], bool] = bool) -> Link:
         """Returns the link, or waits until an owner is found."""
+        waited = 0.0
         while True:
             link = self._link
-            if link is not None:
-                return link
+            if cancelled():
+                raise _Cancelled
             if self.closed:
                 raise ManagerClosedError("this manager is closed; open a new QueueManager")
-            self._start_finding()
-            if not wait_for_event(self._found, self._timeout_s):
+            if link is not None:
+                return link
+            if waited >= self._timeout_s:
                 raise OwnerSilent(
-                    "no process owns the shared file: its owner has ended, and no other has opened "
-                    f"it with share=True within {self._timeout_s:g} s"
+                    self.problem
+                    or f"no process owns the shared file: {_NO_OWNER} within {self._timeout_s:g} s"
                 )
+            self._start_finding()
+            self._found.wait(_LOOK_S)
+            waited += _LOOK_S
 
     def _start_finding(self) -> None:
         with self._lock:
             if self._finding or self._link is not None or self.closed:
                 return
             self._finding = True
-        self._finder = spawn("share-finder", self._look)
+            self._finder = spawn("share-finder", self._look)
 
     def _look(self) -> None:
-        failed = False
         while True:
-            try:
-                self._find()
-            except Exception:
-                _log.exception("the next owner of a shared file was not found")
-                failed = True
+            ended, self._ended = self._ended, None
+            if ended is not None:
+                ended.disown()
+            self._find()
             with self._lock:
                 # the owner that was found may have ended since
-                if self._link is not None or self.closed or failed:
+                if self._link is not None or self.closed:
                     self._finding = False
                     return
 
-    def use(self, link: Link, *, introduce: bool = True) -> None:
+    def use(self, link: Link) -> None:
         """Goes on with that owner: tells it what it cannot know, then lets calls go to it. Raises
-        `Disconnected` if it has ended meanwhile. `introduce`: whether `on_new_owner` is called."""
-        with self._lock:
-            self._unstarted.clear()
-            kept = list(self._kept)
-            runs = [*self._runs.values(), *(run for call in kept for run in call.runs)]
-        self._ask(link, "adopt", runs)
-        for call in kept:
-            call.reply = self._repeat(link, call)
-        self._ask(link, "reported")
-        if introduce:
-            self.on_new_owner(link)
+        `Disconnected` if it has ended meanwhile."""
         self.codec.max_timeline = link.told["max_timeline"]
         with self._lock:
-            self._link = link
-            self._found.set()
+            is_awaited = self._owner is not None
+            self._owner, self._committed, self._settled = link.told["id"], 0, inf
+            self._unstarted.clear()
+            kept = list(self._kept)
+            for call in kept:
+                call.link, call.commit = link, inf
+            runs = [*(run for call in kept for run in call.runs), *self._runs.values()]
+        self.ask(link, "adopt", runs)
+        for call in kept:
+            self._repeat(link, call)
+        with self._introducing:
+            self.on_new_owner(link)
+            # a newcomer must not be taken for one of those that the new owner waits for
+            if is_awaited:
+                self.ask(link, "reported")
+            with self._lock:
+                self._link, self.problem = link, None
+                self._found.set()
+        if self.closed:
+            self.close()
+        elif link.has_ended:
+            self.lost(link)
+
+    def _repeat(self, link: Link, call: KeptCall) -> None:
+        """Repeats what the new owner must know before it hands out jobs. A call that stays without
+        a reply is sent by its caller after the takeover."""
+        (_, *values), blobs = call.message
+        if call.reply is not None:
+            self._note_reply(link, call, link.call((["redo", *values], blobs), waits=inf))
+        elif call.adds or call.runs:
+            with suppress(ValidationError):  # too long
+                reply = link.call((["repeat", *values], blobs), waits=inf)
+                done, _, *commit = self.codec.unpack(*reply)
+                if done or commit:
+                    self._note_reply(link, call, reply)
 
     def lost(self, link: Link | None) -> None:
         """That owner has ended: looks for the next."""
         with self._lock:
             if link is None or self._link is not link:
                 return
-            self._link = None
+            self._link, self._ended = None, link
             self._found.clear()
-        link.disown()
         self._start_finding()
 
-    def close(self, *, in_order: bool = True) -> None:
+    def flush(self, seconds: float | None) -> None:
+        """Waits until all kept calls are on disk, through a takeover if there is one. Raises
+        `StorageError` if they are not in time."""
+        left = self._timeout_s if seconds is None else seconds
+        while self._kept:
+            link = self._link
+            try:
+                if link is not None:
+                    commit = self._ask(link, "flush", round(left * 1000))
+                    self.committed(link.told["id"], commit)
+            except Disconnected:
+                self.lost(link)
+            except OwnerSilent as error:
+                self.problem, left = str(error), 0
+            if not self._kept:
+                return
+            left -= _LOOK_S
+            if left <= 0:
+                raise StorageError(
+                    f"{len(self._kept):,} of the last calls may not be in the shared file: "
+                    f"{self.problem or _NO_OWNER}"
+                )
+            threading.Event().wait(_LOOK_S)
+
+    def close(self) -> None:
         """Ends the link. Later calls raise `ManagerClosedError`."""
         with self._lock:
             self.closed = True
-            link, self._link = self._link, None
+            link, self._link = self._link or self._ended, None
             self._found.set()
         if link is not None:
-            if in_order:
-                link.close()
-            else:
-                link.disown()
+            link.close()
 
     def join(self, seconds: float | None) -> bool:
-        """Waits until no thread looks for an owner: it may just have opened the file, and closes it
-        again then. Returns whether it has ended."""
+        """Waits until no thread looks for an owner: it may just be opening the file. Returns
+        whether it has ended."""
         finder = self._finder
         if finder is None or finder is threading.current_thread():
             return True
@@ -170,23 +241,63 @@ class OwnerCalls:
 
     # -- runs --------------------------------------------------------------------------------
 
-    def claim(self, *values: Any, runs_of: Callable[[list[Job]], list[Run]], begun: bool) -> Any:
+    def claim(
+        self,
+        *values: Any,
+        runs_of: Callable[[list[Job]], list[Run]],
+        begun: bool,
+        waits: float,
+        cancelled: Callable[[], bool],
+    ) -> list[Job]:
         """Claims jobs and remembers their runs for the next owner. Unless all have `begun`, only
         the first has."""
+        while True:
+            try:
+                link = self._await_link(cancelled)
+                jobs, depend, is_heard = self._ask(link, "claim", *values, waits=waits)
+                runs = runs_of(jobs)
+                started = runs if begun else runs[:1]
+                with self._lock:
+                    if self._link is not link:
+                        continue  # the next owner has not heard of them, and hands them out
+                    self._runs.update((run.token, run) for run in started)
+                    for run in runs[len(started) :]:
+                        self._unstarted[run.token] = run, link if is_heard else None
+                if not depend or self._await_dependencies(link, started):
+                    return list(jobs)
+            except _Cancelled:
+                return []
+            except Disconnected:
+                self.lost(link)
+            except OwnerSilent as error:
+                raise StorageError(str(error)) from None
 
-        def note(jobs: list[Job]) -> None:
-            for i, run in enumerate(runs_of(jobs)):
-                (self._runs if begun or not i else self._unstarted)[run.token] = run
-
-        return self.read("claim", *values, waits=True, note=note)
+    def _await_dependencies(self, link: Link, runs: list[Run]) -> bool:
+        """Waits until the file says that the dependencies of those runs have ended, or the next
+        owner could not adopt them. If this one ends first, gives them back and returns `False`."""
+        try:
+            with suppress(StorageError):  # jobs run while the disk fails, as in the owner
+                self.ask(link, "flush", None)
+            return True
+        except Disconnected:
+            self.lost(link)
+        for run in runs:
+            with suppress(BunqueueError):  # it was not adopted
+                self.keep("do", name_of(release), [run.job_id, run.token, 0], {}, ends=[run.token])
+        return False
 
     def begin(self, token: str | None) -> bool:
         """Returns whether the claimed job still is this process's to run."""
         with self._lock:
-            run = self._unstarted.pop(token or "", None)
-            if run is not None:
-                self._runs[run.token] = run
-            return run is not None
+            run, link = self._unstarted.pop(token or "", (None, None))
+            if run is None:
+                return False
+            self._runs[run.token] = run
+        with suppress(Disconnected):  # the next owner adopts it
+            if link is not None and not self.ask(link, "begin", run.job_id, run.token):
+                self.run_ended(run.token)
+                return False
+        return True
 
     def run_ended(self, token: str) -> None:
         """The owner has ended that run."""
@@ -194,47 +305,50 @@ class OwnerCalls:
             self._forget(token)
 
     def _forget(self, token: str | None) -> Run | None:
-        return self._runs.pop(token or "", None) or self._unstarted.pop(token or "", None)
+        return self._runs.pop(token or "", None) or self._unstarted.pop(token or "", (None,))[0]
 
     # -- calls -------------------------------------------------------------------------------
 
-    def _ask(self, link: Link, kind: str, *values: Any, waits: bool = True) -> tuple[bool, Any]:
-        done, found = self.codec.unpack(*link.call(self.codec.pack([kind, *values]), waits=waits))
-        return done, found
+    def _ask(self, link: Link, kind: str, *values: Any, waits: float = 0) -> Any:
+        try:
+            reply = link.call(self.codec.pack([kind, *values]), waits=waits)
+        except OwnerSilent as error:
+            if error.connection is not None:
+                error.connection.end()  # so the owner takes back jobs that it would send
+            raise
+        return _result(*self.codec.unpack(*reply))
 
     def ask(self, link: Link, kind: str, *values: Any) -> Any:
         """Asks just that owner. Raises `Disconnected` if it has ended."""
-        return _result(*self._ask(link, kind, *values))
+        return self._ask(link, kind, *values, waits=inf)
 
-    def read(
-        self,
-        kind: str,
-        *values: Any,
-        waits: bool = False,
-        note: Callable[[Any], None] | None = None,
-    ) -> Any:
-        """A call that changes nothing, or that may be made twice. `note` takes the result, unless
-        the owner that gave it has ended: then the call is made again."""
+    def tell(self, kind: str, *values: Any) -> None:
+        """Tells the owner something that the next one need not know. Never waits for that."""
+        if self._introducing.acquire(timeout=self._timeout_s):
+            self._introducing.release()
+        link = self._link
+        if link is not None:
+            with suppress(Disconnected, OwnerSilent, StorageError, ManagerClosedError):
+                self._ask(link, kind, *values)
+
+    def read(self, kind: str, *values: Any, waits: float = 0) -> Any:
+        """A call that changes nothing, or that may be made twice."""
         while True:
             try:
                 link = self._await_link()
-                found = _result(*self._ask(link, kind, *values, waits=waits))
-                if note is None:
-                    return found
-                with self._lock:
-                    if self._link is link:
-                        note(found)
-                        return found
+                return self._ask(link, kind, *values, waits=waits)
             except Disconnected:
                 self.lost(link)
             except OwnerSilent as error:
                 raise StorageError(str(error)) from None
 
     def once(self, kind: str, *values: Any) -> Any:
-        """A call that counts or takes what there is, and so may not be made twice."""
+        """A call that counts or takes what there is, and so may not be made twice. It returns when
+        its change is on disk."""
+        self.read("ping")  # an owner that had ended before the call leaves no doubt
         try:
             link = self._await_link()
-            return _result(*self._ask(link, kind, *values))
+            found, commit = self._ask(link, "once", kind, *values)
         except OwnerSilent as error:
             raise StorageError(f"{error}; the call may yet be done") from None
         except Disconnected:
@@ -243,82 +357,101 @@ class OwnerCalls:
                 "the process that owned the shared file has ended during this call, which may have "
                 "been done: look before you call again"
             ) from None
+        self.committed(link.told["id"], commit)
+        return found
 
     def keep(
         self, kind: str, *values: Any, ids: Sequence[str] = (), ends: Iterable[str | None] = ()
     ) -> Any:
         """A call that changes something. `ids`: those of the jobs that it adds; `ends`: the tokens
         of the runs that it ends."""
-        call = KeptCall([list(ids), kind, list(values)])
-        with self._lock:
-            call.runs = [run for run in map(self._forget, ends) if run is not None]
-            self._kept.append(call)
+        call = KeptCall(self.codec.pack(["keep", list(ids), kind, list(values)]), adds=bool(ids))
+        try:
+            with self._lock:
+                call.runs = [run for run in map(self._forget, ends) if run is not None]
+                self._kept[call] = None
+            reply = self._deliver(call)
+        except OwnerSilent as error:
+            spawn("share-later", partial(self._deliver_later, call))
+            raise StorageError(
+                f"{error}; the call is made as soon as an owner answers", accepted=True
+            ) from None
+        except BaseException:
+            with self._lock:
+                self._kept.pop(call, None)
+            raise
+        return _result(*reply)
+
+    def _deliver(self, call: KeptCall) -> tuple[bool, Any]:
+        """Returns the reply to the call. No owner is sent it twice."""
         while True:
+            link = self._await_link()
+            with self._lock:
+                if call.reply is not None:
+                    return call.reply
+                if self._link is not link:
+                    continue
+                call.link = link
             try:
-                link = self._await_link()
-                if call.reply is None:
-                    self._send(link, call)
+                self._note_reply(link, call, link.call(call.message, waits=0))
             except Disconnected:
                 self.lost(link)
             except OwnerSilent as error:
-                spawn("share-later", lambda: self._deliver(call))
-                raise StorageError(
-                    f"{error}; the call is made as soon as one does", accepted=True
-                ) from None
+                call.overdue = None if error.connection is None else (link, error.connection)
+                raise
             else:
                 assert call.reply is not None
-                return _result(*call.reply)
+                return call.reply
 
-    def _send(self, link: Link, call: KeptCall) -> None:
-        done, found = self._ask(link, "keep", *call.message, waits=False)
-        if self._link is link:
-            self._note_reply(call, done, found)
-        else:
-            # the next owner has got the call meanwhile, and has set the number of its own commit
-            call.reply = done, found[0] if done else found
-
-    def _repeat(self, link: Link, call: KeptCall) -> tuple[bool, Any]:
-        done, found = self._ask(link, "repeat", *call.message)
-        # an earlier reply was the true one
-        before = call.reply
-        self._note_reply(call, done, found)
-        assert call.reply is not None
-        return before or call.reply
-
-    def _note_reply(self, call: KeptCall, done: bool, found: Any) -> None:
-        if done:
-            found, call.commit = found
-        else:
-            call.commit = 0
-        call.reply = done, found
-        if call.commit == 0:
-            self.committed(0)
-
-    def _deliver(self, call: KeptCall) -> None:
-        """Repeats a call to an owner that did not answer, until one does."""
-        while call.reply is None and not self.closed:
+    def _deliver_later(self, call: KeptCall) -> None:
+        """Goes on with a call for which its caller no longer waits."""
+        while call.reply is None or call.overdue is not None:
             try:
-                link = self._await_link()
-                call.reply = self._repeat(link, call)
-            except (Disconnected, OwnerSilent, StorageError, ManagerClosedError):
-                continue
+                if call.overdue is None:
+                    self._deliver(call)
+                    return
+                link, connection = call.overdue
+                try:
+                    self._note_reply(link, call, connection.receive())
+                except Disconnected:
+                    self.lost(link)
+                connection.end()
+                call.overdue = None
+            except OwnerSilent:
+                pass
+            except BunqueueError:  # closed, or too long
+                with self._lock:
+                    self._kept.pop(call, None)
+                return
 
-    def settled(self, commit: int) -> None:
-        """Repeated calls whose commit was open are in that one, or are on disk if it is 0."""
-        for call in list(self._kept):
-            if call.reply is not None and call.commit is None:
+    def _note_reply(self, link: Link, call: KeptCall, reply: Packed) -> None:
+        done, found, *rest = self.codec.unpack(*reply)
+        found, commit = found if done else (found, rest[0] if rest else 0)
+        with self._lock:
+            # the first reply is the true one
+            call.reply = call.reply or (done, found)
+            if call.link is link:
                 call.commit = commit
-        self.committed(0)
+                self._drop_if_on_disk([call])
 
-    def committed(self, commit: int) -> None:
+    def settled(self, owner: str, commit: int) -> None:
+        """The calls that had to wait for the end of the takeover are in that commit."""
+        with self._lock:
+            if owner == self._owner:
+                self._settled = commit
+                self._drop_if_on_disk(list(self._kept))
+
+    def committed(self, owner: str, commit: int) -> None:
         """Everything up to that commit is on disk: those calls need not be repeated."""
         with self._lock:
-            _drop_committed(self._kept, commit)
+            if owner == self._owner:
+                self._committed = max(self._committed, commit)
+                self._drop_if_on_disk(list(self._kept))
 
-
-def _drop_committed(kept: deque[KeptCall], commit: int) -> None:
-    while kept and kept[0].commit is not None and kept[0].commit <= commit:
-        kept.popleft()
+    def _drop_if_on_disk(self, calls: list[KeptCall]) -> None:
+        for call in calls:
+            if (self._settled if call.commit is None else call.commit) <= self._committed:
+                self._kept.pop(call, None)
 
 
 def _result(done: bool, found: Any) -> Any:

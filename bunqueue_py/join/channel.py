@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import socket
 import struct
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from hashlib import sha256
+from typing import Any
+from weakref import WeakSet
 
 from ..durations import shown
 from ..errors import StorageError, ValidationError
+from ..storage.sqlite.ownership import give_access_like
 
 Message = tuple[list[object], list[bytes]]
 """What a message says, as JSON has it, and its blobs."""
@@ -38,6 +40,28 @@ class Disconnected(Exception):
 class OwnerSilent(Exception):
     """The owner lives, and has not answered in time."""
 
+    connection: Connection | None = None
+    """Where its reply will come, if it has got the whole message."""
+
+
+_sockets: WeakSet[socket.socket] = WeakSet()
+
+
+def _close_inherited() -> None:
+    """While a forked child has a copy of a socket, nobody notices the death of its parent."""
+    for inherited in list(_sockets):
+        inherited.close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_inherited)
+
+
+def _ours(made: socket.socket) -> socket.socket:
+    made.settimeout(None)  # whatever the application has given to `socket.setdefaulttimeout`
+    _sockets.add(made)
+    return made
+
 
 # `json.dumps` would make an encoder for every message
 _to_json = json.JSONEncoder(separators=(",", ":")).encode
@@ -47,14 +71,14 @@ _from_json = json.JSONDecoder().decode
 class Connection:
     """One connection: messages go both ways. For one thread at a time in each direction.
 
-    `on_silence` is called with the seconds for which `receive` has waited, 0 at first. It returns
-    after how many more it wants to be called again, or raises.
+    `on_silence` is called with the seconds for which the other side has neither read nor written, 0
+    at first. It returns after how many more it wants to be called again, or raises.
     """
 
     __slots__ = ("_rest", "_socket", "on_silence")
 
     def __init__(self, opened: socket.socket) -> None:
-        self._socket = opened
+        self._socket = _ours(opened)
         self._rest = b""
         self.on_silence: Callable[[float], float] | None = None
 
@@ -64,64 +88,61 @@ class Connection:
         size = sum(map(len, blobs))
         if len(text) + size > MAX_BYTES:
             raise ValidationError(
-                f"a call to the process that owns the file may have {MAX_BYTES:,} bytes, not "
+                f"a message between processes may have {MAX_BYTES:,} bytes, not "
                 f"{len(text) + size:,}: make several calls of it"
             )
-        try:
-            self._socket.sendall(b"".join((_HEAD.pack(_MARK, len(text), size), text, *blobs)))
-        except OSError as error:
-            raise Disconnected from error
+        left = memoryview(b"".join((_HEAD.pack(_MARK, len(text), size), text, *blobs)))
+        while left:
+            left = left[self._transfer(self._socket.send, left) :]
 
     def receive(self) -> Message:
-        """Waits for the next message. Raises `Disconnected`, also for what is none of ours."""
-        if self.on_silence is not None:
-            self._await(self.on_silence)
-        mark, length, size = _HEAD.unpack(self._take(_HEAD.size))
+        """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be
+        called again after `on_silence` has raised."""
+        mark, length, size = _HEAD.unpack_from(self._fill(_HEAD.size))
         if mark != _MARK or length + size > MAX_BYTES:
             raise Disconnected
-        body = self._take(length + size)
-        sizes, *values = _from_json(body[:length].decode())
-        blobs, at = [], length
+        at = _HEAD.size + length
+        found = self._fill(at + size)
+        self._rest = found[at + size :]
+        sizes, *values = _from_json(found[_HEAD.size : at].decode())
+        blobs = []
         for part in sizes:
-            blobs.append(body[at : at + part])
+            blobs.append(found[at : at + part])
             at += part
         return values, blobs
 
-    def _await(self, on_silence: Callable[[float], float]) -> None:
-        """Waits until there is something to read."""
-        waited, poll = 0.0, select.poll()
-        poll.register(self._socket, select.POLLIN)
-        pause = on_silence(waited)
-        while not poll.poll(pause * 1000):
-            waited += pause
-            pause = on_silence(waited)
-
-    def _take(self, size: int) -> bytes:
-        """The next `size` bytes."""
-        found = self._rest
-        if len(found) < size:
-            parts, have = [found], len(found)
+    def _fill(self, size: int) -> bytes:
+        """Reads until at least `size` bytes are buffered, and returns the buffer."""
+        parts, have = [self._rest], len(self._rest)
+        try:
             while have < size:
-                try:
-                    part = self._socket.recv(max(_CHUNK, min(size - have, 1 << 24)))
-                except OSError as error:
-                    raise Disconnected from error
+                part = self._transfer(self._socket.recv, max(_CHUNK, min(size - have, 1 << 24)))
                 if not part:
                     raise Disconnected
                 parts.append(part)
                 have += len(part)
-            found = b"".join(parts)
-        self._rest = found[size:]
-        return found[:size]
+        finally:
+            self._rest = b"".join(parts)
+        return self._rest
+
+    def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
+        """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
+        waited = 0.0
+        while True:
+            pause = None if self.on_silence is None else self.on_silence(waited)
+            try:
+                if pause != self._socket.gettimeout():
+                    self._socket.settimeout(pause)
+                return call(argument)
+            except TimeoutError:
+                waited += pause or 0
+            except OSError as error:
+                raise Disconnected from error
 
     def end(self) -> None:
         """Ends the connection; a thread that waits for a message gets `Disconnected`."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
-        self._socket.close()
-
-    def close(self) -> None:
-        """Closes this process's copy: after a fork the other one goes on with it."""
         self._socket.close()
 
     def __del__(self) -> None:
@@ -160,18 +181,15 @@ def listen(database: str) -> socket.socket:
     """Makes the socket beside the database, for all who may write to that. The caller owns the
     database: a socket that is there was left by a process that died."""
     path = socket_path(database)
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
     try:
         with suppress(FileNotFoundError):
             os.unlink(path)
         with _address(path) as address:
             made.bind(address)
-        found = os.stat(database)
-        with suppress(OSError):  # only its own groups may be given by a user
-            os.chown(path, -1, found.st_gid)
         # nobody can connect before `listen`, so nobody gets in who may not
-        os.chmod(path, found.st_mode & 0o666)
-        made.listen(128)
+        give_access_like(database, path)
+        made.listen(socket.SOMAXCONN)
     except OSError as error:
         made.close()
         raise StorageError(
@@ -183,14 +201,15 @@ def listen(database: str) -> socket.socket:
 
 def connect(database: str) -> Connection:
     """A connection to the owner of the database. Raises `Disconnected` if there is none."""
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
     try:
         with _address(socket_path(database)) as address:
             made.connect(address)
     except PermissionError as error:
         made.close()
         raise StorageError(
-            f"{shown(database)} is shared by another user, who does not let this one write to it"
+            f"{shown(database)} is shared by another user, who does not let this one write to it: "
+            "give both users write permission for the file and its folder, then restart the owner"
         ) from error
     except OSError as error:
         made.close()

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import os
 import threading
-import weakref
 from collections import OrderedDict
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from ..client.engine import ManagedWorker, WaitHandle
@@ -99,9 +99,9 @@ class RemoteWebhooks:
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if name.startswith("_") or not hasattr(Webhooks, name):
             raise AttributeError(name)
-        return lambda *args, **options: self._engine.calls.keep(
-            "webhooks", name, list(args), options
-        )
+        calls = self._engine.calls
+        ask = calls.read if name in ("list", "test") else calls.once
+        return lambda *args, **options: ask("webhooks", name, list(args), options)
 
 
 class RemoteEvents:
@@ -160,6 +160,9 @@ class JoinedEngine:
         self._threads = ThreadPool()
         self._waits = ThreadPool("waits", MAX_WAITS)
         self._workers: dict[int, tuple[ManagedWorker, Task, int, WorkerStatus, str]] = {}
+        self._group_defaults: dict[int, tuple[str, int]] = {}
+        #: whether its workers and listeners are to move to an engine of this process
+        self.hands_over = False
         self._reported: dict[int, list[Any]] = {}
         self._holders: dict[int, DeliveryOwner] = {}
         self._holder_numbers: dict[int, int] = {}
@@ -247,12 +250,12 @@ class JoinedEngine:
         return None if link is None else link.told["pid"]
 
     def _iter_jobs(self, queue: str, states: Any) -> Iterator[Any]:
-        number, jobs, more = self.calls.read("walk", name_of(query.iter_jobs), [queue, states])
-        while True:
-            yield from jobs
-            if not more:
-                return
-            jobs, more = self.calls.once("walk_on", number)
+        number, more = next(self._numbers), True
+        seen: set[str] = set()  # a new owner begins again
+        while more:
+            jobs, more = self.calls.read("walk", number, name_of(query.iter_jobs), [queue, states])
+            yield from (job for job in jobs if job._id not in seen)
+            seen.update(job._id for job in jobs)
 
     def _sliced(self, verb: Callable[..., Any], what: str, timeout_ms: int | None) -> Any:
         now = self.clock.timeline_ms
@@ -260,8 +263,9 @@ class JoinedEngine:
         while True:
             left = SLICE_MS if until is None else max(0, until - now())
             try:
-                asked = [what, min(left, SLICE_MS)]
-                return self.calls.read("do", name_of(verb), asked, {}, waits=True)
+                left = min(left, SLICE_MS)
+                waits = inf if until is None else left / 1000
+                return self.calls.read("do", name_of(verb), [what, left], {}, waits=waits)
             except WaitTimeoutError:
                 if until is not None and now() >= until:
                     raise
@@ -303,6 +307,7 @@ class JoinedEngine:
             return await self.off_loop(lambda: self._wait_for(job_id, 0))
         finally:
             self._outcomes.pop(number, None)
+            future.cancel()  # or asyncio would log an error that nobody waits for any more
 
     # -- life --------------------------------------------------------------------------------
 
@@ -334,16 +339,7 @@ class JoinedEngine:
     storage_is_open = False
 
     def open(self) -> None:
-        """Has a forked child of this process close its copies of the connections."""
-        if hasattr(os, "register_at_fork"):
-            reference = weakref.ref(self)
-
-            def disown() -> None:
-                engine = reference()
-                if engine is not None:
-                    engine.disown()
-
-            os.register_at_fork(after_in_child=disown)
+        """There is nothing to start."""
 
     def abort_open(self) -> None:
         """Ends an engine that could not be opened completely."""
@@ -360,11 +356,11 @@ class JoinedEngine:
 
     def backup(self, path: PathInput) -> None:
         """See `QueueManager.backup`."""
-        self.calls.read("own", "backup", absolute(path, "path"), waits=True)
+        self.calls.read("own", "backup", absolute(path, "path"), waits=inf)
 
     def verify(self) -> FileReport:
         """See `QueueManager.verify`."""
-        found: FileReport = self.calls.read("own", "verify", waits=True)
+        found: FileReport = self.calls.read("own", "verify", waits=inf)
         return found
 
     @property
@@ -381,17 +377,19 @@ class JoinedEngine:
         connections. Returns whether all threads have ended, and the storage's error, if any."""
         problem = None
         now = self.clock.timeline_ms
-        if not self.calls.closed and self.calls.link is not None:
-            left = None if deadline is None else max(1_000, deadline - now())
-            try:
-                self.do(sections.flush, left)
-            except StorageError as error:
-                problem = error
-            except WaitTimeoutError as error:
-                problem = StorageError(str(error), accepted=True)
+        try:
+            if not self.calls.closed and self.runs_threads:
+                self.calls.flush(None if deadline is None else max(1, (deadline - now()) / 1000))
             if self._inboxes:
                 self._await_notices()
-        self.calls.close()
+        except StorageError as error:
+            problem = error
+        except WaitTimeoutError as error:
+            problem = StorageError(str(error), accepted=True)
+        finally:
+            self.calls.close()
+        for _, done in list(self._outcomes.values()):
+            done(None, ManagerClosedError("this manager is closed; open a new QueueManager"))
         for inbox, _, _ in list(self._inboxes.values()):
             inbox.close(1)
         self.deliver_events()
@@ -412,14 +410,13 @@ class JoinedEngine:
         number = next(self._numbers)
         came = threading.Event()
         self._outcomes[number] = None, lambda result, error: came.set()
-        with suppress(*_ENDED):
-            self.calls.read("echo", number)
-            if self.runs_threads:
-                wait_for_event(came, NOTICES_S)
+        self.calls.tell("echo", number)
+        if self.runs_threads and self.calls.link is not None:
+            wait_for_event(came, NOTICES_S)
 
     def disown(self) -> None:
-        """In a forked child: closes the child's copies of the connections."""
-        self.calls.close(in_order=False)
+        """In a forked child: refuses all calls. Takes no lock, which the parent may have held."""
+        self.calls.closed = True
         self.is_forked = True
 
     # -- how workers take jobs ---------------------------------------------------------------
@@ -463,6 +460,8 @@ class JoinedEngine:
                 begun,
                 runs_of=partial(_runs_of, lease_ms, owner, holder),
                 begun=begun,
+                waits=inf if until is None else min(left, SLICE_MS) / 1000,
+                cancelled=lambda: handle is not None and handle.cancelled,
             )
             if jobs or (handle is not None and handle.cancelled):
                 return jobs
@@ -542,14 +541,13 @@ class JoinedEngine:
             self._send_cancel(queue, handle)
 
     def _send_cancel(self, queue: str, handle: Handle) -> None:
-        with suppress(*_ENDED):
-            self.calls.read("cancel_wait", queue, handle.number)
+        self.calls.tell("cancel_wait", queue, handle.number)
 
     def begin(self, job_id: str, token: str | None) -> bool:
         return self.calls.begin(token)
 
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
-        self.calls.read("own", "mark_begun", list(items))
+        self.calls.tell("mark_begun", list(items))
 
     def watched(self, queue: str) -> Container[str]:
         return ()
@@ -601,21 +599,19 @@ class JoinedEngine:
             # one that holds jobs is heard of at each heartbeat
             if status.active or figures != self._reported.get(number):
                 self._reported[number] = figures
-                self.calls.read("report", number, figures)
+                self.calls.tell("report", number, figures)
 
     def detach(self, worker: ManagedWorker) -> None:
         attached = self._workers.pop(id(worker), None)
         if attached is not None:
             _, task, number, _, _ = attached
             self.beats.remove(task)
-            with suppress(*_ENDED):
-                self.calls.read("detach", number, False)
+            self.calls.tell("detach", number, False)
 
     def died(self, card: WorkerStatus) -> None:
         for _, _, number, status, _ in list(self._workers.values()):
             if status is card:
-                with suppress(*_ENDED):
-                    self.calls.read("detach", number, True)
+                self.calls.tell("detach", number, True)
 
     def beat_at(self, due_ms: int) -> None:
         if due_ms < self.alarm.due_ms:
@@ -649,7 +645,11 @@ class JoinedEngine:
         self._cancellations[token or ""].set(CLOSING)
 
     def _set_group_default(self, queue: str, worker: object, bound: int | None) -> None:
-        self.calls.read("set_group_default", queue, id(worker), bound)
+        if bound is None:
+            self._group_defaults.pop(id(worker), None)
+        else:
+            self._group_defaults[id(worker)] = queue, bound
+        self.calls.tell("set_group_default", queue, id(worker), bound)
 
     def _number_of(self, holder: Any) -> int:
         number = self._holder_numbers.get(id(holder))
@@ -676,8 +676,7 @@ class JoinedEngine:
     def unlisten(self, number: int) -> None:
         """Ends a subscription."""
         if self._inboxes.pop(number, None) is not None and not self.calls.closed:
-            with suppress(*_ENDED):
-                self.calls.read("unlisten", number)
+            self.calls.tell("unlisten", number)
 
     def deliver_events(self) -> int:
         if self.runs_threads:
@@ -728,15 +727,19 @@ class JoinedEngine:
             self.calls.committed(*told)
 
     def _introduce(self, link: Link) -> None:
-        """Makes the workers and listeners known to a new owner."""
+        """Makes the waiting coroutines, workers and listeners known to a new owner."""
         ask = partial(self.calls.ask, link)
+        for number, (job_id, _) in list(self._outcomes.items()):
+            if job_id is not None:
+                ask("watch_again", number, job_id)
+        if self.hands_over:
+            return
+        for worker, (queue, bound) in list(self._group_defaults.items()):
+            ask("set_group_default", queue, worker, bound)
         for _, _, number, status, queue in list(self._workers.values()):
             self._attach(ask, number, status, queue)
         for number, (_, queue_name, types) in list(self._inboxes.items()):
             ask("listen", number, queue_name, types)
-        for number, (job_id, _) in list(self._outcomes.items()):
-            if job_id is not None:
-                ask("watch", number, job_id)
 
 
 def _runs_of(
@@ -794,6 +797,7 @@ _READS = frozenset(
         schedule.list_schedules,
         schedule.preview_schedule,
         sections.flush,
+        workers.add_log,
         workers.log_page,
         workers.renew,
         workers.renew_batch,
@@ -812,7 +816,6 @@ _ONCE = frozenset(
         dead_letters.purge_dead_letters,
         dead_letters.retry_dead_letters,
         flows.remove_unprocessed_children,
-        workers.add_log,
         workers.release_owner,
     }
 )

@@ -5,18 +5,21 @@ from __future__ import annotations
 import json
 import logging
 import os
+import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from ..durations import shown
 from ..errors import StorageLockedError
 from ..local_engine import LocalEngine
+from ..storage.sqlite.ownership import read_owner
 from ..sync import spawn
 from .calls import Link, Packed
 from .channel import Connection, Disconnected, OwnerSilent, connect
-from .server import Greeting, Peer
+from .server import FAREWELL_S, Greeting, Peer
 from .takeover import Takeover
 
 _log = logging.getLogger("bunqueue_py.share")
@@ -26,6 +29,10 @@ WARN_AFTER_S = 5.0
 
 Notify = Callable[[list[Any], list[bytes]], None]
 """Takes what the owner tells by itself."""
+
+
+class OtherVersion(StorageLockedError):
+    """The owner runs a version that does not understand this one."""
 
 
 class SocketLink:
@@ -45,69 +52,110 @@ class SocketLink:
         self._on_end = on_end
         self._timeout_s = timeout_s
         self._warned = False
+        self.has_ended = False
         self._notices, found = self._open(greeting)
+        self._notices.on_silence = None
         self.told: dict[str, Any] = found[1]
         self._greeting = greeting._replace(peer=self.told["peer"])
         self._free: deque[Connection] = deque()
-        spawn("share-notices", self._read)
+        self._reader = spawn("share-notices", self._read)
 
     def _open(self, greeting: Greeting) -> tuple[Connection, list[Any]]:
         made = connect(self._database)
-        made.send(list(greeting), [])
-        found, _ = made.receive()
-        if found[0] == "refused":
+        made.on_silence = partial(self._silent, 0)
+        try:
+            made.send(list(greeting), [])
+            found, _ = made.receive()
+            if found[0] in ("version", "serializer"):
+                kind = OtherVersion if found[0] == "version" else StorageLockedError
+                raise kind(
+                    f"{shown(self._database)} cannot be shared: {found[1]}",
+                    pid=read_owner(f"{self._database}.lock").pid,
+                )
+            if found[0] != "welcome":  # it closes
+                raise Disconnected
+        except BaseException:
             made.end()
-            raise StorageLockedError(f"{shown(self._database)} cannot be shared: {found[1]}")
+            raise
         return made, found
 
-    def call(self, message: Packed, *, waits: bool) -> Packed:
+    def call(self, message: Packed, *, waits: float) -> Packed:
         try:
             connection = self._free.pop()
         except IndexError:
             connection, _ = self._open(self._greeting)
-        connection.on_silence = None if waits else self._silent
+        connection.on_silence = partial(self._silent, waits)
         try:
             connection.send(*message)
+        except BaseException:
+            connection.end()
+            raise
+        try:
             reply = connection.receive()
+        except OwnerSilent as error:
+            error.connection = connection
+            raise
         except BaseException:
             # Ctrl-C, too: the reply would be taken for that of the next call
             connection.end()
             raise
+        self._warned = False
         self._free.append(connection)
+        if self.has_ended:
+            connection.end()
         return reply
 
-    def _silent(self, seconds: float) -> float:
-        owner = f"process {self.told['pid']}, which owns {shown(self._database)},"
-        if seconds >= self._timeout_s:
-            raise OwnerSilent(f"{owner} has not answered for {seconds:g} s")
-        if seconds >= WARN_AFTER_S and not self._warned:
-            self._warned = True
-            _log.warning("%s does not answer: it stands still, or works in one long call", owner)
-        return min(WARN_AFTER_S, self._timeout_s - seconds)
+    def _silent(self, waits: float, seconds: float) -> float:
+        """See `Connection.on_silence`. The first `waits` seconds are no silence."""
+        if self.has_ended:
+            raise Disconnected
+        late = seconds - waits
+        if late > 0:
+            owner = f"{read_owner(f'{self._database}.lock')}, which owns {shown(self._database)},"
+            if late >= self._timeout_s - 0.001:
+                raise OwnerSilent(f"{owner} has not answered for {late:g} s")
+            if late >= WARN_AFTER_S and not self._warned:
+                self._warned = True
+                _log.warning(
+                    "%s does not answer: it stands still, or works in one long call", owner
+                )
+        return min(WARN_AFTER_S, self._timeout_s - late)
 
     def close(self) -> None:
         with suppress(Disconnected):
             self._notices.send(["bye"], [])
-        self._notices.end()
-        while self._free:
-            self._free.pop().end()
+        self._end()
 
     def disown(self) -> None:
-        self._notices.close()
-        for connection in self._free:
-            connection.close()
-        self._free.clear()
+        # the last notices say which calls are on disk, and must not be repeated
+        if self._reader is not threading.current_thread():
+            self._reader.join(FAREWELL_S)
+        self._end()
+
+    def _end(self) -> None:
+        self.has_ended = True
+        self._notices.end()
+        with suppress(IndexError):
+            while True:
+                self._free.pop().end()
 
     def _read(self) -> None:
         with suppress(Disconnected):
             while True:
-                self._notify(*self._notices.receive())
+                notice = self._notices.receive()
+                try:
+                    self._notify(*notice)
+                except Exception:  # it calls the application's serializer and callbacks
+                    _log.exception("a notice from the owner of %s failed", self._database)
+        self.has_ended = True
         self._on_end(self)
 
 
 class MemoryLink:
     """The way to an owner in this very process: for one that has taken over, and for tests on a
     virtual clock. Everything crosses as it would over a socket."""
+
+    has_ended = False
 
     def __init__(
         self, owner: LocalEngine, notify: Notify, takeover: Takeover | None = None
@@ -117,7 +165,7 @@ class MemoryLink:
         self.peer.start()
         self.told = self.peer.welcome()
 
-    def call(self, message: Packed, *, waits: bool) -> Packed:
+    def call(self, message: Packed, *, waits: float) -> Packed:
         values, blobs = message
         reply, found = self.peer.answer(_crossed(values), blobs)
         return _crossed(reply), found

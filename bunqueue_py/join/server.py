@@ -16,28 +16,39 @@ from typing import Any, NamedTuple
 
 from ..config import ManagerConfig
 from ..durations import shown
-from ..errors import BunqueueError, ManagerClosedError, ValidationError
+from ..errors import (
+    BulkAddError,
+    BunqueueError,
+    ManagerClosedError,
+    StorageError,
+    ValidationError,
+    WaitTimeoutError,
+)
 from ..local_engine import LocalEngine
 from ..model.cancel import DeliveryOwner
 from ..model.events import DirectMailbox, Mailbox
 from ..model.job import COMPLETED
 from ..ops import control, expiry, pull, push, query, run_end, wait, workers
+from ..ops.dependents import links_of
 from ..shard.waiters import Waiter
 from ..storage.sqlite.storage import SqliteStorage
 from ..stores.workers import WorkerEntry
 from ..sync import LEAF, make_lock, spawn
 from ..types import ANY
-from .channel import Connection, Disconnected, listen
+from .channel import Connection, Disconnected, listen, socket_path
 from .codec import PACKAGE, Codec, Encoded
-from .takeover import Run, Takeover
+from .takeover import Run, Step, Takeover
 
 _log = logging.getLogger("bunqueue_py.share")
 
-PROTOCOL = 1
+PROTOCOL = 2
 """Raised whenever a message changes its meaning, or a verb or a class that crosses its shape."""
 
 PAGE = 100
 """How many jobs of a walk cross at once."""
+
+FAREWELL_S = 5.0
+"""How long an owner that closes may take to tell the others what is on disk."""
 
 _ROOMS = ("ops.", "observe.")
 
@@ -143,6 +154,7 @@ class Peer:
     ) -> None:
         self.pid = pid
         self._takeover = takeover
+        self._is_cut = False
         self._engine = engine
         self._prefix = f"{engine.state.new_token()}."
         numbers = count(1)
@@ -167,6 +179,8 @@ class Peer:
         self._workers: dict[int, WorkerEntry] = {}
         #: the tokens of its runs that an earlier owner had issued
         self._adopted: set[str] = set()
+        #: those of them that wait for the reports of other processes
+        self._adopting: set[str] = set()
         storage = engine.state.storage
         self._writer = storage.writer if isinstance(storage, SqliteStorage) else None
         #: the youngest commit that the process waits for, and the last one that it was told of
@@ -181,6 +195,7 @@ class Peer:
         """What the process is told of the owner when it joins."""
         state = self._engine.state
         return {
+            "id": self._prefix,
             "pid": os.getpid(),
             "now": state.now(),
             "max_data_bytes": state.max_data_bytes,
@@ -226,27 +241,39 @@ class Peer:
         reply, found = self.answer(values, blobs)
         try:
             connection.send(reply, found)
-        except Disconnected:
+        except (Disconnected, ValidationError) as error:
             if values[0] == "claim":
                 # nobody has got them
                 self._give_back(reply, found)
-            raise
+            if isinstance(error, Disconnected):
+                raise
+            connection.send(*self.codec.pack([False, error]))  # the reply is too long
 
     def _give_back(self, reply: list[Any], blobs: list[bytes]) -> None:
-        done, jobs = self.codec.unpack(reply, blobs)
+        done, found = self.codec.unpack(reply, blobs)
         if not done:
             return
         with suppress(ManagerClosedError):  # then they are back already
-            workers.release_unstarted(self._engine.state, [(job._id, job.token) for job in jobs])
+            workers.release_unstarted(
+                self._engine.state, [(job._id, job.token) for job in found[0]]
+            )
 
     def answer(self, values: list[Any], blobs: list[bytes]) -> tuple[list[Any], list[bytes]]:
         """Does what a message asks for; returns the reply."""
+        takeover = self._takeover
+        if takeover is not None and not takeover.ended.is_set() and values[0] not in _REPORTS:
+            (takeover.ended if values[0] == "claim" else takeover.opened).wait()
+        if self._is_cut:
+            raise Disconnected
         try:
             kind, *given = self.codec.unpack(values, blobs)
             return self.codec.pack([True, _ANSWERS[kind](self, *given)])
         except Exception as error:
             if not isinstance(error, (BunqueueError, TypeError, ValueError)):
                 _log.exception("a call of process %d failed", self.pid)
+            has_changed = isinstance(error, BulkAddError) or getattr(error, "accepted", False)
+            if has_changed and values[0] in ("keep", "repeat"):
+                return self.codec.pack([False, error, self._awaited_commit()])
             return self.codec.pack([False, error])
 
     # -- calls that survive the owner --------------------------------------------------------
@@ -261,8 +288,28 @@ class Peer:
         change is on disk. Returns its result, and the number of the commit that will have it.
         `ids`: those of the jobs that it adds."""
         self._ids.left = iter(ids)
+        try:
+            return _ANSWERS[kind](self, *values), self._awaited_commit()
+        finally:
+            self._ids.left = iter(())
+
+    def once(self, kind: str, *values: Any) -> tuple[Any, int]:
+        """Makes a call that nobody repeats, and writes its change. Returns its result, and the
+        number of the last commit."""
         result = _ANSWERS[kind](self, *values)
-        return result, self._awaited_commit()
+        with suppress(StorageError):  # as in the owner, the call works while the disk does not
+            return result, self.flush(None)
+        return result, 0
+
+    def flush(self, timeout_ms: int | None) -> int:
+        """Writes all changes; returns the number of the last commit."""
+        if self._writer is None:
+            return 0
+        self._writer.flush(timeout_ms)
+        return self._writer.last_committed
+
+    def ping(self) -> None:
+        """Only answers."""
 
     def _awaited_commit(self) -> int:
         """The number of the commit that has everything done so far; the process will be told of it.
@@ -271,7 +318,8 @@ class Peer:
             return 0
         commit = self._writer.marked_commit()
         # in this order: the commit may end meanwhile
-        self._wanted_commit = max(self._wanted_commit, commit)
+        with self._lock:
+            self._wanted_commit = max(self._wanted_commit, commit)
         last = self._writer.last_committed
         return 0 if last >= commit else commit
 
@@ -279,56 +327,107 @@ class Peer:
         """Tells the process what is on disk, if it waits for that."""
         if self._told_commit < self._wanted_commit:
             self._told_commit = commit
-            self.post("committed", commit)
+            self.post("committed", self._prefix, commit)
 
     def repeat(self, ids: list[str], kind: str, values: list[Any]) -> tuple[Any, int | None]:
         """Makes a call that an earlier owner had got, unless its change is there. The number of its
         commit is `None` if it can only be made when other processes have reported."""
         state = self.state
-        if any(job_id in state.index for job_id in ids):
-            jobs = [query.get_job(state, job_id) for job_id in ids]
+        jobs = [query.get_job(state, job_id) for job_id in ids]
+        if any(job is not None for job in jobs):
             return (jobs[0] if kind == "push" else jobs), self._awaited_commit()
         if kind == "do" and values[0] in _ENDS:
             return self._repeat_ends(*values)
         return self.keep(ids, kind, values)
 
+    def redo(self, ids: list[str], kind: str, values: list[Any]) -> tuple[None, int | None]:
+        """Repeats a call that an earlier owner has accepted. If it is refused now, it needs what
+        another process has yet to report, such as a job that it depends on."""
+        if kind == "do" and values[0] in _ENDS:
+            return None, self._repeat_ends(*values)[1]
+
+        def step(last: bool) -> bool:
+            try:
+                # a copy, since verbs take the options out of what they are given
+                self.repeat(ids, kind, [v.copy() if v.__class__ is dict else v for v in values])
+            except BunqueueError as error:
+                if last and ids and not isinstance(error, BulkAddError):
+                    _log.error("jobs of process %d cannot be added again: %s", self.pid, error)
+                return False
+            return True
+
+        return None, self._awaited_commit() if self._attempt(step) else None
+
+    def _attempt(self, step: Step) -> bool:
+        """See `Takeover.attempt`."""
+        if self._takeover is None:
+            return step(True)
+        return self._takeover.attempt(step, self._settle)
+
     def _repeat_ends(
         self, name: str, args: list[Any], options: dict[str, Any]
     ) -> tuple[Any, int | None]:
         """Ends runs that may have ended already, or whose jobs may not be there yet."""
-        in_batch, takeover = name == name_of(run_end.ack_batch), self._takeover
         verb = verb_of(name)
-        done: Any = run_end.APPLIED
-        if verb is run_end.fail:
-            done = run_end.FailResult(done, will_retry=True)
-        outcomes, waits = [], False
-        for item in args[0] if in_batch else [args]:
-            record = self.state.index.get(item[0])
-            end = partial(verb, self.state, *([[item]] if in_batch else item), **options)
-            if takeover is not None and takeover.later(item[0], end, self._settle):
-                waits = True
-                outcomes.append(done)
-            elif record is None or record.state == COMPLETED:
-                outcomes.append(done)
-            else:
-                found = end()
-                outcomes.append(found[0][0] if in_batch else found)
-        commit = None if waits else self._awaited_commit()
+        in_batch = verb in (run_end.ack_batch, workers.release_unstarted)
+        items = args[0] if in_batch else [args]
+        outcomes = [_ENDS[name]] * len(items)
+
+        def end(i: int, last: bool) -> bool:
+            job_id, token, *_ = item = items[i]
+            if token in self._adopting:
+                return False
+            record = self.state.index.get(job_id)
+            if record is not None and record.state != COMPLETED:
+                try:
+                    found = verb(self.state, *([[item]] if in_batch else item), **options)
+                    outcomes[i] = found[0][0] if verb is run_end.ack_batch else found
+                except BunqueueError as error:
+                    outcomes[i] = error
+            return True
+
+        done = [self._attempt(partial(end, i)) for i in range(len(items))]
+        for outcome in outcomes:
+            if isinstance(outcome, BunqueueError):
+                raise outcome
+        commit = self._awaited_commit() if all(done) else None
         return ((outcomes, None) if in_batch else outcomes[0]), commit
 
     def _settle(self) -> None:
         """The calls that had to wait for other processes are made."""
-        self.post("settled", self._awaited_commit())
+        self.post("settled", self._prefix, self._awaited_commit())
 
     def adopt(self, runs: list[Run]) -> None:
         """Lets runs of the process go on that an earlier owner had handed out."""
         for run in runs:
-            owner = run.owner
-            if run.holder is not None:
-                owner = self._holder(run.holder, owner or "", heard=False)
             self._adopted.add(run.token)
-            if self._takeover is not None:
-                self._takeover.adopt(run, owner)
+            self._adopting.add(run.token)
+            self._attempt(partial(self._adopt, run))
+
+    def _adopt(self, run: Run, last: bool) -> bool:
+        owner = run.owner
+        if run.holder is not None:
+            owner = self._holder(run.holder, owner or "", heard=True)
+        if self._takeover is not None and not self._takeover.adopt(run, owner, last):
+            return False
+        self._adopting.discard(run.token)
+        with suppress(BunqueueError):  # it could not be adopted
+            self.cancellation(run.job_id, run.token)
+        return True
+
+    def watch_again(self, number: int, job_id: str) -> None:
+        """`watch`, for a coroutine that began to wait under an earlier owner."""
+
+        def step(last: bool) -> bool:
+            if not last and job_id not in self.state.index:
+                return False
+            try:
+                self.watch(number, job_id)
+            except BunqueueError as error:
+                self.post("outcome", number, False, error)
+            return True
+
+        self._attempt(step)
 
     def reported(self) -> None:
         """The process has told a new owner everything."""
@@ -355,11 +454,11 @@ class Peer:
         group: Any,
         waits: int,
         begun: bool,
-    ) -> list[Any]:
+    ) -> tuple[list[Any], bool, bool]:
+        """Returns the jobs, whether one depends on others, and whether the owner must hear of the
+        start of each handler, for its event."""
         if holder is not None:
             owner = self._holder(holder, owner or "", heard=heard)
-        if self._takeover is not None:
-            self._takeover.ended.wait()
         # one that its process does not cancel still ends with it
         waits = waits or -next(self._numbers)
         waiter = self._waiter(waits, queue, group)
@@ -376,15 +475,36 @@ class Peer:
                 prefetch=not begun,
             )
             if holder is not None:
-                for entry in self._workers.values():
+                for entry in list(self._workers.values()):
                     if entry.queue == queue and entry.status.name == owner:
                         # until it tells of itself again
                         entry.status.active += len(jobs)  # type: ignore[misc]
-            return jobs
+            return (
+                jobs,
+                any(self._has_dependencies(job._id) for job in jobs),
+                self.state.events.active is not None,
+            )
         finally:
             with self._lock:
                 if waiter.cancelled or waits < 0:
                     self._waiters.pop(waits, None)
+
+    def begin(self, job_id: str, token: str) -> bool:
+        return pull.begin_handler(self.state, job_id, token)
+
+    def mark_begun(self, items: list[tuple[str, str]]) -> None:
+        """These handlers run: if the process dies now, that counts as an attempt."""
+        for job_id, token in items:
+            record = self.state.index.get(job_id)
+            delivery = None if record is None else record.delivery
+            if delivery is not None and delivery.token == token:
+                delivery.begun = True
+        self._engine.mark_begun(items)
+
+    def _has_dependencies(self, job_id: str) -> bool:
+        record = self.state.index.get(job_id)
+        links = None if record is None else links_of(record)
+        return links is not None and bool(links.edges)
 
     def _holder(self, number: int, name: str, *, heard: bool) -> DeliveryOwner:
         holder = self._holders.get(number)
@@ -402,6 +522,7 @@ class Peer:
             found = self._waiters.get(number)
             if found is None:
                 found = self._waiters[number] = queue, Waiter(group)
+                found[1].cancelled = self._is_cut
             return found[1]
 
     def cancel_wait(self, queue: str, number: int) -> None:
@@ -424,14 +545,10 @@ class Peer:
         found.call_when_set(lambda reason: self.post("cancelled", token, reason))
         return found.reason
 
-    def walk(self, name: str, args: list[Any]) -> tuple[int, list[Any], bool]:
-        """Begins to go through what a verb yields."""
-        number = next(self._numbers)
-        self._walks[number] = iter(verb_of(name)(self.state, *args))
-        return number, *self.walk_on(number)
-
-    def walk_on(self, number: int) -> tuple[list[Any], bool]:
-        """The next part, and whether there is more."""
+    def walk(self, number: int, name: str, args: list[Any]) -> tuple[list[Any], bool]:
+        """The next part of what a verb yields, and whether there is more."""
+        if number not in self._walks:
+            self._walks[number] = iter(verb_of(name)(self.state, *args))
         found = list(islice(self._walks[number], PAGE))
         more = len(found) == PAGE
         if not more:
@@ -495,9 +612,20 @@ class Peer:
         """Whether the run of that token is one of this process."""
         return token.startswith(self._prefix) or token in self._adopted
 
+    def stop_answering(self) -> None:
+        """Takes no further call. Those that have begun are still answered."""
+        self._is_cut = True
+
+    def say_farewell(self) -> None:
+        """Tells the process what is on disk, and waits until that is sent."""
+        if self._writer is not None:
+            self.post("committed", self._prefix, self._writer.last_committed)
+        self._outbox.close(FAREWELL_S)
+
     def cut(self) -> None:
         """Ends the connections, since the owner closes. The runs of the process go on: it reports
         them to the next owner."""
+        self._is_cut = True
         self._outbox.end()
         if self._writer is not None:
             with suppress(ValueError):  # it was never started, or is cut for the second time
@@ -525,7 +653,7 @@ class Peer:
                 )
             for number in list(self._workers):
                 self.detach(number, died=not in_order)
-        except ManagerClosedError:
+        except (ManagerClosedError, StorageError):
             pass  # the close has given everything back
 
 
@@ -533,18 +661,24 @@ _ANSWERS: dict[str, Callable[..., Any]] = {
     verb.__name__: verb
     for verb in (
         Peer.keep,
+        Peer.once,
+        Peer.flush,
+        Peer.ping,
         Peer.repeat,
+        Peer.redo,
+        Peer.watch_again,
         Peer.adopt,
         Peer.reported,
         Peer.do,
         Peer.push,
         Peer.claim,
+        Peer.begin,
+        Peer.mark_begun,
         Peer.cancel_wait,
         Peer.watch,
         Peer.echo,
         Peer.cancellation,
         Peer.walk,
-        Peer.walk_on,
         Peer.set_group_default,
         Peer.attach,
         Peer.report,
@@ -557,14 +691,26 @@ _ANSWERS: dict[str, Callable[..., Any]] = {
     )
 }
 
-_ENDS = frozenset(map(name_of, (run_end.ack, run_end.ack_batch, run_end.fail)))
+_REPORTS = frozenset(
+    {"adopt", "repeat", "redo", "set_group_default", "attach", "listen", "watch_again", "reported"}
+)
+"""What a process tells a new owner. All other calls wait for the end of the takeover."""
+
+_ENDS: dict[str, Any] = {
+    name_of(run_end.ack): run_end.APPLIED,
+    name_of(run_end.ack_batch): run_end.APPLIED,
+    name_of(run_end.fail): run_end.FailResult(run_end.APPLIED, will_retry=True),
+    name_of(run_end.wait_for_children): True,
+    name_of(workers.release): True,
+    name_of(workers.release_unstarted): None,
+}
+"""The verbs that end runs, and what they return where an earlier owner has done that."""
 
 _OWN: dict[str, Callable[..., Any]] = {
     "health": LocalEngine.health,
     "next_due": LocalEngine.next_due,
     "backup": LocalEngine.backup,
     "verify": LocalEngine.verify,
-    "mark_begun": LocalEngine.mark_begun,
     "new_worker_name": LocalEngine.new_worker_name,
 }
 
@@ -596,44 +742,45 @@ class Server:
 
     def close(self) -> None:
         """Lets nobody in any more, and ends all connections."""
-        listening, self._socket = self._socket, None
-        if listening is not None:
-            path = listening.getsockname()
-            _shut(listening)
-            if isinstance(path, str) and not path.startswith("/proc/"):
-                _remove(path)
-        for peer in list(self._peers.values()):
-            peer.cut()
-
-    def disown(self) -> None:
-        """In a forked child: closes the child's copies, so that others notice the parent's end."""
-        if self._socket is not None:
-            self._socket.close()
-            self._socket = None
-        for peer in list(self._peers.values()):
-            for connection in list(peer.connections):
-                connection.close()
-        self._peers.clear()
+        with self._lock:
+            listening, self._socket = self._socket, None
+            peers = list(self._peers.values())
+        if listening is None:
+            return
+        with suppress(OSError):  # wakes the thread in `accept`, where the system does that
+            listening.shutdown(socket.SHUT_RDWR)
+        listening.close()
+        with suppress(OSError):
+            os.unlink(socket_path(self._database))
+        for peer in peers:
+            peer.stop_answering()
+        self._takeover.end()
+        try:
+            if peers:
+                # they would repeat their last adds, and so bring back jobs that are done and gone
+                with suppress(StorageError, WaitTimeoutError):
+                    peers[0].flush(round(FAREWELL_S * 1000))
+            for peer in peers:
+                peer.say_farewell()
+        finally:
+            for peer in peers:
+                peer.cut()
 
     def _accept(self) -> None:
-        while True:
-            listening = self._socket
-            if listening is None:
-                return
+        while (listening := self._socket) is not None:
             try:
-                opened, _ = listening.accept()
-            except OSError:  # closed
-                return
-            spawn("share-call", partial(self._serve, Connection(opened)))
+                spawn("share-call", partial(self._serve, Connection(listening.accept()[0])))
+            except (OSError, RuntimeError):  # closed, or out of descriptors or threads for now
+                threading.Event().wait(0.01)
 
     def _serve(self, connection: Connection) -> None:
         peer = None
         try:
             values, _ = connection.receive()
-            greeting = Greeting(*values)  # type: ignore[arg-type]
+            greeting = Greeting(*values[: len(Greeting._fields)])  # type: ignore[arg-type]
             refused = self._refusal(greeting)
             if refused is not None:
-                connection.send(["refused", refused], [])
+                connection.send([*refused], [])
                 return
             if not greeting.peer:
                 self._serve_notices(connection, greeting)
@@ -658,12 +805,15 @@ class Server:
         number = next(self._numbers)
         peer = Peer(self.engine, number, greeting.pid, connection, self._takeover)
         with self._lock:
+            if self._socket is None:
+                return
             self._peers[number] = peer
         self.count_peers()
         in_order = False
         try:
-            connection.send(["welcome", {"peer": number, **peer.welcome()}], [])
+            # first, or the commit of its first call might pass unnoticed
             peer.start()
+            connection.send(["welcome", {"peer": number, **peer.welcome()}], [])
             values, _ = connection.receive()
             in_order = values == ["bye"]
         except Disconnected:
@@ -680,37 +830,23 @@ class Server:
         """Notes in the lock file how many will report to the next owner. During a takeover it keeps
         the number of the owner before."""
         storage = self.engine.state.storage
-        if isinstance(storage, SqliteStorage) and self._takeover.ended.is_set():
+        if isinstance(storage, SqliteStorage) and self._takeover.opened.is_set():
             with self._lock:
-                storage.count_peers(len(self._peers))
+                if self._socket is not None:
+                    storage.count_peers(len(self._peers))
 
-    def _refusal(self, greeting: Greeting) -> str | None:
-        """Why that process must not join, in a sentence."""
+    def _refusal(self, greeting: Greeting) -> tuple[str, str] | None:
+        """What differs, if that process must not join, and a sentence about it."""
         here = f"process {os.getpid()}, which owns the file,"
         if greeting.protocol != PROTOCOL or greeting.schema != self._schema:
-            return (
+            return "version", (
                 f"{here} runs bunqueue_py {self._version}, and this one {greeting.version}: they "
-                "do not understand each other. Wait until the other version has ended"
+                "do not understand each other. End all processes of the older version"
             )
         serializer = self.engine.state.config.serializer.name
         if greeting.serializer != serializer:
-            return (
-                f"{here} uses the serializer {serializer!r}, and this one {greeting.serializer!r}"
+            return "serializer", (
+                f"{here} uses the serializer {serializer!r}, and this one {greeting.serializer!r}: "
+                "give all processes the same one"
             )
         return None
-
-
-def _shut(listening: socket.socket) -> None:
-    # a thread that waits in `accept` wakes by it, where the system does that
-    try:
-        listening.shutdown(socket.SHUT_RDWR)
-    except OSError:
-        pass
-    listening.close()
-
-
-def _remove(path: str) -> None:
-    try:
-        os.unlink(path)
-    except OSError:
-        pass

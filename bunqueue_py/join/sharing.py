@@ -7,7 +7,9 @@ import os
 import threading
 import weakref
 from collections.abc import Callable
+from functools import cache, partial
 from importlib.metadata import PackageNotFoundError, version
+from math import inf
 from typing import Any, Literal, Protocol
 
 from ..client.engine import Engine
@@ -21,11 +23,11 @@ from ..storage.base import Storage
 from ..storage.sqlite.database import VERSION as SCHEMA
 from ..storage.sqlite.ownership import read_owner
 from ..storage.sqlite.storage import SqliteStorage
-from .channel import HAS_SOCKETS, Disconnected
+from .channel import HAS_SOCKETS, Disconnected, OwnerSilent
 from .engine import JoinedEngine
-from .links import MemoryLink, SocketLink
+from .links import MemoryLink, OtherVersion, SocketLink
 from .server import PROTOCOL, Greeting, Server, settings_of
-from .takeover import Takeover
+from .takeover import PATIENCE_S, Takeover
 
 _log = logging.getLogger("bunqueue_py.share")
 
@@ -52,14 +54,16 @@ def checked_share(
             "share needs threads that answer other processes: leave background=True"
         )
     if not HAS_SOCKETS:
-        raise ValidationError("share needs Unix sockets, which this system does not have")
+        raise ValidationError(
+            "share needs Unix sockets, which this system does not have: open the file without "
+            "share, in one process"
+        )
     return storage, "join" if share == "join" else True
 
 
 class SharingManager(Protocol):
     """What this module needs of a `QueueManager`."""
 
-    def _is_closing(self) -> bool: ...
     def _start_anew(self, engine: JoinedEngine) -> None: ...
     def _switch_engine(self, engine: Engine) -> None: ...
 
@@ -88,48 +92,98 @@ class Sharing:
         self._config = config
         self._clock = clock
         self._own = own
-        self._limit_ms = storage.lock_timeout_ms or PATIENCE_MS
+        self._lock_timeout_ms = inf if storage.lock_timeout_ms is None else storage.lock_timeout_ms
         self._database = storage.real_path
-        self._server: Server | None = None
-        self._takeover: Takeover | None = None
-        #: the engine before this process took over: calls that began with it end through it
-        self._former: JoinedEngine | None = None
+        self._reset()
+        #: the owner may end while the manager is still being made
+        self._is_made = threading.Event()
+        self._is_closing = self._is_closed = False
         self._pause = threading.Lock()
         self._pause.acquire()
         storage.share()
+
+    def _reset(self) -> None:
+        self._server: Server | None = None
+        self._takeover: Takeover | None = None
+        #: it stays when this process takes over: calls that began with it end through it
+        self._joined: JoinedEngine | None = None
+        self._owned: LocalEngine | None = None
+        #: held while the manager gets another engine
+        self._switching = threading.RLock()
 
     # -- the first engine --------------------------------------------------------------------
 
     def find_engine(self) -> LocalEngine | JoinedEngine:
         """Owns the file if it is free, or joins its owner. Waits for one that is just opening the
-        file, and with `share="join"` for one to come."""
-        begun = self._clock.effort()[0]
+        file, for one of another version to end, and with `share="join"` for one to come."""
+        begun = own_from = self._clock.effort()[0]
+        has_warned = False
         while True:
-            problem: StorageError | None = None
-            if self._may_own:
-                try:
-                    return self._own(self._take_over)
-                except StorageLockedError as error:
-                    problem = error
-            joined = self._new_joined()
+            limit_ms = self._lock_timeout_ms or PATIENCE_MS
+            now, joined = self._clock.effort()[0], self._new_joined()
             try:
-                joined.calls.use(self._connect(joined))
+                self._owned = self._own_or_join(joined, self._take_over, now >= own_from)
+                if self._owned is not None:
+                    return self._owned
+                self._joined = joined
                 return joined
+            except OtherVersion as error:
+                problem = StorageLockedError(str(error), pid=error.pid)
+                if not has_warned:
+                    has_warned = True
+                    _log.warning("%s. This process waits for that", error)
+                # those that have joined it take over first: only they can repeat their last calls
+                if read_owner(f"{self._database}.lock").peers:
+                    own_from = self._clock.effort()[0] + PATIENCE_S * 1000
+            except OwnerSilent as error:
+                raise StorageLockedError(f"{error}: let it go on, or end it") from None
             except Disconnected:
-                joined.calls.closed = True
-            owner = read_owner(f"{self._database}.lock")
-            if problem is not None and owner.pid is not None and not owner.shared:
-                raise StorageLockedError(
-                    f"{shown(self._database)} is owned by {owner}, which has opened it without "
-                    "share: open it with share=True there, too",
-                    pid=owner.pid,
-                )
-            if self._clock.effort()[0] - begun >= self._limit_ms:
-                raise problem or StorageLockedError(
-                    f"no process has opened {shown(self._database)} with share=True within "
-                    f'{self._limit_ms / 1000:g} s, and share="join" never owns a file itself'
-                )
+                owner = read_owner(f"{self._database}.lock")
+                if owner.pid is not None and not owner.shared:
+                    text = (
+                        f"{shown(self._database)} is owned by {owner}, which has opened it without "
+                        "share: open it with share=True there, too"
+                    )
+                    # a new owner may not yet have replaced what a dead one wrote there
+                    if self._may_own:
+                        limit_ms = max(self._lock_timeout_ms, 5 * _POLL_MS)
+                elif self._may_own:
+                    text = (
+                        f"{shown(self._database)} is owned by {owner}, which has let nobody join "
+                        f"within {limit_ms / 1000:g} s: wait longer with "
+                        "SqliteStorage(lock_timeout=...), or end it"
+                    )
+                else:
+                    text = (
+                        f"no process has opened {shown(self._database)} with share=True within "
+                        f'{limit_ms / 1000:g} s, and share="join" never owns a file itself'
+                    )
+                problem = StorageLockedError(text, pid=owner.pid)
+            if now - begun >= limit_ms:
+                raise problem
             self._clock.wait(self._pause, _POLL_MS)
+
+    def _own_or_join(
+        self, joined: JoinedEngine, take_over: BeforeJudging, may_own: bool = True
+    ) -> LocalEngine | None:
+        """Opens the file, or links `joined` to its owner and returns `None`. Raises `Disconnected`
+        if neither can be done now."""
+        if self._may_own and may_own:
+            try:
+                return self._own(take_over)
+            except StorageLockedError:
+                pass
+            except BaseException:
+                self._stop_serving()
+                raise
+        joined.hands_over = False
+        link = self._connect(joined)
+        try:
+            joined.calls.use(link)
+        except BaseException:
+            link.close()
+            raise
+        return None
 
     def _new_joined(self) -> JoinedEngine:
         return JoinedEngine(
@@ -164,25 +218,55 @@ class Sharing:
                 *(self._database, told["pid"], "; ".join(others)),
             )
 
-    def opened(self, engine: LocalEngine | JoinedEngine) -> None:
-        """The engine works: jobs may be handed out."""
-        self._hand_out_jobs()
+    def opened(self) -> None:
+        """The first engine works: jobs may be handed out."""
+        if self._owned is not None and self._takeover is not None:
+            self._answer_calls()
+            self._takeover.end()
+        self._is_made.set()
         if hasattr(os, "register_at_fork"):
             reference = weakref.ref(self)
             os.register_at_fork(after_in_child=lambda: _join_in_child(reference))
 
-    def _hand_out_jobs(self) -> None:
-        """The takeover has ended, if this process owns the file."""
+    def _answer_calls(self) -> None:
         if self._takeover is not None and self._server is not None:
-            self._takeover.ended.set()
+            self._takeover.opened.set()
             self._server.count_peers()
 
-    def close(self) -> None:
+    def _stop_serving(self) -> None:
         """Lets nobody join any more, and ends the connections of those who have."""
         if self._server is not None:
             self._server.close()
-        if self._former is not None:
-            self._former.close(0)
+
+    def abort_open(self) -> None:
+        """The manager could not be made."""
+        self._is_closed = True
+        self._is_made.set()
+        self._stop_serving()
+
+    def begin_to_close(self) -> None:
+        """The manager keeps the engine that it has. The process may still take the file over, so
+        that its last handlers can deliver their results."""
+        with self._switching:
+            self._is_closing = True
+
+    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
+        """Closes the engines; see `LocalEngine.close`."""
+        ended, problem = True, None
+        try:
+            if self._joined is not None:
+                ended, problem = self._joined.close(deadline)
+        finally:
+            with self._switching:
+                self._is_closed = True
+                owned = self._owned
+            if owned is not None:
+                try:
+                    self._stop_serving()
+                finally:
+                    all_ended, problem = owned.close(deadline)
+                    ended = ended and all_ended
+        return ended, problem
 
     # -- another owner -----------------------------------------------------------------------
 
@@ -195,48 +279,60 @@ class Sharing:
         self._server = Server(engine, self._database, _version(), SCHEMA, takeover)
         self._server.start()
         if joined is not None:
-            joined.calls.use(MemoryLink(engine, joined.take_notice, takeover), introduce=False)
+            joined.hands_over = True
+            joined.calls.use(MemoryLink(engine, joined.take_notice, takeover))
         takeover.wait()
 
     def _find_next(self, joined: JoinedEngine) -> None:
         """Owns the file, or joins the process that was faster."""
-        while not joined.calls.closed:
-            if self._may_own:
-                try:
-                    engine = self._own(lambda made, lost: self._take_over(made, lost, joined))
-                except StorageLockedError:
-                    pass
-                else:
-                    self._become_owner(engine, joined)
-                    return
+        calls = joined.calls
+        while not calls.closed:
+            pause_ms = _POLL_MS
             try:
-                joined.calls.use(self._connect(joined))
-                return
+                engine = self._own_or_join(joined, partial(self._take_over, joined=joined))
             except Disconnected:
-                self._clock.wait(self._pause, _POLL_MS)
+                pass
+            except (StorageError, OwnerSilent, OSError, MemoryError) as error:
+                # another version may end, and a full disk may get room
+                calls.lost(calls.link)
+                if calls.problem != str(error):
+                    _log.warning("%s. This process goes on looking for an owner", error)
+                calls.problem, pause_ms = str(error), 10 * _POLL_MS
+            else:
+                if engine is not None:
+                    self._become_owner(engine)
+                return
+            self._clock.wait(self._pause, pause_ms)
 
-    def _become_owner(self, engine: LocalEngine, former: JoinedEngine) -> None:
+    def _become_owner(self, engine: LocalEngine) -> None:
+        assert self._takeover is not None
         engine.open()
+        self._is_made.wait()
+        self._answer_calls()
         manager = self._manager()
-        if manager is not None and not manager._is_closing():
-            self._former = former
-            manager._switch_engine(engine)
-        # asked again, since a manager that closes meanwhile may close only the former engine
-        if manager is None or manager._is_closing():
-            self.close()
-            engine.close(None)
-            return
-        self._hand_out_jobs()
+        with self._switching:
+            if manager is None or self._is_closed:
+                self._stop_serving()
+                engine.close(None)
+                return
+            self._owned = engine
+            try:
+                if not self._is_closing:
+                    manager._switch_engine(engine)
+            finally:
+                self._takeover.end()
         _log.warning("%s: this process owns it now, since the owner has ended", self._database)
 
     def join_in_child(self) -> None:
         """In a forked child: the manager joins the owner with its next call."""
-        if self._server is not None:
-            self._server.disown()
-            self._server = None
+        if self._joined is not None:
+            self._joined.disown()
         manager = self._manager()
-        if manager is not None:
-            manager._start_anew(self._new_joined())
+        if manager is not None and not self._is_closing:
+            self._storage.disown()  # the parent may just be taking over
+            self._reset()
+            self._joined = self._new_joined()
+            manager._start_anew(self._joined)
 
 
 def _join_in_child(reference: weakref.ref[Sharing]) -> None:
@@ -245,6 +341,7 @@ def _join_in_child(reference: weakref.ref[Sharing]) -> None:
         sharing.join_in_child()
 
 
+@cache
 def _version() -> str:
     try:
         return version("bunqueue-py")

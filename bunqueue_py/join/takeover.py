@@ -10,15 +10,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import NamedTuple
 
-from ..errors import LockError
 from ..model.cancel import LOCK_LOST, DeliveryOwner
 from ..model.job import ACTIVE, GATED, PENDING, JobRecord
 from ..ops.pull import start_run
+from ..ops.schedule import LATE_MS
 from ..ops.sections import changing
 from ..ops.workers import renew
 from ..state import State
@@ -26,6 +24,11 @@ from ..sync import LEAF, make_lock, wait_for_event
 
 PATIENCE_S = 1.0
 """How long a new owner waits for the reports of the other processes."""
+
+
+Step = Callable[[bool], bool]
+"""A part of a report. Returns `False` if it needs something that another process may yet report.
+Its argument says that this is its last try."""
 
 
 class Run(NamedTuple):
@@ -54,61 +57,66 @@ class Takeover:
         self._lost = lost
         self._expected = expected
         self._lock = make_lock("takeover", LEAF)
-        #: calls by the job that they need; `None` when all have been made
-        self._later: list[tuple[str, Callable[[], object]]] | None = []
+        #: `None` when the time for reports is over
+        self._later: list[Step] | None = []
         self._then: set[Callable[[], object]] = set()
         self._all_reported = threading.Event()
         if expected:
+            # what fell due between two owners is late, not missed, also after a regular close
+            state.schedules.missed_by_time = state.now() - LATE_MS
+            state.schedules.missed_by_wall = state.wall() - LATE_MS
             # listeners go on: what they have missed must show as a gap
-            for queue in state.queues.values():
-                queue.event_seq = state.wall() * 1000
+            for shard in state.shards.shards:
+                shard.first_event_seq = state.wall() * 1000
+                for queue in shard.queues.values():
+                    queue.event_seq = shard.first_event_seq
         else:
             self._all_reported.set()
+        #: set once other calls than reports may be made
+        self.opened = threading.Event()
         #: set once jobs may be handed out
         self.ended = threading.Event()
 
-    def _is_ready(self, job_id: str) -> bool:
-        """Whether the job is there, and all that it depends on has ended."""
-        record = self._state.index.get(job_id)
-        return record is not None and record.state != GATED
+    def end(self) -> None:
+        """Lets all calls go on."""
+        self.opened.set()
+        self.ended.set()
 
-    def later(
-        self, job_id: str, call: Callable[[], object], then: Callable[[], object] | None = None
-    ) -> bool:
-        """Whether that call must wait, since another process has not reported yet that it has added
-        the job, or has ended one that it depends on. Then it is made when all have reported, and
-        `then` once after all such calls."""
-        with self._lock:
-            # calls about one job stay in their order
-            waits = self._later and any(job_id == other for other, _ in self._later)
-            if self._later is None or (self._is_ready(job_id) and not waits):
-                return False
-            self._later.append((job_id, call))
-            if then is not None:
-                self._then.add(then)
+    def attempt(self, step: Step, then: Callable[[], object]) -> bool:
+        """Makes the step, and returns whether that could be done now. Otherwise it is made when all
+        have reported, and `then` is called once after all such steps."""
+        if self._later is not None and step(False):
             return True
+        with self._lock:
+            if self._later is not None:
+                self._later.append(step)
+                self._then.add(then)
+                return False
+        self.opened.wait()
+        step(True)
+        return True
 
-    def adopt(self, run: Run, owner: str | None) -> None:
-        """Lets the run go on under its token. `owner` is notified if it ends otherwise."""
-        if self.later(run.job_id, partial(self._adopt, run, owner)):
-            return
-        self._adopt(run, owner)
-
-    def _adopt(self, run: Run, owner: str | None) -> None:
+    def adopt(self, run: Run, owner: str | None, last: bool) -> bool:
+        """A `Step` that lets the run go on under its token. `owner` is notified if it ends
+        otherwise."""
         state = self._state
         record = state.index.get(run.job_id)
         if record is None:
-            return
+            return last
         queue = record.queue
         with queue.lock, changing(state, queue.shard):
-            if record.attempts_made != run.attempts or record.state not in (PENDING, ACTIVE):
-                return  # the end of this run is on disk
+            is_taken = record.state == ACTIVE and record not in self._lost
+            is_behind = record.state == GATED or record.attempts_made < run.attempts
+            if (is_taken or is_behind) and not last:
+                return False  # the end of an earlier run, or of a dependency, has yet to come
+            if record.attempts_made > run.attempts or record.state not in (PENDING, ACTIVE):
+                return True  # the end of this run is on disk
             now = state.now()
-            if record.state == ACTIVE and record not in self._lost:
+            if is_taken:
                 # reported too late: it was handed out again
                 if owner.__class__ is DeliveryOwner:
                     owner.on_end(run.job_id, run.token, LOCK_LOST)
-                return
+                return True
             if record.state == PENDING:
                 queue.unplace(record, now)
                 under_token = replace(state, new_token=lambda: run.token)
@@ -121,6 +129,7 @@ class Takeover:
                 record.started_ms = run.started_ms
         if run.lease_ms is not None:
             renew(state, run.job_id, run.token, run.lease_ms)
+        return True
 
     def reported(self) -> None:
         """One more process has told all it knows."""
@@ -134,13 +143,12 @@ class Takeover:
         wait_for_event(self._all_reported, PATIENCE_S)
         with self._lock:
             left, self._later = self._later or [], None
-        ready = left
-        while ready:
-            # the end of one job may be what another one waits for
-            ready = [entry for entry in left if self._is_ready(entry[0])]
-            left = [entry for entry in left if entry not in ready]
-            for _, call in ready:
-                with suppress(LockError):  # the run was handed on, as its process is told
-                    call()
+        before = None
+        while len(left) != before:
+            # one step may be what another one waits for
+            before, left = len(left), [step for step in left if not step(False)]
+        for step in left:
+            step(True)
+        self._lost = []  # the caller judges them now
         for tell in self._then:
             tell()

@@ -46,6 +46,7 @@ class Shard:
         "dirty",
         "finished",
         "finished_bytes",
+        "first_event_seq",
         "gate",
         "guard_until_ms",
         "index",
@@ -69,6 +70,8 @@ class Shard:
         self.finished = 0
         #: until when a recovered job starts on disk first; 0: it need not
         self.guard_until_ms = 0
+        #: where the events of a new queue begin to count
+        self.first_event_seq = 0
         #: `None` with memory storage
         self.dirty: Dirty | None = None
         #: `None` unless `measure_times` is on
@@ -259,6 +262,7 @@ class ShardMap:
                 return found
             shard.refuse()
             made = QueueState(name, shard)
+            made.event_seq = shard.first_event_seq
             shard.queues[name] = made
             on_create(made)
             queues[name] = made

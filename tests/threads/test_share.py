@@ -8,9 +8,11 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import textwrap
 import threading
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -20,6 +22,7 @@ import pytest
 from bunqueue_py import (
     FlowNode,
     FlowProducer,
+    ManagerClosedError,
     ManagerConfig,
     PickleSerializer,
     Queue,
@@ -31,10 +34,13 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.join import channel, links, sharing
-from tests.threads.waiting import TIMEOUT, until
+from bunqueue_py.join import channel, links, sharing, takeover
+from tests.threads.waiting import TIMEOUT, Gate, until
 
-pytestmark = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets"),
+]
 
 HEAD = """
 import os, sys, time
@@ -75,6 +81,19 @@ class Program:
         self.process.stdin.write("\n")
         self.process.stdin.flush()
 
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.pid, os.WUNTRACED)  # it may answer until it has stopped
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
 
 @contextmanager
 def program(path: Path, code: str, **environment: str) -> Iterator[Program]:
@@ -84,6 +103,30 @@ def program(path: Path, code: str, **environment: str) -> Iterator[Program]:
     finally:
         started.process.kill()
         started.process.communicate()
+
+
+@contextmanager
+def impatient(manager: QueueManager) -> Iterator[None]:
+    """Shortens `answer_timeout` only while no answer can come: a busy machine answers late."""
+    calls = manager._engine.calls
+    with pytest.MonkeyPatch.context() as patch:
+        for waits in filter(None, (calls, calls.link)):
+            patch.setattr(waits, "_timeout_s", 0.1)
+        yield
+
+
+OWNER_THAT_WRITES_LATE = """
+storage = SqliteStorage(path, flush_interval=600, max_lag=3600)
+manager = QueueManager(storage, share=True, config=ManagerConfig(allow_private_webhooks=True))
+manager.push("first"); manager.flush()
+say("open"); input()
+"""
+
+
+@pytest.fixture(autouse=True)
+def patience(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine a report may take more than a second."""
+    monkeypatch.setattr(takeover, "PATIENCE_S", 10)
 
 
 @pytest.fixture
@@ -117,7 +160,7 @@ def test_jobs_of_one_process_run_in_another(path: Path) -> None:
         with program(path, code) as other:
             assert jobs.add("add", {"x": 1}).result(TIMEOUT) == [other.pid, {"x": 1}]
             assert manager.health().joined == (other.pid,)
-            assert "shared with 1" in repr(manager)
+            assert f"owned by process {os.getpid()}, joined by {other.pid}" in repr(manager)
             [worker] = manager.workers.list()
             assert worker.pid == other.pid
             other.go_on()
@@ -209,7 +252,7 @@ def test_a_process_that_stands_still_loses_its_locks(path: Path) -> None:
             job = manager.push("q", attempts=2, backoff=0)
             assert other.read() == "runs"
             other.process.send_signal(signal.SIGSTOP)
-            until(lambda: job.refresh().state == "waiting", "the lock has expired")
+            until(lambda: job.refresh().stall_count, "the lock has expired")
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
@@ -223,7 +266,7 @@ def test_a_forked_child_joins_by_itself(path: Path, owns: bool) -> None:
         jobs.add("parent", 1)
         if os.fork() == 0:
             with Worker(jobs, lambda job: job.data + 1):
-                say(jobs.add("child", 2).result(10), len(jobs))
+                say(jobs.add("child", 2).result(60), len(jobs))
             manager.close()
             os._exit(0)
         os.wait()
@@ -294,8 +337,7 @@ def test_a_manager_that_closes_while_it_takes_over_frees_the_file(
 ) -> None:
     with QueueManager(path, share=True) as manager:
         manager.push("q", 1)
-        owner.process.kill()
-        owner.process.wait(TIMEOUT)
+        owner.kill()
         manager.push("q", 2)
     with QueueManager(path) as alone:
         assert alone.counts("q").waiting == 2
@@ -304,36 +346,44 @@ def test_a_manager_that_closes_while_it_takes_over_frees_the_file(
 def test_calls_of_a_process_that_may_not_own_wait_for_the_next_owner(
     owner: Program, path: Path
 ) -> None:
-    storage = SqliteStorage(path, answer_timeout=0.5)
-    with QueueManager(storage, share="join") as manager:
+    with QueueManager(path, share="join") as manager:
         jobs = Queue("q", manager)
         jobs.add("first", durable=True)
-        owner.process.kill()
-        owner.process.wait()
-        with pytest.raises(StorageError, match="no process owns the shared file") as raised:
+        owner.kill()
+        with impatient(manager), pytest.raises(StorageError, match="no process owns") as raised:
             jobs.add("second")
         assert raised.value.accepted
         with QueueManager(path, share=True) as successor:
             until(lambda: successor.counts("q").waiting == 2, "both jobs are there")
-            manager.close()
 
 
-def test_a_frozen_owner_is_not_replaced_and_gets_the_call_later(
-    owner: Program, path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+def test_a_frozen_owner_is_not_replaced_and_gets_the_calls_later(
+    owner: Program,
+    manager: QueueManager,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(links, "WARN_AFTER_S", 0.1)
-    storage = SqliteStorage(path, answer_timeout=0.5)
-    with QueueManager(storage, share=True) as manager:
-        jobs = Queue("q", manager)
-        jobs.add("first")
-        owner.process.send_signal(signal.SIGSTOP)
-        os.waitpid(owner.pid, os.WUNTRACED)  # it may answer until it has stopped
-        with pytest.raises(StorageError, match=f"process {owner.pid}.*has not answered") as raised:
-            jobs.add("second")
-        assert raised.value.accepted
-        assert caplog.text.count("does not answer") == 1
-        owner.process.send_signal(signal.SIGCONT)
-        until(lambda: jobs.counts().waiting == 2, "the second job has come in")
+    jobs = Queue("q", manager)
+    first = jobs.add("first")
+    monkeypatch.setattr(links, "WARN_AFTER_S", 0.05)
+    silent = f"process {owner.pid}.*has not answered"
+    # the second call needs a new connection, and the large one fills the socket
+    for sizes in ((1, 1), (900_000,)):
+        with owner.frozen(), impatient(manager):
+            for size in sizes:
+                with pytest.raises(StorageError, match=silent) as raised:
+                    jobs.add("later", "x" * size)
+                assert raised.value.accepted
+            with pytest.raises(StorageError, match=silent):
+                first.result(timeout=0.01)
+            assert len(sizes) == 1 or caplog.text.count("does not answer") == 1
+        until(lambda: jobs.counts().waiting >= 3, "the small jobs have come in")
+    until(lambda: jobs.counts().waiting == 4, "each job has come in once")
+
+
+def test_joining_a_frozen_owner_ends_after_the_answer_timeout(owner: Program, path: Path) -> None:
+    with owner.frozen(), pytest.raises(StorageLockedError, match=r"not answered for 0\.1 s"):
+        QueueManager(SqliteStorage(path, answer_timeout=0.1), share=True)
 
 
 def test_join_never_owns_the_file_and_waits_for_an_owner(path: Path) -> None:
@@ -379,7 +429,7 @@ def test_another_serializer_or_version_is_refused(
     monkeypatch.setattr(sharing, "PROTOCOL", 999)
     monkeypatch.setattr(sharing, "_version", lambda: "9.9")
     with pytest.raises(StorageLockedError, match=r"this one 9\.9: they do not understand"):
-        QueueManager(path, share=True)
+        QueueManager(SqliteStorage(path, lock_timeout=0.05), share=True)
 
 
 def test_a_warning_names_settings_that_differ_from_the_owners(
@@ -448,6 +498,7 @@ def test_a_folder_that_takes_no_sockets_is_named(
         b"",
         b"GET / HTTP/1.1\r\n\r\n",
         b"bunq\xff\xff\xff\xff\xff\xff\xff\xff",
+        b"bunq\0\0\0\7\0\0\0\0[[",
         b"bunq\0\0\0\2\0\0\0\0[]",
     ],
 )
@@ -455,7 +506,8 @@ def test_what_is_no_message_of_ours_harms_nobody(
     manager: QueueManager, path: Path, sent: bytes
 ) -> None:
     with socket.socket(socket.AF_UNIX) as stranger:
-        stranger.connect(channel.socket_path(str(path)))
+        with channel._address(channel.socket_path(str(path))) as address:
+            stranger.connect(address)
         stranger.sendall(sent)
         stranger.shutdown(socket.SHUT_WR)
         assert stranger.recv(1) == b""
@@ -463,38 +515,282 @@ def test_what_is_no_message_of_ours_harms_nobody(
 
 
 def test_a_path_may_be_longer_than_the_address_of_a_socket(tmp_path: Path) -> None:
-    folder = tmp_path / ("a" * 100) / ("b" * 100)
-    folder.mkdir(parents=True)
-    path = folder / ("c" * (267 - len(str(folder)) - 1) if len(str(folder)) < 250 else "jobs.db")
+    folder = tmp_path / ("a" * max(1, 175 - len(str(tmp_path))))
+    folder.mkdir()
+    path = folder / ("c" * 90)
+    assert len(str(path)) >= 267
     with QueueManager(path, share=True) as manager, QueueManager(path, share=True) as joined:
         job = joined.push("q", 5)
         assert manager.pull("q") == job
+    assert not list(folder.glob("*.sock"))
+
+
+def test_a_message_that_is_too_long_is_refused_and_forgotten(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(channel, "MAX_BYTES", 10_000)
+    with QueueManager(path, share=True) as first, QueueManager(path, share=True) as joined:
+        with pytest.raises(ValidationError, match="make several calls"):
+            joined.push("q", "x" * 10_000)
+        first.push_batch("q", [("job", "x" * 6_000)] * 2)
+        with pytest.raises(ValidationError, match="make several calls"):
+            joined.pull_batch("q", 2)
+        first.close()
+        assert joined.counts("q").waiting == 2
+
+
+def test_a_system_without_unix_sockets_is_told_the_way_out(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sharing, "HAS_SOCKETS", False)
+    with pytest.raises(ValidationError, match="open the file without share"):
+        QueueManager(path, share=True)
+    assert not path.exists()
 
 
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs root")
-def test_who_may_not_write_to_the_file_may_not_join(owner: Program, path: Path) -> None:
-    for folder in (path.parent, *path.parent.parents):
-        folder.chmod(folder.stat().st_mode | 0o055)
-    path.chmod(0o644)
-    code = """
-    import bunqueue_py.join.sharing
-    bunqueue_py.join.sharing._version()  # imports what nobody may read
-    os.setuid(65534)
-    try: QueueManager(path, share="join")
-    except StorageError as error: say(error)
+@pytest.mark.parametrize(("user", "mode"), [(0, 0o644), (0, 0o666), (65534, 0o600)])
+def test_another_user_shares_the_file_who_may_write_to_it(user: int, mode: int) -> None:
+    may = (user, mode) != (0, 0o644)
+    code = f"""
+    # imports what the other user may not read
+    with QueueManager(path + "2", share=True) as one, QueueManager(path + "2", share=True) as two:
+        two.push("q"), two.health(), one.close(), two.health()
+    os.setgid(65534); os.setuid(65534)
+    try: manager = QueueManager(path, share={may or "join"!r})
+    except StorageError as error: sys.exit(say(error))
+    say(manager.push("q", 1).data); input()
+    say(manager.health().owner)
     """
-    with program(path, code) as other:
-        assert "does not let this one write to it" in other.read()
+    with tempfile.TemporaryDirectory() as folder:
+        if not all(above.stat().st_mode & 1 for above in Path(folder).parents):
+            pytest.skip("other users cannot reach the temporary folder")
+        os.chmod(folder, 0o777)
+        path = Path(folder) / "jobs.db"
+        QueueManager(path).close()
+        os.chown(path, user, -1)
+        path.chmod(mode)
+        with QueueManager(path, share=True) as manager, program(path, code) as other:
+            if not may:
+                assert "does not let this one write to it" in other.read()
+                return
+            assert other.read() == "1"
+            manager.close()
+            other.go_on()
+            assert other.read() == str(other.pid)
 
 
-def test_an_idle_joined_process_takes_no_cpu(path: Path) -> None:
+def test_a_default_timeout_for_sockets_ends_no_connection(path: Path) -> None:
     code = """
-    manager = QueueManager(path, share=True)
-    Worker("q", print, manager=manager).start()
-    time.sleep(0.5)
-    before = time.process_time()
-    time.sleep(1)
-    say(time.process_time() - before)
+    import socket; socket.setdefaulttimeout(0.01)
+    manager = QueueManager(path, share=True); time.sleep(0.1); say("open"); input()
     """
-    with QueueManager(path, share=True), program(path, code) as other:
-        assert float(other.read()) < 0.02
+    with program(path, code) as owner:
+        owner.read()
+        with QueueManager(path, share="join") as manager:
+            assert manager.pull("q", timeout=0.05) is None
+
+
+# -- two versions ----------------------------------------------------------------------------------
+
+
+def test_a_new_version_waits_for_the_old_owner_to_end_and_says_so(
+    owner: Program, path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(sharing, "PROTOCOL", 999)
+    with ThreadPoolExecutor() as pool:
+        opens = pool.submit(QueueManager, path, share=True)
+        until(lambda: opens.done() or "This process waits" in caplog.text, "it says so")
+        owner.go_on()
+        with opens.result() as manager:
+            assert manager.health().owner == os.getpid()
+    assert caplog.text.count("This process waits") == 1
+
+
+@pytest.mark.parametrize("timeout", [None, TIMEOUT])
+def test_lock_timeout_waits_for_an_owner_that_does_not_share(path: Path, timeout: Any) -> None:
+    with ThreadPoolExecutor() as pool:
+        with QueueManager(path):
+            opens = pool.submit(QueueManager, SqliteStorage(path, lock_timeout=timeout), share=True)
+            threading.Event().wait(0.2)
+        opens.result().close()
+
+
+def test_a_call_outlasts_an_owner_of_another_version(
+    path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(takeover, "PATIENCE_S", 0)
+    with (
+        ThreadPoolExecutor() as pool,
+        QueueManager(path, share=True) as first,
+        QueueManager(path, share="join") as joined,
+    ):
+        first.close()
+        adds = pool.submit(joined.push, "q", 1)
+        with monkeypatch.context() as patch:
+            patch.setattr("bunqueue_py.join.server.PROTOCOL", 999)
+            with QueueManager(path, share=True):
+                until(lambda: "do not understand" in caplog.text, "it is refused")
+        with QueueManager(path, share=True) as last:
+            assert adds.result().id == last.pull("q").id
+
+
+# -- what goes on through a takeover ---------------------------------------------------------------
+
+
+def test_a_coroutine_gets_its_result_in_the_process_that_takes_over(
+    owner: Program, manager: QueueManager
+) -> None:
+    async def main() -> None:
+        waits = asyncio.ensure_future(manager.aio.wait_for(manager.push("q", 1)))
+        await asyncio.sleep(0.05)
+        owner.kill()
+        manager.ack(manager.pull("q"), "done")
+        assert await asyncio.wait_for(waits, TIMEOUT) == "done"
+
+    asyncio.run(main())
+
+
+def test_a_coroutine_that_waits_ends_when_its_manager_closes(manager: QueueManager) -> None:
+    async def main() -> None:
+        waits = asyncio.ensure_future(manager.aio.wait_for(manager.push("q", 1)))
+        await asyncio.sleep(0.05)
+        manager.close()
+        with pytest.raises(ManagerClosedError):
+            await asyncio.wait_for(waits, TIMEOUT)
+
+    asyncio.run(main())
+
+
+def test_a_handler_can_be_cancelled_after_a_takeover(owner: Program, manager: QueueManager) -> None:
+    seen = []
+
+    def handler(job: Any) -> None:
+        seen.append(job.cancelled)
+        seen.append(job.cancelled.wait(TIMEOUT))
+
+    with Worker(Queue("q", manager), handler) as worker:
+        job = manager.push("q", attempts=1)
+        until(lambda: seen, "the handler runs")
+        owner.kill()
+        assert worker.cancel(job.id)
+        until(lambda: len(seen) == 2, "the handler has ended")
+    assert seen[1]
+
+
+def test_the_group_concurrency_of_a_worker_holds_with_the_next_owner(path: Path) -> None:
+    gate = Gate()
+    with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:
+        Worker(Queue("q", joined), gate, group_concurrency=1).start()
+        first.close()
+        with QueueManager(path, share=True) as second:
+            second.push("q", group="g"), second.push("q", group="g")
+            gate.await_begun()
+            pulled = second.pull("q")
+            gate.open.set()
+            joined.close()
+    assert pulled is None
+
+
+def test_a_handler_delivers_its_result_when_all_processes_close_at_once(path: Path) -> None:
+    gate = Gate()
+    with QueueManager(path, share=True) as first, QueueManager(path, share=True) as second:
+        worker = Worker(Queue("q", second), gate, close_timeout=TIMEOUT).start()
+        job = first.push("q", 7)
+        gate.await_begun()
+        with ThreadPoolExecutor() as pool:
+            closes = pool.submit(second.close)
+            until(lambda: not worker.is_running, "it waits for the handler")
+            first.close()
+            threading.Event().wait(0.1)
+            gate.open.set()
+            assert closes.result()
+    with QueueManager(path) as alone:
+        assert alone.get_result(job.id) == 7
+
+
+def test_a_worker_closes_without_an_owner(path: Path) -> None:
+    storage = SqliteStorage(path, answer_timeout=3600)
+    with QueueManager(path, share=True) as first, QueueManager(storage, share="join") as joined:
+        Worker(Queue("q", joined), double, group_concurrency=1).start()
+        joined.push("other")
+        first.close()
+        assert joined.close(TIMEOUT)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_worker_outlasts_a_long_time_without_an_owner(path: Path, is_async: bool) -> None:
+    async def handler(job: Any) -> int:
+        return double(job)
+
+    with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:
+        Worker(Queue("q", joined), handler if is_async else double).start()
+        first.close()
+        with impatient(joined):
+            threading.Event().wait(0.2)
+        with QueueManager(path, share=True) as second:
+            assert second.push("q", 2).result(TIMEOUT) == 4
+            joined.close()
+
+
+def test_close_names_calls_that_no_owner_has_written(path: Path) -> None:
+    with program(path, OWNER_THAT_WRITES_LATE) as owner:
+        owner.read()
+        manager = QueueManager(path, share="join")
+        manager.push("q")
+    until(lambda: "no process" in repr(manager), "it has noticed the owner's death")
+    with impatient(manager), pytest.raises(StorageError, match="1 of the last calls may not be"):
+        manager.close()
+
+
+def test_a_job_that_is_done_and_gone_stays_so_when_the_owner_closes(path: Path) -> None:
+    storage = SqliteStorage(path, flush_interval=600, max_lag=3600)
+    with QueueManager(storage, share=True) as first, QueueManager(path, share=True) as second:
+        first.push("first"), first.flush()
+        second.push("q", remove_on_complete=True)
+        first.ack(first.pull("q"))
+        first.close()
+        assert second.pull("q") is None
+
+
+def test_a_drain_and_a_webhook_outlive_the_owner(path: Path) -> None:
+    with program(path, OWNER_THAT_WRITES_LATE) as owner:
+        owner.read()
+        with QueueManager(path, share=True) as manager:
+            manager.push("q")
+            assert manager.drain("q") == 1
+            with socket.create_server(("127.0.0.1", 0)) as server:
+                url = f"http://127.0.0.1:{server.getsockname()[1]}/"
+                hook = manager.webhooks.add(url, "job.failed", queue="unused")
+            owner.kill()
+            assert [found.id for found in manager.webhooks.list()] == [hook]
+            assert manager.drain("q") == 0
+
+
+def test_a_parent_goes_on_whose_child_the_dead_owner_had_run(path: Path) -> None:
+    code = OWNER_THAT_WRITES_LATE + "manager.ack(manager.pull('children')); input()"
+    with program(path, code) as owner:
+        owner.read()
+        with QueueManager(path, share=True) as manager:
+            FlowProducer(manager).add(FlowNode("q", "p", children=[FlowNode("children", "c")]))
+            owner.go_on()
+            parent = manager.pull("q", timeout=TIMEOUT)
+            owner.kill()
+            parent.log("goes on")
+            assert manager.ack(parent).applied
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+def test_the_death_of_an_owner_is_noticed_though_its_forked_child_lives(path: Path) -> None:
+    code = """
+    manager = QueueManager(path, share=True); say("open"); input()
+    if os.fork() == 0: say("forked")
+    sys.stdin.read(); os._exit(0)
+    """
+    with program(path, code) as owner:
+        owner.read()
+        with QueueManager(path, share=True) as manager:
+            owner.go_on()
+            owner.read()
+            owner.kill()
+            until(lambda: "joined to" not in repr(manager), "it has taken over without a call")

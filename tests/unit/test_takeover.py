@@ -3,13 +3,23 @@
 from __future__ import annotations
 
 import shutil
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, JobState, Queue, QueueManager, StorageError
+from bunqueue_py import (
+    BulkAddError,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    JobState,
+    Queue,
+    QueueManager,
+    StorageError,
+)
 from bunqueue_py.join.channel import Disconnected
 from bunqueue_py.join.engine import JoinedEngine
 from bunqueue_py.join.links import MemoryLink
@@ -32,10 +42,10 @@ class Survivor(QueueManager):
 
 
 class NextOwner(QueueManager):
-    """Opens the file of a dead owner, and hears the survivor before it judges any run."""
+    """Opens the file of a dead owner, and hears the survivors before it judges any run."""
 
-    def __init__(self, path: Path, clock: VirtualClock, survivor: Survivor) -> None:
-        self._survivor = survivor
+    def __init__(self, path: Path, clock: VirtualClock, survivors: list[Survivor]) -> None:
+        self._survivors = survivors
         super().__init__(path, clock=clock, background=False)
 
     def _make_engine(self, *args: Any, **options: Any) -> Any:
@@ -43,12 +53,12 @@ class NextOwner(QueueManager):
 
     def _hear(self, engine: Any, lost: Any) -> None:
         engine.start_writing()
-        takeover = Takeover(engine.state, lost, 1)
-        joined = self._survivor._engine
-        joined.calls.lost(joined.calls.link)
-        joined.calls.use(MemoryLink(engine, joined.take_notice, takeover))
+        takeover = Takeover(engine.state, lost, len(self._survivors))
+        for survivor in self._survivors:
+            joined = survivor._engine
+            joined.calls.use(MemoryLink(engine, joined.take_notice, takeover))
         takeover.wait()
-        takeover.ended.set()
+        takeover.end()
 
 
 class Sharers:
@@ -60,6 +70,8 @@ class Sharers:
         self._owners = 1
         self.owner = QueueManager(self._path(1), clock=self.clock, background=False)
         self.joined = Survivor(self.owner, self.clock)
+        #: reports after `joined`
+        self.second = Survivor(self.owner, self.clock)
         self._copy()
 
     def _path(self, number: int) -> Path:
@@ -86,7 +98,7 @@ class Sharers:
         path = self._path(self._owners)
         for file in self._folder.glob("0.db*"):
             shutil.copy(file, f"{path}{file.name[4:]}")
-        dead, self.owner = self.owner, NextOwner(path, self.clock, self.joined)
+        dead, self.owner = self.owner, NextOwner(path, self.clock, [self.joined, self.second])
         dead.close()
 
 
@@ -97,6 +109,7 @@ def sharers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sharers
     made = Sharers(tmp_path)
     yield made
     made.joined.close()
+    made.second.close()
     made.owner.close()
 
 
@@ -176,7 +189,9 @@ def test_a_call_that_counts_what_there_is_is_not_repeated(sharers: Sharers) -> N
     answer = link.peer.answer
 
     def dies_before_the_reply(*message: Any) -> Any:
-        answer(*message)
+        reply = answer(*message)
+        if sharers.owner.counts("q").waiting:
+            return reply
         raise Disconnected
 
     link.peer.answer = dies_before_the_reply
@@ -228,12 +243,14 @@ def test_an_owner_that_dies_during_the_takeover_loses_nothing(sharers: Sharers) 
     assert manager.pull("q") == job
 
 
-def test_events_go_on_after_a_gap_in_their_sequence(sharers: Sharers) -> None:
+@pytest.mark.parametrize("written", [True, False])
+def test_events_go_on_after_a_gap_in_their_sequence(sharers: Sharers, written: bool) -> None:
     manager, seen = sharers.joined, []
     manager.events.subscribe(lambda event: seen.append(event.sequence), types="pushed")
     manager.push("q", 1)
     sharers.tell()
-    sharers.commit()
+    if written:
+        sharers.commit()
     sharers.change_owner()
     manager.push("q", 2)
     sharers.tell()
@@ -248,7 +265,7 @@ def test_an_owner_that_ends_while_it_hears_of_listeners_is_given_up(sharers: Sha
     link = MemoryLink(sharers.owner._local, sharers.joined._engine.take_notice)
     call = link.call
 
-    def ends_at_listen(message: Any, *, waits: bool) -> Any:
+    def ends_at_listen(message: Any, *, waits: float) -> Any:
         if message[0][0] == "listen":
             raise Disconnected
         return call(message, waits=waits)
@@ -264,3 +281,159 @@ def test_a_repeated_batch_names_the_runs_that_were_handed_on(sharers: Sharers) -
     batch = ["ops.run_end:ack_batch", [[(job.id, "of an earlier run", None)]], {}]
     (outcomes, _), _ = calls.ask(calls.link, "repeat", [], "do", batch)
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
+
+
+def test_a_repeated_add_has_the_data_that_was_given(sharers: Sharers) -> None:
+    data = {"to": "ann"}
+    job = sharers.joined.push("q", data)
+    data["to"] = "bob"
+    sharers.change_owner()
+    assert sharers.owner.get_job(job.id).data == {"to": "ann"}
+
+
+def test_a_repeated_add_may_depend_on_one_that_is_reported_later(sharers: Sharers) -> None:
+    first = sharers.second.push("q", 1)
+    job = sharers.joined.push("q", 2, depends_on=[first.id], priority=9)
+    sharers.change_owner()
+    run = sharers.owner.pull("q")
+    assert (run.id, sharers.owner.pull("q")) == (first.id, None)
+    sharers.owner.ack(run)
+    assert sharers.owner.pull("q").id == job.id
+
+
+def test_the_accepted_part_of_a_refused_batch_is_there_again(sharers: Sharers) -> None:
+    with pytest.raises(BulkAddError):
+        sharers.joined.push_batch("q", [JobSpec("a"), JobSpec("b", depends_on=["unknown"])])
+    sharers.change_owner()
+    assert sharers.owner.counts("q").waiting == 1
+
+
+@pytest.mark.parametrize("first", ["joined", "second", "owner"])
+@pytest.mark.parametrize("end", ["fail", "release"])
+def test_a_second_run_goes_on_though_the_end_of_the_first_was_not_written(
+    sharers: Sharers, first: str, end: str
+) -> None:
+    manager, other = sharers.joined, getattr(sharers, first)
+    job = manager.push("q", 1, attempts=3, backoff=0)
+    sharers.commit()
+    getattr(other, end)(other.pull("q"), *(["no"] if end == "fail" else []))
+    run = manager.pull("q")
+    sharers.change_owner()
+    assert manager.pull("q") is None
+    assert manager.ack(run, "done").applied
+    assert manager.get_result(job) == "done"
+
+
+def test_a_job_that_was_given_back_waits_though_its_add_is_reported_later(sharers: Sharers) -> None:
+    job = sharers.second.push("q", 1)
+    sharers.joined.release(sharers.joined.pull("q"))
+    sharers.change_owner()
+    assert sharers.owner.get_state(job.id) == JobState.WAITING
+
+
+def test_a_call_is_not_repeated_whose_commit_was_told_before_its_reply(sharers: Sharers) -> None:
+    link = sharers.joined._engine.calls.link
+    call = link.call
+
+    def told_first(message: Any, *, waits: float) -> Any:
+        reply = call(message, waits=waits)
+        sharers.owner.drain("q")
+        link.peer.step()
+        return reply
+
+    link.call = told_first
+    sharers.joined.push("q", 1)
+    sharers.commit()
+    sharers.change_owner()
+    assert sharers.owner.counts("q").waiting == 0
+
+
+def test_iter_jobs_goes_on(sharers: Sharers) -> None:
+    jobs = sharers.joined.push_batch("q", [("job", n) for n in range(150)])
+    walk = Queue("q", sharers.joined).iter_jobs()
+    first = next(walk)
+    sharers.change_owner()
+    assert [first, *walk] == jobs
+
+
+def test_a_newcomer_is_not_counted_as_a_process_that_has_reported(sharers: Sharers) -> None:
+    owner = sharers.owner._local
+    takeover = Takeover(owner.state, [], 1)
+    new = JoinedEngine(None, owner.serializer, owner.clock, lambda _: None, threaded=False)
+    new.calls.use(MemoryLink(owner, new.take_notice, takeover))
+    assert not takeover._all_reported.is_set()
+
+
+def test_a_call_waits_until_all_have_reported(sharers: Sharers) -> None:
+    owner, joined = sharers.owner._local, sharers.joined._engine
+    takeover, found = Takeover(owner.state, [], 2), []
+    joined.calls.use(MemoryLink(owner, joined.take_notice, takeover))
+    asks = threading.Thread(target=lambda: found.append(sharers.joined.counts("q").waiting))
+    asks.start()
+    asks.join(0.05)
+    sharers.second.push("q", 1)
+    takeover.end()
+    asks.join()
+    assert found == [1]
+
+
+def test_a_schedule_fires_that_fell_due_after_the_owner_had_closed(sharers: Sharers) -> None:
+    Queue("ticks", sharers.owner).schedulers.upsert("tick", every=10)
+    sharers.owner.close()
+    sharers.clock.advance(seconds=11)
+    sharers.owner = NextOwner(sharers._path(1), sharers.clock, [sharers.joined, sharers.second])
+    sharers.owner.run_pending()
+    assert sharers.joined.counts("ticks").waiting == 1
+
+
+def test_a_parent_goes_back_uncharged_if_the_owner_dies_before_it_begins(sharers: Sharers) -> None:
+    owner, link = sharers.owner, sharers.joined._engine.calls.link
+    FlowProducer(owner).add(FlowNode("q", "parent", children=[FlowNode("q", "child")]))
+    owner.ack(owner.pull("q"))
+    call = link.call
+
+    def dies_after_the_commit(message: Any, *, waits: float) -> Any:
+        if message[0][0] != "flush":
+            return call(message, waits=waits)
+        sharers.commit()
+        sharers.change_owner()
+        raise Disconnected
+
+    link.call = dies_after_the_commit
+    parent = sharers.joined.pull("q")
+    assert sharers.owner is not owner
+    assert (parent.name, parent.attempts_made) == ("parent", 0)
+
+
+def begin_second_of_two(sharers: Sharers) -> Any:
+    """As a worker with short handlers, which claims several jobs at once."""
+    engine = sharers.joined.backend
+    sharers.owner.push_batch("q", [JobSpec("job")] * 2)
+    _, job = engine.claim("q", 2, 30_000, "w", engine.wait_handle(), timeout_ms=0)
+    assert engine.begin(job.id, job.token)
+    return job
+
+
+def test_a_job_that_was_claimed_ahead_has_its_event(sharers: Sharers) -> None:
+    seen: list[Any] = []
+    sharers.owner.events.subscribe(seen.append, types="active")
+    begin_second_of_two(sharers)
+    sharers.owner.run_pending()
+    assert len(seen) == 2
+
+
+def test_a_job_that_was_claimed_ahead_is_lost_with_its_process(sharers: Sharers) -> None:
+    job = begin_second_of_two(sharers)
+    sharers.joined.backend.mark_begun([(job.id, job.token)])
+    sharers.joined._engine.calls.link.disown()
+    assert sharers.owner.get_job(job.id).attempts_made == 1
+
+
+def test_a_job_that_was_claimed_ahead_and_has_not_begun_is_not_charged(sharers: Sharers) -> None:
+    engine = sharers.joined.backend
+    sharers.owner.push_batch("q", [("job", 1), ("job", 2)])
+    _, job = engine.claim("q", 2, 30_000, "w", engine.wait_handle(), timeout_ms=0)
+    sharers.commit()
+    sharers.change_owner()
+    assert not engine.begin(job.id, job.token)
+    assert sharers.owner.pull("q").attempts_made == 0

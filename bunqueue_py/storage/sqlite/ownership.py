@@ -111,6 +111,10 @@ class Ownership:
         """Remembers which file is at the path, and its log. To be called once it is open."""
         found = os.stat(self.path)
         self._database = (found.st_dev, found.st_ino)
+        if self._shared and self._descriptor is not None:
+            # another user may have to take over; fails if that user has made the lock file
+            with suppress(OSError):
+                give_access_like(self.path, self._descriptor)
         self.remember_log()
 
     def remember_log(self) -> None:
@@ -244,6 +248,15 @@ class Ownership:
             if descriptor is not None:
                 os.close(descriptor)
         self._locked_log = self._descriptor = None
+
+
+def give_access_like(database: str, file: str | int) -> None:
+    """Gives a file the permissions of the database, and its user and group if that is allowed."""
+    found = os.stat(database)
+    for user, group in ((-1, found.st_gid), (found.st_uid, -1)):
+        with suppress(OSError):
+            os.chown(file, user, group, follow_symlinks=isinstance(file, int))
+    os.chmod(file, found.st_mode & 0o666)
 
 
 def _open_locked(lock_path: str, shared: bool, peers: int = 0) -> int | None:
