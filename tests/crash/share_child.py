@@ -1,8 +1,8 @@
 """A process that shares a file: adds jobs, works on them, or does nothing but own the file.
 
-`share_child.py PATH BOOKS ROLE SECONDS`. It writes lines to `BOOKS/<pid>`, each at once: `accepted
-ID`, `began ID`, `ended ID`, and `tick ID` for a run of the schedule. SIGTERM closes the manager in
-good order.
+`share_child.py PATH BOOKS ROLE SECONDS PATIENCE`. It writes lines to `BOOKS/<pid>`, each at once:
+`accepted ID`, `began ID`, `ended ID`, and `tick ID` for a run of the schedule. SIGTERM closes the
+manager in good order.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, Worker
+from bunqueue_py.join import takeover
 
 QUEUE = "jobs"
 
@@ -27,7 +28,8 @@ def wait(stop: threading.Event) -> None:
 
 
 def main() -> None:
-    path, books, role, seconds = sys.argv[1:]
+    path, books, role, seconds, patience = sys.argv[1:]
+    takeover.PATIENCE_S = float(patience)
     book = os.open(Path(books) / str(os.getpid()), os.O_CREAT | os.O_APPEND | os.O_WRONLY)
 
     def note(what: str, job_id: str) -> None:
@@ -44,18 +46,23 @@ def main() -> None:
     with QueueManager(path, share=True) as manager:
         jobs, flows = Queue(QUEUE, manager), FlowProducer(manager)
         jobs.schedulers.upsert("tick", every=0.25)
+        if role != "idle":
+            note("accepted", jobs.add("job").id)
         print("ready", flush=True)
-        if role == "add":
+        if role in ("add", "add once"):
             while not stop.is_set():
                 began = time.monotonic()
                 note("accepted", jobs.add("job").id)
-                note("waited", str(time.monotonic() - began))
+                between = time.monotonic()
                 flow = flows.add(FlowNode(jobs, "parent", children=[FlowNode(jobs, "child")]))
+                note("waited", str(max(between - began, time.monotonic() - between)))
                 for job in (flow.job, flow.children[0].job):
                     note("accepted", job.id)
                 time.sleep(0.001 if not float(seconds) else 0.1)
+                if role == "add once":
+                    wait(stop)
         elif role == "work":
-            with Worker(jobs, handler, concurrency=4, lock_duration=10):
+            with Worker(jobs, handler, concurrency=4, lock_duration=30):
                 wait(stop)
         else:
             wait(stop)

@@ -1,4 +1,7 @@
-"""Rounds in which processes that share a file end, while others go on; and their books."""
+"""Rounds in which processes that share a file end, while others go on; and their books.
+
+`python -m tests.crash.share_rounds FIRST_SEED ROUNDS` prints the sums.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bunqueue_py import Queue, QueueManager
+from bunqueue_py.join.takeover import PATIENCE_S
+from tests.threads.waiting import until
 
 CHILD = Path(__file__).with_name("share_child.py")
 TIMEOUT = 60
 HOW = ("SIGKILL", "close", "SIGSTOP")
 WHO = ("owner", "successor", "adder", "worker")
 HANDLERS_S = (0.0, 0.4)
+ADDERS = ("add", "add", "add", "add once")
 
 
 @dataclass
@@ -35,30 +41,38 @@ class Books:
     longest: float = 0.0
 
 
-def start(path: Path, books: Path, role: str, seconds: float) -> subprocess.Popen[str]:
-    """Starts a process and waits until it has the file."""
-    child = subprocess.Popen(
-        [sys.executable, str(CHILD), str(path), str(books), role, str(seconds)],
+def start(*arguments: object) -> subprocess.Popen[str]:
+    """Starts a process; see `share_child.py`."""
+    return subprocess.Popen(
+        [sys.executable, str(CHILD), *map(str, arguments)],
         stdout=subprocess.PIPE,
         text=True,
         env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])},
     )
+
+
+def await_ready(child: subprocess.Popen[str]) -> None:
+    """Waits until the process has the file."""
     assert child.stdout is not None
     assert child.stdout.readline() == "ready\n"
     child.stdout.close()
-    return child
 
 
-def play(folder: Path, seed: int) -> Books:
-    """One round: who ends, how, and with which handlers, are drawn from the seed."""
+def play(folder: Path, seed: int, patience: float = PATIENCE_S) -> Books:
+    """One round: who ends, how, and what the others do then, are drawn from the seed.
+    `patience`: the seconds for which a new owner waits for reports."""
     dice = random.Random(seed)
     path, books = folder / f"{seed}.db", folder / f"books{seed}"
     books.mkdir()
     how, who, seconds = dice.choice(HOW), dice.choice(WHO), dice.choice(HANDLERS_S)
     children: list[subprocess.Popen[str]] = []
     try:
-        for role in ("idle", "work", "add", "work", "add"):
-            children.append(start(path, books, role, seconds))
+        children.append(start(path, books, "idle", seconds, patience))
+        await_ready(children[0])
+        for role in ("work", dice.choice(ADDERS)) * 2:
+            children.append(start(path, books, role, seconds, patience))
+        for child in children[1:]:
+            await_ready(child)
         return end_one(path, books, dice, children, how, who)
     finally:
         for child in children:
@@ -94,9 +108,12 @@ def end_one(
             child.wait(TIMEOUT)
     with QueueManager(path, share=True) as manager:
         jobs = Queue("jobs", manager)
+        # no further run, so that the count is final
+        jobs.schedulers.upsert("tick", every=86_400 * 300)
         schedule = jobs.schedulers.get("tick")
         assert schedule is not None
-        jobs.schedulers.remove("tick")
+        if schedule.last_job_id is not None:  # it comes in when it is on disk
+            until(lambda: manager.get_job(schedule.last_job_id), "the last run is there")
         jobs.wait_until_empty(TIMEOUT)
     for child in living:
         if child.poll() is None:

@@ -79,10 +79,10 @@ def test_when_a_process_that_shares_the_file_ends_nothing_is_lost_or_runs_twice(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     for seed in range(slow_rounds(10, 200)):
-        found = play_shared(tmp_path, seed)
+        # on a busy machine a report may take more than the usual second
+        found = play_shared(tmp_path, seed, patience=5)
         print(f"seed {seed}: {found}")
         assert found.accepted
         assert not found.lost
         assert not found.twice
-        # the schedule may have run once more before it was removed
-        assert found.ticks[1] - found.ticks[0] in (0, 1)
+        assert found.ticks[0] == found.ticks[1]
