@@ -29,12 +29,14 @@ def thin_out(
 ) -> None:
     """Runs less in that folder: of each test a few cases that lie far apart, none that is slow, and
     none of `left_out`, which says why. Files that are not in `in_every_run` are marked slow."""
-    cases: dict[tuple[Path, str], list[pytest.Item]] = {}
+    cases: dict[tuple[Path, str, object], list[pytest.Item]] = {}
     for item in items:
         if folder in item.path.parents:
-            cases.setdefault((item.path, getattr(item, "originalname", item.name)), []).append(item)
+            way = item.callspec.params.get("joined") if hasattr(item, "callspec") else None
+            name = getattr(item, "originalname", item.name)
+            cases.setdefault((item.path, name, way), []).append(item)
     gone: set[pytest.Item] = set()
-    for (_, name), of_one in cases.items():
+    for (_, name, _), of_one in cases.items():
         if name in left_out:
             for item in of_one:
                 item.add_marker(pytest.mark.skip(reason=left_out[name]))

@@ -79,7 +79,7 @@ def held(clock: HeldClock) -> Iterator[QueueManager]:
 
 
 def is_watched(manager: QueueManager, job: Job) -> bool:
-    return job.id in manager.backend.watched(job.queue)
+    return job.id in manager._local.watched(job.queue)
 
 
 class Call:
@@ -117,7 +117,7 @@ def watched(manager: QueueManager, job: Job) -> None:
 
 
 def blocked(manager: QueueManager, queue: str = "q") -> None:
-    until(lambda: manager.backend.others_wait(queue), "a thread waits for a job of the queue")
+    until(lambda: manager._local.others_wait(queue), "a thread waits for a job of the queue")
 
 
 def line_up(manager: QueueManager, n: int) -> None:
@@ -308,7 +308,7 @@ def test_a_wait_that_cannot_end_raises_at_once_on_a_virtual_clock() -> None:
         with pytest.raises(BunqueueError, match="advance"):
             manager.pull("q", timeout=5)
         assert not is_watched(manager, job)
-        assert not manager.backend.others_wait("q")
+        assert not manager._local.others_wait("q")
         check(manager)
 
 
@@ -530,7 +530,7 @@ def test_a_pull_without_a_job_returns_none_after_its_timeout(manager: QueueManag
     assert manager.pull("q", timeout=0.02) is None
     assert manager.pull_batch("q", 5, timeout=0.02) == []
     assert 0.035 <= time.monotonic() - began < TIMEOUT
-    assert not manager.backend.others_wait("q")
+    assert not manager._local.others_wait("q")
 
 
 def hold(manager: QueueManager, **options: Any) -> Job:
