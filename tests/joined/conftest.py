@@ -37,12 +37,16 @@ collect_ignore = ["test_wait_joined.py"] if SLOW == "short" else []
 ITS_FUNCTION = "its back-off is a function within the test, which no other process can import"
 ITS_STATUS = "it plays a worker by what the owner reads of it, and here the worker's process tells"
 ITS_HINT = "the owner cannot see which handler or event loop of another process waits"
+ITS_MEMORY = "it is about the memory of the owner, and takes long"
 LEFT_OUT = {
+    "test_an_interrupted_retry_all_continues_where_it_was": "Ctrl-C does not reach the owner",
     "test_a_handler_that_blocks_the_job_it_waits_for_gets_an_error_at_once": ITS_HINT,
     "test_a_wait_that_blocks_the_loop_of_the_worker_raises_at_once": ITS_HINT,
     "test_a_coroutine_handler_that_waits_for_its_own_slot_gets_an_error_at_once": ITS_HINT,
     "test_a_loop_closed_during_an_await_does_not_disturb_the_ack": "the wait begins a step later",
-    "test_a_hundred_thousand_changes_leave_no_memory_behind": "it is about the owner's memory",
+    "test_a_hundred_thousand_changes_leave_no_memory_behind": ITS_MEMORY,
+    "test_10_000_groups_used_once_leave_no_memory_behind": ITS_MEMORY,
+    "test_ten_thousand_dead_letters_that_come_and_go_leave_no_memory_behind": ITS_MEMORY,
     "test_a_custom_back_off_gets_the_number_of_the_failed_attempt_and_its_error": ITS_FUNCTION,
     "test_a_custom_back_off_that_raises_loses_no_job": ITS_FUNCTION,
     "test_a_custom_back_off_may_use_the_manager": ITS_FUNCTION,

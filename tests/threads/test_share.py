@@ -32,6 +32,7 @@ from bunqueue_py import (
     StorageError,
     StorageLockedError,
     ValidationError,
+    WaitTimeoutError,
     Worker,
 )
 from bunqueue_py.join import channel, links, sharing, takeover
@@ -638,12 +639,19 @@ def test_a_call_outlasts_an_owner_of_another_version(
 # -- what goes on through a takeover ---------------------------------------------------------------
 
 
+async def begin_to_await_a_job(manager: QueueManager) -> asyncio.Future[Any]:
+    job = manager.push("q", 1)
+    waits = asyncio.ensure_future(manager.aio.wait_for(job))
+    with pytest.raises(WaitTimeoutError):  # meanwhile the owner hears of the first wait
+        await manager.aio.wait_for(job, timeout=0.05)
+    return waits
+
+
 def test_a_coroutine_gets_its_result_in_the_process_that_takes_over(
     owner: Program, manager: QueueManager
 ) -> None:
     async def main() -> None:
-        waits = asyncio.ensure_future(manager.aio.wait_for(manager.push("q", 1)))
-        await asyncio.sleep(0.05)
+        waits = await begin_to_await_a_job(manager)
         owner.kill()
         manager.ack(manager.pull("q"), "done")
         assert await asyncio.wait_for(waits, TIMEOUT) == "done"
@@ -653,8 +661,7 @@ def test_a_coroutine_gets_its_result_in_the_process_that_takes_over(
 
 def test_a_coroutine_that_waits_ends_when_its_manager_closes(manager: QueueManager) -> None:
     async def main() -> None:
-        waits = asyncio.ensure_future(manager.aio.wait_for(manager.push("q", 1)))
-        await asyncio.sleep(0.05)
+        waits = await begin_to_await_a_job(manager)
         manager.close()
         with pytest.raises(ManagerClosedError):
             await asyncio.wait_for(waits, TIMEOUT)
