@@ -80,12 +80,17 @@ def answer(path: str, jobs: int, share: bool) -> Callable[[], float]:
     return lambda: worker.close() and 0.0
 
 
-def idle(path: str, jobs: int, share: bool) -> Callable[[], float]:
-    """Owns the file, or has joined. Returns the milliseconds of CPU a second since then."""
+def idle(path: str, seconds: int, share: bool) -> Callable[[], float]:
+    """Owns the file, or has joined. Returns the milliseconds of CPU a second while it sleeps."""
     manager = QueueManager(path, share=share)
     Queue("q", manager).counts()
-    begun, cpu = monotonic(), process_time()
-    return lambda: (process_time() - cpu) * 1000 / (monotonic() - begun)
+
+    def work() -> float:
+        begun, cpu = perf_counter(), process_time()
+        sleep(seconds)
+        return (process_time() - cpu) * 1000 / (perf_counter() - begun)
+
+    return work
 
 
 WORK = {work.__name__: work for work in (add, add_to_huey, run, answer, idle)}
@@ -169,16 +174,17 @@ def latency() -> float:
         return statistics.median(found) * 1000
 
 
-def idle_cpu(window: float) -> dict[str, float]:
+def idle_cpu(window: int) -> dict[str, float]:
     """Of the owner and of a joined process."""
     with new_file() as path:
-        children = {"owner": Child(idle, path, 0, True), "joined": Child(idle, path, 0, True)}
-        sleep(window)
-        found = {}
-        for name, child in reversed(children.items()):
-            child.begin()
-            found[name] = child.end()
-        return found
+        # one at a time, so that no process comes or goes while another is measured
+        owner = Child(idle, path, window, True)
+        with QueueManager(path, share="join"):
+            found = {}
+            for name, child in (("joined", Child(idle, path, window, True)), ("owner", owner)):
+                child.begin()
+                found[name] = child.end()
+            return found
 
 
 def takeover(jobs: int) -> dict[str, float]:
