@@ -75,10 +75,11 @@ def test_a_kill_leaves_a_flow_of_10_000_complete_or_absent(
 
 @pytest.mark.slow
 @pytest.mark.skipif(not HAS_SOCKETS, reason="needs Unix sockets")
+@pytest.mark.parametrize("part", range(5))
 def test_when_a_process_that_shares_the_file_ends_nothing_is_lost_or_runs_twice(
-    tmp_path: Path, slow_rounds: Callable[[int, int], int]
+    tmp_path: Path, slow_rounds: Callable[[int, int], int], part: int
 ) -> None:
-    for seed in range(slow_rounds(10, 200)):
+    for seed in range(part, slow_rounds(10, 200), 5):
         # on a busy machine a report may take more than the usual second
         found = play_shared(tmp_path, seed, patience=5)
         print(f"seed {seed}: {found}")
