@@ -625,7 +625,7 @@ def _dead_letters(
     connection: Connection, queue: str, wanted: DeadLetterFilter
 ) -> Iterator[JobRecord]:
     return filter(
-        wanted.matches, _matching(connection, failed_jobs(connection, queue), wanted.search)
+        wanted.matches_entry, _matching(connection, failed_jobs(connection, queue), wanted.search)
     )
 
 

@@ -24,7 +24,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command, and returns its exit code."""
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
-    given = _parser().parse_args(arguments, Namespace(at=None, json=False, serializer=None))
+    given = _parse(list(sys.argv[1:] if arguments is None else arguments))
     # what a manager warns of, such as the owner's other settings, is meant for applications
     log = logging.getLogger("bunqueue_py.share")
     level = log.level
@@ -41,6 +41,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return UNAVAILABLE if isinstance(error, StorageError) else NO
     finally:
         log.setLevel(level)
+
+
+def _parse(arguments: list[str]) -> Namespace:
+    defaults = {"at": None, "json": False, "serializer": None}
+    given, rest = _parser().parse_known_args(arguments, Namespace(**defaults))
+    if rest:
+        # options stand between the values, which only the command's own parser can take
+        arguments.remove(given.command_name)
+        given = given.parser.parse_intermixed_args(arguments, Namespace(**defaults))
+    return given
 
 
 class _Parser(ArgumentParser):
@@ -79,7 +89,7 @@ def _parser() -> ArgumentParser:
 
     def command(name: str, run: Callable[[Namespace], int], text: str) -> Callable[..., object]:
         made = choices.add_parser(name, help=text, description=text, parents=[common])
-        made.set_defaults(command=run)
+        made.set_defaults(command=run, command_name=name, parser=made)
         return made.add_argument
 
     def filters(option: Callable[..., object]) -> None:

@@ -26,7 +26,6 @@ from ..errors import (
 )
 from ..model.failure import one_line
 from ..model.figures import QueueOverview
-from ..model.options import MAX_BATCH
 from ..model.search import SearchTerms
 from .output import (
     DONE,
@@ -42,6 +41,7 @@ from .output import (
 from .place import Place
 
 WATCH_SECONDS = 2
+MAX_FOUND = 1_000_000
 MAX_STDIN = 64 * 1024 * 1024
 
 STATES = {
@@ -56,19 +56,25 @@ STATES = {
 def show_status(given: Namespace) -> int:
     place = Place(given)
     if not given.watch:
-        return _status_once(given, place)[0]
+        queues = _read_queues(given, place)
+        _print_queues(given, place, queues)
+        return _check_bounds(given, queues)
     with suppress(KeyboardInterrupt):
-        while _status_once(given, place)[1]:
+        while _print_queues(given, place, queues := _read_queues(given, place)):
+            _check_bounds(given, queues)
             threading.Event().wait(WATCH_SECONDS)
     return DONE
 
 
-def _status_once(given: Namespace, place: Place) -> tuple[int, bool]:
-    """Returns the exit code, and whether stdout still has a reader."""
+def _read_queues(given: Namespace, place: Place) -> list[QueueOverview]:
     with place.reading() as manager:
         queues = manager.overview()
     _require_queues(given.queues, [queue.name for queue in queues])
-    queues = [queue for queue in queues if not given.queues or queue.name in given.queues]
+    return [queue for queue in queues if not given.queues or queue.name in given.queues]
+
+
+def _print_queues(given: Namespace, place: Place, queues: list[QueueOverview]) -> bool:
+    """Returns whether stdout still has a reader."""
     if given.json:
         has_reader = print_json([_queue_fields(queue) for queue in queues])
     else:
@@ -77,7 +83,11 @@ def _status_once(given: Namespace, place: Place) -> tuple[int, bool]:
         head = ["queue", "waiting", "oldest", "running", "later", "dead", "last hour"]
         has_reader = print_table(head, [_queue_row(queue) for queue in queues], head[1:-1])
     if place.not_joined is not None:
-        say(f"read from the file, without workers: {place.not_joined}")
+        say(f"read from the file: {place.not_joined}")
+    return has_reader
+
+
+def _check_bounds(given: Namespace, queues: list[QueueOverview]) -> int:
     code = DONE
     for queue in queues:
         # a pause is somebody's decision, and no reason to restart a container
@@ -89,7 +99,7 @@ def _status_once(given: Namespace, place: Place) -> tuple[int, bool]:
             dead = counted(queue.counts.failed, "dead letter")
             say(f"{queue.name}: {dead}, more than --max-failed")
             code = NO
-    return code, has_reader
+    return code
 
 
 def _queue_fields(queue: QueueOverview) -> dict[str, Any]:
@@ -160,7 +170,7 @@ def show_jobs(given: Namespace) -> int:
         print_table(["id", "name", "state", "since", "last error"], rows, ["since"])
     if not found.matches:
         say("no job was found")
-    elif len(found.jobs) < found.matches:
+    elif given.limit < found.matches:
         say(f"{len(found.jobs):,} of {found.matches:,} are shown; --limit shows more")
     if found.looked_at < found.total:
         say(f"searched the newest {found.looked_at:,} of {found.total:,}; --look-at searches more")
@@ -301,7 +311,7 @@ def retry_jobs(given: Namespace) -> int:
         return _change_each(given, _named_jobs(given), Job.retry, "retried")
     if given.one and given.spread is not None:
         raise ValidationError("give --one or --spread, not both")
-    filters, newest_id = _show_dead_letters(given)
+    filters, newest_id = _select_dead_letters(given)
     if given.one:
         say(f"trying the newest; see what becomes of it with: bunqueue-py job {newest_id}")
         return _change_each(given, [newest_id], Job.retry, "retried")
@@ -319,7 +329,7 @@ def remove_jobs(given: Namespace) -> int:
         raise ValidationError("--all needs --state, such as --state failed")
     if given.state != "failed":
         return _remove_found(given)
-    filters, _ = _show_dead_letters(given)
+    filters, _ = _select_dead_letters(given)
     if not (given.yes or confirm("Remove them for good?")):
         return NO
     with Place(given).changing() as manager:
@@ -332,13 +342,13 @@ def _remove_found(given: Namespace) -> int:
     with Place(given).reading() as manager:
         _require_queues([given.all], manager.queues())
         found = manager.find_jobs(
-            given.all, states, limit=MAX_BATCH, look_at=1_000_000, **_search_terms(given)
+            given.all, states, limit=MAX_FOUND, look_at=MAX_FOUND, **_search_terms(given)
         )
         now, age = manager.now, timedelta(seconds=given.older_than or 0)
     ids = [job.id for job in found.jobs if not age or now - job.entered_at >= age]
     say(f"found {counted(len(ids), f'{given.state} job')} in {given.all}")
-    if found.matches > MAX_BATCH or found.looked_at < found.total:
-        say(f"there may be more: one call takes the newest {MAX_BATCH:,}")
+    if found.looked_at < found.total:
+        say(f"there may be more: one call searches the newest {MAX_FOUND:,}")
     if not ids or not (given.yes or confirm("Remove them for good?")):
         return NO
     # a job may have run while the question was open
@@ -363,7 +373,7 @@ def _named_jobs(given: Namespace) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _show_dead_letters(given: Namespace) -> tuple[dict[str, Any], str]:
+def _select_dead_letters(given: Namespace) -> tuple[dict[str, Any], str]:
     """Says which dead letters the options select. Returns filters that find those and no later
     ones, and the id of the newest."""
     filters: dict[str, Any] = {**_search_terms(given)}
@@ -392,7 +402,7 @@ def _change_each(
             except (JobNotFoundError, JobStateError, DuplicateJobError) as error:
                 say(str(error))
                 code = NO
-    return _report(given, verb, done) or code
+    return max(code, _report(given, verb, done))
 
 
 def _report(given: Namespace, verb: str, done: int) -> int:

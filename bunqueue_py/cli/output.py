@@ -11,7 +11,7 @@ from typing import Any, TextIO
 from unicodedata import combining, east_asian_width
 
 from ..display import as_json_value, visible
-from ..errors import ValidationError
+from ..errors import BunqueueError, ValidationError
 
 DONE, NO, WRONG_USE, UNAVAILABLE = range(4)
 """The exit codes."""
@@ -25,14 +25,19 @@ class Alert(str):
     """A cell of a table that deserves attention."""
 
 
-def _print_to(stream: TextIO, text: str) -> bool:
+def _print_to(stream: TextIO | None, text: str) -> bool:
     """Returns False if the reader has gone, as `head` does. The command goes on: it may have
     changes to finish, and its exit code still counts."""
+    if stream is None:
+        return False
     try:
         stream.write(text)
         stream.flush()
-    except BrokenPipeError:
+    except OSError as error:
+        # or Python would fail once more, when it flushes at its exit
         os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+        if not isinstance(error, BrokenPipeError):
+            raise BunqueueError(f"the output cannot be written: {error}") from None
         return False
     return True
 
@@ -57,7 +62,7 @@ def print_table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Conta
     column is cut, or each row becomes a block. Returns whether the table has a reader."""
     table = [head, *([type(cell)(visible(cell)) for cell in row] for row in rows)]
     widths = [max(map(_width, column)) for column in zip(*table, strict=True)]
-    if sys.stdout.isatty():
+    if _is_screen():
         columns = shutil.get_terminal_size().columns
         left = columns - sum(width + len(_GAP) for width in widths[:-1])
         if left < min(widths[-1], _SHORTEST_CUT):
@@ -101,7 +106,7 @@ def _cut(text: str, width: int) -> str:
 
 
 def _is_screen() -> bool:
-    return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+    return sys.stdout is not None and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
 def _coloured(text: str, code: int) -> str:

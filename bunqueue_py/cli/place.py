@@ -10,15 +10,18 @@ from typing import Any, NoReturn
 from ..config import ManagerConfig
 from ..default_manager import DATA_PATH
 from ..errors import SerializationError, StorageError, ValidationError
-from ..join.channel import HAS_SOCKETS, socket_path
+from ..join.channel import HAS_SOCKETS
 from ..manager import QueueManager
 from ..model.import_path import import_object
 from ..readonly import ReadonlyManager
 from ..serializers import JsonSerializer, Serializer
-from ..storage.sqlite.database import read_meta
+from ..storage.sqlite.connection import read_header
+from ..storage.sqlite.database import VERSION, read_meta
+from ..storage.sqlite.ownership import read_owner
 from ..storage.sqlite.paths import absolute
 from ..storage.sqlite.reader import Reader
 from ..storage.sqlite.storage import SqliteStorage
+from .output import say
 
 ANSWER_TIMEOUT = 10
 """Seconds after which a command gives up on an owner that stands still."""
@@ -64,7 +67,12 @@ class Place:
         if not path:
             raise ValidationError(f"name the queues' file with --at FILE, or set {DATA_PATH}")
         self.path = os.path.realpath(absolute(path, "--at"))
-        name = Reader(self.path).read(lambda connection: read_meta(connection, "serializer"))
+        name, self._version = Reader(self.path).read(
+            lambda connection: (
+                read_meta(connection, "serializer"),
+                read_header(connection).version,
+            )
+        )
         serializer: Serializer = JsonSerializer()
         if given.serializer is not None:
             serializer = import_from_here(given.serializer)
@@ -89,18 +97,22 @@ class Place:
 
     def reading(self) -> QueueManager | ReadonlyManager:
         """The live queues if their owner can be joined, else a view of the file."""
-        self.not_joined = "no process shares the file"
-        if os.path.exists(socket_path(self.path)):
+        self.not_joined = None
+        owner = read_owner(f"{self.path}.lock")
+        why = f"{owner} has opened it without share=True"
+        # also if its pid is unknown here: it may run in another container
+        if owner.shared:
             try:
-                manager = self.joining(0.001)
+                return self.joining(0.001)
             except StorageError as error:
-                self.not_joined = str(error)
-            else:
-                self.not_joined = None
-                return manager
+                why = f"{owner} cannot be joined: {error}"
+        self.not_joined = why if owner.may_live else "no process has it open"
         return QueueManager.open_readonly(self.path, self._config.serializer)
 
     def changing(self) -> QueueManager:
         """Joins the owner, or opens the file so that a service which starts meanwhile can join."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
-        return QueueManager(storage, config=self._config, share=HAS_SOCKETS)
+        manager = QueueManager(storage, config=self._config, share=HAS_SOCKETS)
+        if self._version < VERSION:
+            say(f"the file was migrated; older releases need {self.path}.v{self._version}.bak")
+        return manager

@@ -107,7 +107,9 @@ def type_of_error(error: BaseException | str) -> str | None:
     if issubclass(kind, str) or (remote is not None and not remote.classes):
         return None
     path = f"{kind.__module__}:{kind.__qualname__}" if remote is None else remote.classes[0]
-    return bounded(path.removeprefix("builtins:").replace(":", "."), _MAX_LINE_CHARACTERS)
+    # multiprocessing has a name of its own for the main module
+    path = path.removeprefix("builtins:").replace("__mp_main__:", "__main__:")
+    return bounded(path.replace(":", "."), _MAX_LINE_CHARACTERS)
 
 
 def _stack(error: BaseException | str, text: str) -> tuple[str, ...]:

@@ -232,7 +232,7 @@ class JobRecord:
             # the token of a completed run: its late calls are still recognized
             extras.retired = (*extras.retired[-(MAX_RETIRED - 1) :], (self.last_token, False))
         failed = self.state == FAILED
-        extras.last_retry_ms = now
+        extras.last_retry_ms = now + delay_ms  # its ttl starts then
         extras.stall_count = 0
         extras.progress, extras.progress_message, extras.progress_event_ms = 0, None, None
         extras.anchored = False

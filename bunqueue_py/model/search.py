@@ -117,7 +117,8 @@ def count_causes(records: Iterable[JobRecord]) -> list[CauseCount]:
 
 
 def flow_roots(records: Iterable[JobRecord]) -> list[JobRecord]:
-    """The jobs that wait or have waited for others, and for which none of the given jobs does."""
+    """The jobs that wait or have waited for others, and for which none of the given jobs does.
+    Newest first: ids begin with their time."""
     tops = []
     awaited: set[str] = set()
     for record in records:
@@ -126,4 +127,4 @@ def flow_roots(records: Iterable[JobRecord]) -> list[JobRecord]:
             awaited.update(links.edges)
             if links.parent_id is None and links.edges:
                 tops.append(record)
-    return [record for record in tops if record.id not in awaited]
+    return sorted((r for r in tops if r.id not in awaited), key=lambda r: r.id, reverse=True)

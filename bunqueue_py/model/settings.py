@@ -104,7 +104,7 @@ class DeadLetterFilter(NamedTuple):
     retriable: bool | None = None
     search: JobFilter = ALL_JOBS
 
-    def matches(self, record: JobRecord) -> bool:
+    def matches_entry(self, record: JobRecord) -> bool:
         """Whether the filter selects this dead letter, apart from `search`, for which the caller
         should hold no lock."""
         extras = record.extras

@@ -156,7 +156,7 @@ def _letter_batches(
 
 
 def _is_wanted(queue: QueueState, record: JobRecord, wanted: DeadLetterFilter) -> bool:
-    return queue.dead.records.get(record.id) is record and wanted.matches(record)
+    return queue.dead.records.get(record.id) is record and wanted.matches_entry(record)
 
 
 # -- by users ------------------------------------------------------------------------------------

@@ -506,13 +506,8 @@ def _add_job(
     time."""
     definition, queue = schedule.definition, schedule.queue
     _, _, runs, skipped, _, _, last_id, _ = schedule.progress
-    if reason is None and definition.prevent_overlap:
-        # another one if it was added by hand
-        newest_id = next(reversed(schedule.history), last_id)
-        if _is_live(state, schedule, last_id) or (
-            newest_id != last_id and _is_live(state, schedule, newest_id)
-        ):
-            reason = "overlap"
+    if reason is None and definition.prevent_overlap and _would_overlap(state, schedule, last_id):
+        reason = "overlap"
     record, own = _scheduled_record(state.new_id(), schedule)
     if reason is None and own is not None:
         reason = _reason_to_skip(queue, record, own, now)
@@ -552,13 +547,17 @@ def _scheduled_record(job_id: str, schedule: Schedule) -> tuple[JobRecord, PerJo
     return record, own
 
 
-def _is_live(state: State, schedule: Schedule, job_id: str | None) -> bool:
-    if job_id is None:
-        return False
-    if schedule.staged == job_id:
+def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> bool:
+    """Whether the last planned job is unfinished, or one that `run_now` has added since."""
+    if last_id is not None and schedule.staged == last_id:
         return True
-    record = state.index.get(job_id)
-    return record is not None and record.state <= ACTIVE
+    for job_id in (*reversed(schedule.history), last_id or ""):
+        record = state.index.get(job_id)
+        if record is not None and record.state <= ACTIVE:
+            return True
+        if job_id == last_id:
+            break
+    return False
 
 
 def _reason_to_skip(

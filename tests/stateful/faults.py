@@ -63,8 +63,8 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a run that would overlap comes in",
         "ops/schedule.py",
-        r"and definition\.prevent_overlap:",
-        "and False:",
+        r"definition\.prevent_overlap and _would",
+        "False and _would",
         SCHEDULES,
     ),
     Mutation(

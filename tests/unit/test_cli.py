@@ -77,6 +77,7 @@ def test_reading_writes_nothing_and_only_one_job_shows_its_data(run, path, dead)
             code, out, _ = run(*arguments, *form)
             assert (code, "secret" in out, "\x1b" in out) == (0, arguments[0] == "job", False)
     assert json.loads(out)["attempts"][0]["error_type"] == "TimeoutError"
+    assert "no process has it open" in run("status")[2]
     assert files(path) == before
 
 
@@ -84,6 +85,7 @@ def test_reading_writes_nothing_and_only_one_job_shows_its_data(run, path, dead)
 def test_an_owner_without_share_is_named_and_its_file_is_read(run, path, dead):
     with QueueManager(path):
         assert json.loads(run("status", "--json")[1])[0]["dead"] == 3
+        assert str(os.getpid()) in run("status")[2]
         code, _, err = run("pause", "q")
     assert (code, str(os.getpid()) in err, "without share" in err) == (3, True, True)
 
@@ -92,7 +94,7 @@ def test_an_owner_that_shares_is_joined(run, path):
     with QueueManager(path, share=True) as manager:
         with Worker(Queue("q", manager), lambda job: 8 // job.data, concurrency=3):
             assert json.loads(run("status", "--json")[1])[0]["concurrency"] == 3
-            assert run("add", "q", "a", "2", "--wait") == (0, "4\n", "")
+            assert run("add", "q", "a", "--wait", "2") == (0, "4\n", "")
             assert run("add", "q", "a", "0", "--wait", "--attempts", "1")[0] == 1
         assert run("add", "q", "a", "--wait", "--timeout", "0", "--priority", "4")[0] == 1
         assert manager.pull("q").priority == 4

@@ -182,6 +182,15 @@ def test_what_a_filter_finds_is_retried_over_a_time_or_purged(world):
     assert world.manager.pull_batch("q", 9) == jobs[:1]
 
 
+def test_the_ttl_of_a_spread_retry_starts_when_it_is_ready(world):
+    for _ in range(2):
+        world.queue.add("pay", ttl=10).discard()
+    world.queue.dlq.retry_all(spread=100)
+    world.manager.ack(world.manager.pull("q"))
+    world.advance(55)
+    assert world.manager.pull("q") is not None
+
+
 def test_a_wrong_filter_purges_nothing(world):
     world.fail("pay", "no")
     for terms in ({"text": ""}, {"name": 5}, {"eror": "x"}):
@@ -204,7 +213,7 @@ def test_a_manager_cancels_a_job_that_runs(world):
 def test_recent_flows_are_found_by_their_roots(world):
     flows, leaf = FlowProducer(world.manager), lambda: FlowNode("q", "leaf")
     flows.add(FlowNode("q", "tree", children=[FlowNode("q", "branch", children=[leaf()])]))
-    flows.fan_in([leaf() for _ in range(100)], FlowNode("q", "wide"))
+    flows.fan_in([leaf() for _ in range(100)], FlowNode("a", "wide"))
     flows.chain([leaf(), leaf(), FlowNode("r", "chain")])
     world.queue.add("plain")
     flows = FlowProducer(world.read())
@@ -234,6 +243,7 @@ def test_run_now_adds_the_job_and_leaves_the_plan(world):
     assert (job.name, job.data, job.priority) == ("report", 7, 2)
     after = world.read().schedulers.get("q", "s")
     assert (after.runs, after.next_run_at) == (0, before.next_run_at)
+    world.queue.schedulers.run_now("s").discard()
     world.advance(60)
     assert len(world.queue) == 1, "the planned run would overlap"
 

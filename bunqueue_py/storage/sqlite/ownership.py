@@ -311,6 +311,18 @@ class Owner(NamedTuple):
     shared: bool
     peers: int
 
+    @property
+    def may_live(self) -> bool:
+        """False if there is no such process. Leaves the lock alone, which a program that starts
+        must find free."""
+        if self.pid is None or self.host != _host() or sys.platform == "win32":
+            return self.pid is not None
+        try:
+            os.kill(self.pid, 0)
+        except (OSError, OverflowError) as error:
+            return isinstance(error, PermissionError)
+        return True
+
     def __str__(self) -> str:
         if self.pid is None:
             return "another process"
