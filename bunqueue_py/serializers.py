@@ -232,19 +232,20 @@ def _is_plain(value: object) -> bool:
     return False
 
 
-def _make_encode() -> Callable[[Any, int], Iterable[str]]:
-    """Returns Python's C encoder for JSON, which is faster without the wrapper `json.dumps`."""
+def _make_encode(*, any_value: bool = False) -> Callable[[Any, int], Iterable[str]]:
+    """Returns Python's C encoder for JSON, which is faster without the wrapper `json.dumps`.
+    `any_value`: it writes ASCII, so also lone surrogates, and takes NaN."""
     make = getattr(json.encoder, "c_make_encoder", None)
-    quote = getattr(json.encoder, "c_encode_basestring", None)
+    quote = getattr(json.encoder, "c_encode_basestring" + "_ascii" * any_value, None)
     if make is None or quote is None:  # an interpreter without the C accelerator
         encoder = json.JSONEncoder(
-            ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
+            ensure_ascii=any_value, check_circular=False, allow_nan=any_value, separators=(",", ":")
         )
         return lambda value, _: (encoder.encode(value),)
     # markers, default, encoder, indent, key_separator, item_separator, sort_keys, skipkeys,
     # allow_nan. Without markers, since cycles are excluded before
     encode: Callable[[Any, int], Iterable[str]] = make(
-        None, _no_default, quote, None, ":", ",", False, False, False
+        None, _no_default, quote, None, ":", ",", False, False, any_value
     )
     return encode
 

@@ -293,10 +293,11 @@ class OwnerCalls:
             if run is None:
                 return False
             self._runs[run.token] = run
-        with suppress(Disconnected):  # the next owner adopts it
-            if link is not None and not self.ask(link, "begin", run.job_id, run.token):
-                self.run_ended(run.token)
-                return False
+        if link is not None:
+            with suppress(Disconnected):  # the next owner adopts it
+                if not self.ask(link, "begin", run.job_id, run.token):
+                    self.run_ended(run.token)
+                    return False
         return True
 
     def run_ended(self, token: str) -> None:
@@ -368,7 +369,7 @@ class OwnerCalls:
         call = KeptCall(self.codec.pack(["keep", list(ids), kind, list(values)]), adds=bool(ids))
         try:
             with self._lock:
-                call.runs = [run for run in map(self._forget, ends) if run is not None]
+                call.runs += filter(None, map(self._forget, ends))
                 self._kept[call] = None
             reply = self._deliver(call)
         except OwnerSilent as error:

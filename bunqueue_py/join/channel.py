@@ -15,6 +15,7 @@ from weakref import WeakSet
 
 from ..durations import shown
 from ..errors import StorageError, ValidationError
+from ..serializers import _make_encode
 from ..storage.sqlite.ownership import give_access_like
 
 Message = tuple[list[object], list[bytes]]
@@ -64,8 +65,8 @@ def _ours(made: socket.socket) -> socket.socket:
 
 
 # `json.dumps` would make an encoder for every message
-_to_json = json.JSONEncoder(separators=(",", ":")).encode
-_from_json = json.JSONDecoder().decode
+_to_json = _make_encode(any_value=True)
+_from_json = json.JSONDecoder().raw_decode
 
 
 class Connection:
@@ -84,8 +85,8 @@ class Connection:
 
     def send(self, values: list[object], blobs: list[bytes]) -> None:
         """Raises `Disconnected`, and `ValidationError` for a message that is too long."""
-        text = _to_json([[len(blob) for blob in blobs], *values]).encode()
-        size = sum(map(len, blobs))
+        sizes = list(map(len, blobs))
+        text, size = "".join(_to_json([sizes, *values], 0)).encode(), sum(sizes)
         if len(text) + size > MAX_BYTES:
             raise ValidationError(
                 f"a message between processes may have {MAX_BYTES:,} bytes, not "
@@ -98,13 +99,15 @@ class Connection:
     def receive(self) -> Message:
         """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be
         called again after `on_silence` has raised."""
-        mark, length, size = _HEAD.unpack_from(self._fill(_HEAD.size))
+        found = self._fill(_HEAD.size)
+        mark, length, size = _HEAD.unpack_from(found)
         if mark != _MARK or length + size > MAX_BYTES:
             raise Disconnected
         at = _HEAD.size + length
-        found = self._fill(at + size)
+        if len(found) < at + size:
+            found = self._fill(at + size)
         self._rest = found[at + size :]
-        sizes, *values = _from_json(found[_HEAD.size : at].decode())
+        sizes, *values = _from_json(found[_HEAD.size : at].decode())[0]
         blobs = []
         for part in sizes:
             blobs.append(found[at : at + part])

@@ -12,7 +12,10 @@ An array in the JSON begins with a letter that says what it stands for:
 | `["d", key, value, ...]`, `["c", key, value, ...]` | dict, Counter |
 | `["b", blob]` | bytes |
 | `["a", blob]`, `["a", blob, error]` | a value of the application, or why it cannot be encoded |
-| `["j", parts, blob, state, token, duplicate]` | a job |
+| `["j", blob, state, token, duplicate, part, ...]` | a job |
+| `["T", column, ...]` | a list of tuples of one length |
+| `["R", count, outcome]` | a list of equal outcomes |
+| `["J", count, column, ...]` | a list of jobs; a column of equal values has only one |
 | `["e", class, name]` | a member of an enum |
 | `["n", class, ...]`, `["o", class, name, value, ...]` | a named tuple, another object |
 | `["r", number]` | one of the specs and nodes at the end, which may refer to each other |
@@ -48,10 +51,13 @@ from ..model.import_path import ByPath, import_path
 from ..model.options import JobSpec, Options
 from ..model.rows import DATA, JobSnapshot
 from ..model.timing import Timing, timing_from
-from ..types import ANY, JobState
+from ..types import ANY, JobState, Outcome
 
 PACKAGE = __package__.rpartition(".")[0]
 _PLAIN = frozenset({str, int, float, bool, type(None)})
+_TABLE_ROWS = 4
+"""From this length on, a list of like values crosses by columns, which takes far fewer steps."""
+_STATES = {str(state): state for state in JobState}
 _SEQUENCES: dict[type, str] = {list: "l", tuple: "t", set: "s", frozenset: "f"}
 _MAPPINGS: dict[type, str] = {dict: "d", Counter: "c"}
 _MAKERS: dict[str, Callable[[Any], Any]] = {
@@ -151,15 +157,18 @@ class Codec:
         parts = _Parts([], [])
         packed = self._pack_all(values, parts)
         # each may bring in others, so the list grows meanwhile
-        shared = [self._pack_object(value, type(value), parts) for value in parts.shared]
-        return [*packed, shared], parts.blobs
+        shared = parts.shared and [self._pack_object(v, type(v), parts) for v in parts.shared]
+        packed.append(shared)
+        return packed, parts.blobs
 
     def unpack(self, packed: list[Any], blobs: list[bytes]) -> list[Any]:
         """The values that `pack` was given."""
         *values, shared = packed
-        parts = _Parts(blobs, [object.__new__(_class_of(cls)) for _, cls, *_ in shared])
-        for made, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
-            self._fill(made, attributes, parts)
+        parts = _Parts(blobs, [])
+        if shared:
+            parts.shared = [object.__new__(_class_of(cls)) for _, cls, *_ in shared]
+            for made, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
+                self._fill(made, attributes, parts)
         return self._unpack_all(values, parts)
 
     # most values are plain, so these two save most of the calls
@@ -176,6 +185,17 @@ class Codec:
             return value
         if value is ANY:
             return ["*"]
+        if kind is list and len(value) >= _TABLE_ROWS:
+            kinds = set(map(type, value))
+            if kinds == {Job}:
+                return self._pack_jobs(value, parts)
+            if kinds == {tuple} and value[0] and len(set(map(len, value))) == 1:
+                return [
+                    "T",
+                    *(self._pack_all(column, parts) for column in zip(*value, strict=True)),
+                ]
+            if kinds == {Outcome} and value.count(value[0]) == len(value):
+                return ["R", len(value), self._pack(value[0], parts)]
         if kind in _SEQUENCES:
             return [_SEQUENCES[kind], *self._pack_all(value, parts)]
         if kind in _MAPPINGS:
@@ -187,13 +207,15 @@ class Codec:
         if kind is Encoded:
             return ["a", parts.add(value.data)]
         if isinstance(value, JobSnapshot):
-            data = value._row[DATA]
-            blob = None if data is None else parts.add(data)
-            row = row_parts(value._row)
-            return ["j", row, blob, str(value._state), value.token, value.duplicate]
+            return ["j", *_job_values(value, parts)]
         if isinstance(value, (JobSpec, FlowNode)):
             return ["r", parts.share(value)]
         return self._pack_other(value, kind, parts)
+
+    def _pack_jobs(self, jobs: list[Job], parts: _Parts) -> list[Any]:
+        """Jobs that a worker claims together differ in little but their ids."""
+        columns = zip(*[_job_values(job, parts) for job in jobs], strict=True)
+        return ["J", len(jobs), *(c[:1] if c.count(c[0]) == len(c) else c for c in columns)]
 
     def _pack_data(self, value: Any, parts: _Parts) -> list[Any]:
         """A value of the application."""
@@ -270,10 +292,17 @@ class Codec:
         if tag == "a":
             return self._unpack_data(rest, parts)
         if tag in _MAKERS:
-            items = self._unpack_all(rest, parts)
-            if tag in "dc":
+            items = rest and self._unpack_all(rest, parts)
+            if items and tag in "dc":
                 items = list(zip(items[::2], items[1::2], strict=True))
             return _MAKERS[tag](items)
+        if tag == "J":
+            columns = [column * rest[0] if len(column) == 1 else column for column in rest[1:]]
+            return [self._unpack_job(values, parts) for values in zip(*columns, strict=True)]
+        if tag == "T":
+            return list(zip(*(self._unpack_all(column, parts) for column in rest), strict=True))
+        if tag == "R":
+            return [self._unpack(rest[1], parts)] * rest[0]
         if tag == "r":
             return parts.shared[rest[0]]
         if tag == "e":
@@ -294,11 +323,11 @@ class Codec:
             return Foreign(rest[0])
         raise ValueError(f"{shown(tag)} is not known")
 
-    def _unpack_job(self, packed: list[Any], parts: _Parts) -> Job:
-        row, blob, state, token, duplicate = packed
+    def _unpack_job(self, packed: Sequence[Any], parts: _Parts) -> Job:
+        blob, state, token, duplicate, *row = packed
         data = None if blob is None else parts.blobs[blob]
         found = row_from_parts(row, data, self.max_timeline)
-        return Job.of(self._manager, found, JobState(state), token, duplicate)
+        return Job.of(self._manager, found, _STATES[state], token, duplicate)
 
     def _unpack_data(self, packed: list[Any], parts: _Parts) -> Any:
         data = parts.blobs[packed[0]]
@@ -339,6 +368,12 @@ class Codec:
 
 
 _MISSING: Any = object()
+
+
+def _job_values(job: JobSnapshot, parts: _Parts) -> list[Any]:
+    data = job._row[DATA]
+    blob = None if data is None else parts.add(data)
+    return [blob, job._state, job.token, job.duplicate, *row_parts(job._row)]
 
 
 def _error_text(error: BaseException) -> str:

@@ -27,6 +27,7 @@ from ..model.checks import checked_iterable
 from ..model.events import Inbox, Mailbox
 from ..model.figures import HealthReport
 from ..model.flow_node import FlowPlan
+from ..model.rows import ATTEMPTS_MADE, STARTED
 from ..observe.webhooks import Webhooks
 from ..ops import (
     admit,
@@ -39,6 +40,7 @@ from ..ops import (
     query,
     run_end,
     schedule,
+    search,
     sections,
     wait,
     workers,
@@ -747,7 +749,15 @@ def _runs_of(
 ) -> list[Run]:
     name = None if owner is None else str(owner)
     return [
-        Run(job._id, job.token or "", lease_ms, name, holder, job._started_ms, job._attempts_made)
+        Run(
+            job._id,
+            job.token or "",
+            lease_ms,
+            name,
+            holder,
+            job._row[STARTED],
+            job._row[ATTEMPTS_MADE],
+        )
         for job in jobs
     ]
 
@@ -774,6 +784,7 @@ _READS = frozenset(
         control.group_of,
         control.limits_of,
         dead_letters.count_dead_letters,
+        dead_letters.dead_letter_causes,
         dead_letters.dead_letter_stats,
         dead_letters.get_dlq_settings,
         dead_letters.list_dead_letters,
@@ -796,6 +807,10 @@ _READS = frozenset(
         schedule.get_schedule,
         schedule.list_schedules,
         schedule.preview_schedule,
+        schedule.schedule_history,
+        search.find_jobs,
+        search.overview,
+        search.recent_flows,
         sections.flush,
         workers.add_log,
         workers.log_page,
@@ -816,6 +831,7 @@ _ONCE = frozenset(
         dead_letters.purge_dead_letters,
         dead_letters.retry_dead_letters,
         flows.remove_unprocessed_children,
+        schedule.run_schedule_now,
         workers.release_owner,
     }
 )

@@ -28,6 +28,7 @@ from ..local_engine import LocalEngine
 from ..model.cancel import DeliveryOwner
 from ..model.events import DirectMailbox, Mailbox
 from ..model.job import COMPLETED
+from ..model.rows import EXTRAS
 from ..ops import control, expiry, pull, push, query, run_end, wait, workers
 from ..ops.dependents import links_of
 from ..shard.waiters import Waiter
@@ -481,7 +482,7 @@ class Peer:
                         entry.status.active += len(jobs)  # type: ignore[misc]
             return (
                 jobs,
-                any(self._has_dependencies(job._id) for job in jobs),
+                any(self._has_dependencies(job._id) for job in jobs if job._row[EXTRAS]),
                 self.state.events.active is not None,
             )
         finally:

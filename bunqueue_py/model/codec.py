@@ -170,7 +170,8 @@ def read_terms(parts: Any) -> TermsRow:
 
 def read_extras(parts: Any) -> ExtrasRow:
     """Reverses `extras_parts`. The stacks of earlier attempts stay empty."""
-    get = _checked(parts, dict).pop
+    parts = dict(_checked(parts, dict))  # jobs of one message may share it
+    get = parts.pop
     extras = ExtrasRow(
         _checked(get("anchored", False), bool),
         tuple(map(_attempt, _checked(get("attempts", []), list))),
