@@ -90,6 +90,7 @@ class OwnerCalls:
         self._owner: str | None = None
         self._committed: float = 0
         self._settled: float = inf
+        self._opening: int | None = None
         #: why the latest owner could not be joined, or the file not be opened
         self.problem: str | None = None
         #: by token; what has not begun when the owner ends is the next one's to hand out
@@ -153,6 +154,12 @@ class OwnerCalls:
         self.codec.max_timeline = link.told["max_timeline"]
         with self._lock:
             is_awaited = self._owner is not None
+            opening, commit = link.told["last_commit"]
+            if opening == self._opening:
+                # a repeated add would bring back a job that has run and was deleted
+                self._committed = commit
+                self._drop_if_on_disk(list(self._kept))
+            self._opening = link.told["opening"]
             self._owner, self._committed, self._settled = link.told["id"], 0, inf
             self._unstarted.clear()
             kept = list(self._kept)

@@ -215,7 +215,14 @@ class JoinedEngine:
             for spec in checked_iterable(specs, "jobs")
         ]
         ids = [self._new_id() for _ in given]
-        return self.calls.keep("do", name_of(push.push_batch), [queue, given], {}, ids=ids)
+        jobs = self.calls.keep("do", name_of(push.push_batch), [queue, given], {}, ids=ids)
+        if not all(jobs):
+            raise StorageError(
+                "the batch was added, but the owner of the shared file has ended before it said "
+                "which jobs were duplicates or were refused",
+                accepted=True,
+            )
+        return jobs
 
     def _add_flows(self, plan: FlowPlan, **options: Any) -> Any:
         ids = [self._new_id() for _ in range(len(plan))]

@@ -197,6 +197,8 @@ class Peer:
         state = self._engine.state
         return {
             "id": self._prefix,
+            "opening": None if self._writer is None else self._writer.opening,
+            "last_commit": [0, 0] if self._takeover is None else self._takeover.last_commit,
             "pid": os.getpid(),
             "now": state.now(),
             "max_data_bytes": state.max_data_bytes,

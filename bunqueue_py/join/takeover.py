@@ -8,8 +8,10 @@ owner judge which runs are lost, and hands out jobs again.
 
 from __future__ import annotations
 
+import json
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -20,6 +22,9 @@ from ..ops.schedule import LATE_MS
 from ..ops.sections import changing
 from ..ops.workers import renew
 from ..state import State
+from ..storage.sqlite.reader import Reader, find_rest
+from ..storage.sqlite.storage import SqliteStorage
+from ..storage.sqlite.writer import LAST_COMMIT
 from ..sync import LEAF, make_lock, wait_for_event
 
 PATIENCE_S = 1.0
@@ -61,6 +66,8 @@ class Takeover:
         self._later: list[Step] | None = []
         self._then: set[Callable[[], object]] = set()
         self._all_reported = threading.Event()
+        #: the opening and the last commit of the earlier owner; read before a report changes them
+        self.last_commit = _read_last_commit(state)
         if expected:
             # what fell due between two owners is late, not missed, also after a regular close
             state.schedules.missed_by_time = state.now() - LATE_MS
@@ -152,3 +159,14 @@ class Takeover:
         self._lost = []  # the caller judges them now
         for tell in self._then:
             tell()
+
+
+def _read_last_commit(state: State) -> list[int]:
+    if not isinstance(state.storage, SqliteStorage):
+        return [0, 0]
+    reader = Reader(state.storage.real_path)
+    for _, body in reader.read(lambda connection: find_rest(connection, *LAST_COMMIT)):
+        with suppress(ValueError, TypeError):  # without it, more calls are repeated
+            opening, commit = map(int, json.loads(body))
+            return [opening, commit]
+    return [0, 0]

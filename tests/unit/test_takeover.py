@@ -437,3 +437,11 @@ def test_a_job_that_was_claimed_ahead_and_has_not_begun_is_not_charged(sharers: 
     sharers.change_owner()
     assert not engine.begin(job.id, job.token)
     assert sharers.owner.pull("q").attempts_made == 0
+
+
+def test_a_deleted_job_does_not_come_back_if_its_commit_was_never_told(sharers: Sharers) -> None:
+    sharers.joined.push("q", remove_on_complete=True)
+    sharers.owner.ack(sharers.owner.pull("q"))
+    sharers.commit()
+    sharers.change_owner()
+    assert sharers.joined.pull("q") is None

@@ -319,6 +319,10 @@ class CommitCoordinator:
 
 _log = logging.getLogger("bunqueue_py.storage")
 
+LAST_COMMIT = ("last_commit", "")
+"""The row in `rest` with the numbers of the opening and of its last commit. It is written while
+other processes wait to hear of commits, in case this one dies before it has told them."""
+
 _THROTTLE_EVERY = 0.001
 _GUARD_EVERY, _GUARD_IDLE = 1.0, 60.0
 
@@ -484,6 +488,11 @@ class Writer:
         return self._coordinator.last_marked_commit()
 
     @property
+    def opening(self) -> int:
+        """Which opening of the file this is. Each counts its commits from the start."""
+        return self._unflushed_paths.opening
+
+    @property
     def last_committed(self) -> int:
         """The number of the last commit on disk."""
         return self._coordinator.last_committed
@@ -555,6 +564,8 @@ class Writer:
                 commit, rows = coordinator.next_commit - 1, self._merged.size()
                 self._call_guard(began)
                 if rows:
+                    if self.commit_listeners:
+                        self._merged.rest[LAST_COMMIT] = [self.opening, commit]
                     self._committer.commit(self._merged)
                     self._merged = no_marks()
                     self.commits += 1
