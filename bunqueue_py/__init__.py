@@ -7,7 +7,7 @@ Imports go downward only:
     shard stores storage                                      where jobs are kept
     state                                                     all shards and stores of an engine
     ops                                                       verbs: what can be done to a job
-    tasks observe                                             background tasks, figures, webhooks
+    background observe                                        background tasks, figures, webhooks
     client.calls client.engine client.job                     the calls of a manager
     local_engine readonly manager                             engines that run them, QueueManager
     client                                                    Queue, Worker, QueueEvents and flows

@@ -13,6 +13,9 @@ from itertools import count
 from types import MethodType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from .background import duties
+from .background.duties import Cleanup, LatePasses
+from .background.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
 from .client.engine import ManagedWorker, WaitHandle
 from .client.job import Job
 from .clock import Clock, Ids
@@ -37,9 +40,6 @@ from .stores.subscriptions import Subscription
 from .stores.tasks import DueTime
 from .stores.workers import WorkerEntry, WorkerStatus
 from .sync import LEAF, ThreadPool, contention, make_lock
-from .tasks import duties
-from .tasks.duties import Cleanup, LatePasses
-from .tasks.loop import PassResult, RetryPolicy, Task, TaskLoop
 from .types import ANY, GroupChoice, Outcome
 from .types import Report as FileReport
 
@@ -77,7 +77,7 @@ class LocalEngine:
         self.beats = TaskLoop("beat", clock, state.beat, threaded=threaded)
         self.checks = Checks(state, DueTime(state.alarm))
         state.dependencies.apply_effects = partial(dependencies.apply_effects, state)
-        self._attached: dict[int, tuple[ManagedWorker, Task, WorkerEntry]] = {}
+        self._attached: dict[int, tuple[ManagedWorker, BackgroundTask, WorkerEntry]] = {}
         self._worker_numbers = count(1)
         self._worker_ids = count(1)
         #: the thread that wakes event loops, since a thread that holds a lock may not do that
@@ -140,7 +140,9 @@ class LocalEngine:
             next_due: Callable[[], int | None] | None = None,
         ) -> None:
             loop.add(
-                Task(name, tick, due_time, registry=state.tasks, retry=retry, next_due=next_due)
+                BackgroundTask(
+                    name, tick, due_time, registry=state.tasks, retry=retry, next_due=next_due
+                )
             )
 
         # lambdas, since a call through `partial` costs twice as much
@@ -483,7 +485,7 @@ class LocalEngine:
             os.getpid(),
             state.now(),
         )
-        task = Task(
+        task = BackgroundTask(
             f"beat of {entry.id}",
             lambda: PassResult(*tick()),
             registry=state.tasks,

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar
 
 from typing_extensions import Self
 
+from .background.loop import TaskLoop
 from .client.calls import ManagerCalls
 from .client.job import Job
 from .client.listeners import EventHub
@@ -41,7 +42,6 @@ from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput, absolute, without_address
 from .storage.sqlite.storage import SqliteStorage
 from .sync import MANAGER, in_child_of_worker, make_lock, spawn, wait_for_event
-from .tasks.loop import TaskLoop
 from .types import ANY, Duration, GroupChoice
 from .types import Report as FileReport
 
@@ -54,7 +54,7 @@ _log = logging.getLogger("bunqueue_py.manager")
 FLUSH_RESERVE_MS = 2_000
 """Time that `close()` reserves for writing the last jobs; 40 % of a timeout under 5 s."""
 _LOCKING_PACKAGES = frozenset(
-    f"{__package__}.{name}" for name in ("ops", "shard", "stores", "tasks")
+    f"{__package__}.{name}" for name in ("ops", "shard", "stores", "background")
 )
 
 

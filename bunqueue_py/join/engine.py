@@ -13,6 +13,7 @@ from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from ..background.loop import BackgroundTask, PassResult, TaskLoop
 from ..client.engine import ManagedWorker, WaitHandle
 from ..client.job import Job
 from ..clock import Clock, SystemIds
@@ -50,7 +51,6 @@ from ..storage.sqlite.paths import PathInput, absolute
 from ..stores.tasks import Alarm, TaskRegistry
 from ..stores.workers import WorkerStatus
 from ..sync import LEAF, ThreadPool, make_lock, wait_for_event
-from ..tasks.loop import PassResult, Task, TaskLoop
 from ..types import ANY, GroupChoice
 from ..types import Report as FileReport
 from .calls import Link, OwnerCalls
@@ -161,7 +161,7 @@ class JoinedEngine:
         self._courier_runs = False
         self._threads = ThreadPool()
         self._waits = ThreadPool("waits", MAX_WAITS)
-        self._workers: dict[int, tuple[ManagedWorker, Task, int, WorkerStatus, str]] = {}
+        self._workers: dict[int, tuple[ManagedWorker, BackgroundTask, int, WorkerStatus, str]] = {}
         self._group_defaults: dict[int, tuple[str, int]] = {}
         #: whether its workers and listeners are to move to an engine of this process
         self.hands_over = False
@@ -588,7 +588,7 @@ class JoinedEngine:
                 self.report_workers()
             return PassResult(renewed, due)
 
-        task = Task(f"beat of {card.name}", beat, registry=self._tasks)
+        task = BackgroundTask(f"beat of {card.name}", beat, registry=self._tasks)
         self._attach(self.calls.read, number, card, queue)
         self._workers[id(worker)] = worker, task, number, card, queue
         self.beats.add(task)

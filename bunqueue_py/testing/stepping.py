@@ -10,6 +10,7 @@ from dataclasses import replace
 from inspect import iscoroutine
 from typing import TYPE_CHECKING, Any, Final
 
+from ..background.duties import worker_died
 from ..client.crew import Crew
 from ..client.crew_base import CrewSetup, Slot
 from ..client.engine import ManagedWorker
@@ -29,7 +30,6 @@ from ..storage.base import Storage
 from ..storage.sqlite.storage import SqliteStorage
 from ..stores.workers import WorkerStatus
 from ..sync import spawn
-from ..tasks.duties import worker_died
 from ..types import Duration, JobState
 from . import hints
 from .clock import SeededIds, VirtualClock

@@ -507,7 +507,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a pass keeps the interpreter until it is done",
-        "tasks/loop.py",
+        "background/loop.py",
         r"clock\.wait\(self\._lock, self\._pause_ms\)",
         "pass",
         ("tests/unit/test_give_way.py",),
@@ -530,7 +530,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a broken task tried at every wake-up",
-        "tasks/loop.py",
+        "background/loop.py",
         r"if now < self\.not_before:",
         "if False:",
         ("tests/unit/test_background_tasks.py",),

@@ -34,7 +34,7 @@ FOUNDATION = frozenset("errors types display durations serializers _json_tags cl
 CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "part_calls", "schedulers"})
 NOUNS = frozenset({"shard", "stores", "storage"})  # do not know each other
 BELOW_STATE = NOUNS | {"foundation", "model", "config"}
-BELOW_FRONT = BELOW_STATE | {"state", "ops", "tasks", "observe"}
+BELOW_FRONT = BELOW_STATE | {"state", "ops", "background", "observe"}
 BELOW_CLIENT = BELOW_FRONT | {
     "client-front",
     "local_engine",
@@ -52,7 +52,7 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     "config": frozenset({"foundation", "model"}),
     "state": BELOW_STATE,
     "ops": BELOW_STATE | {"state"},
-    "tasks": BELOW_STATE | {"state", "ops"},
+    "background": BELOW_STATE | {"state", "ops"},
     "observe": BELOW_STATE | {"state", "ops"},
     "client-front": BELOW_FRONT,
     # the engine whose jobs are in the memory of this process
@@ -306,7 +306,7 @@ def test_the_declared_dependencies_are_the_core() -> None:
 MODULES = frozenset(
     """
     errors clock sync model model.job shard shard.shard stores.index storage.base storage.sqlite
-    storage.sqlite.writer registry.workers state ops.push tasks.stalls observe.metrics client
+    storage.sqlite.writer registry.workers state ops.push background.stalls observe.metrics client
     client.calls client.engine client.job client.queue client.worker local_engine manager
     default_manager testing.harness
     """.split()
@@ -324,8 +324,8 @@ MODULES = frozenset(
         ("storage.sqlite.writer", "from ...shard.shard import Shard"),
         ("registry.workers", "from ..stores import index"),
         ("state", "from .ops import push"),
-        ("ops.push", "def push():\n    from bunqueue_py.tasks import stalls"),
-        ("tasks.stalls", "from ..observe.metrics import Metrics"),
+        ("ops.push", "def push():\n    from bunqueue_py.background import stalls"),
+        ("background.stalls", "from ..observe.metrics import Metrics"),
         ("ops.push", "from bunqueue_py.client.job import Job"),
         ("client.calls", "from bunqueue_py.manager import QueueManager"),
         ("client.engine", "from ..local_engine import LocalEngine"),
@@ -359,7 +359,7 @@ def test_an_upward_import_is_found(importer: str, statement: str) -> None:
             "client.calls",
             "from .job import Job\nfrom ..ops import push\nfrom ..observe import metrics",
         ),
-        ("local_engine", "from .client.engine import Engine\nfrom .tasks import stalls"),
+        ("local_engine", "from .client.engine import Engine\nfrom .background import stalls"),
         ("client.queue", "from . import calls, worker\nfrom ..default_manager import get"),
         (
             "manager",

@@ -22,9 +22,9 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
+from bunqueue_py.background.duties import LatePasses, judge_deadlines
+from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.stores.tasks import Alarm
-from bunqueue_py.tasks.duties import LatePasses, judge_deadlines
-from bunqueue_py.tasks.loop import PassResult, Task, TaskLoop
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.checks import check, engine_verb
 
@@ -599,7 +599,7 @@ def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -
         seen.append(loop.late_ms)
         return PassResult(1, clock.timeline_ms() + 1000)
 
-    loop.add(Task("test", tick))
+    loop.add(BackgroundTask("test", tick))
     loop.turn()
     assert seen == [], "nothing is due"
     alarm.set(clock.timeline_ms() + 1000)
@@ -800,7 +800,7 @@ def test_the_background_thread_knows_how_long_a_pass_is_overdue(clock: VirtualCl
         seen.append(loop.behind_ms(clock.timeline_ms()))
         return PassResult(1, clock.timeline_ms() + 1000)
 
-    loop.add(Task("test", tick))
+    loop.add(BackgroundTask("test", tick))
     assert loop.behind_ms(clock.timeline_ms()) == 0, "nothing is due"
     alarm.set(clock.timeline_ms() + 1000)
     clock.advance(seconds=3)

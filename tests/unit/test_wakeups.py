@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
+from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.model.events import Mailbox
 from bunqueue_py.storage.sqlite.writer import CommitCoordinator
 from bunqueue_py.stores.tasks import Alarm
 from bunqueue_py.sync import spawn
-from bunqueue_py.tasks.loop import PassResult, Task, TaskLoop
 
 HERE = ("stores/tasks.py", "model/events.py", "sqlite/writer.py")
 
@@ -136,7 +136,7 @@ def test_a_loop_whose_start_was_interrupted_has_one_thread_in_the_end(interrupte
     clock, alarm = SystemClock(), Alarm()
     loop = TaskLoop("loop", clock, alarm, threaded=True)
     ran = threading.Event()
-    loop.add(Task("t", lambda: (ran.set(), PassResult(0, None))[1]))
+    loop.add(BackgroundTask("t", lambda: (ran.set(), PassResult(0, None))[1]))
     alarm.set(clock.timeline_ms())
     before = set(threading.enumerate())
     with pytest.raises(KeyboardInterrupt):
