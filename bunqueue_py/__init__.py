@@ -11,12 +11,13 @@ Imports go downward only:
     client.calls client.engine client.job                     the calls of a manager
     local_engine readonly manager                             engines that run them, QueueManager
     client                                                    Queue, Worker, QueueEvents and flows
+    tasks cli                                                 tasks by decorator, the command
 """
 
 from sys import modules as _modules
 
 from .client.flow_producer import FlowProducer, FlowResult
-from .client.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult
+from .client.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult, current_job
 from .client.queue import Queue
 from .client.queue_events import QueueEvents
 from .client.worker import Worker
@@ -77,6 +78,7 @@ from .model.webhooks import Webhook, WebhookTest
 from .serializers import JsonSerializer, PickleSerializer, Serializer
 from .storage.base import MemoryStorage
 from .storage.sqlite.storage import SqliteStorage
+from .tasks import Task, Tasks, TaskWorkers
 from .types import (
     ANY,
     Attempt,
@@ -180,7 +182,10 @@ __all__ = [
     "StorageLockedError",
     "StorageStats",
     "StorageStatus",
+    "Task",
     "TaskHealth",
+    "TaskWorkers",
+    "Tasks",
     "Throughput",
     "TimelineEntry",
     "Totals",
@@ -193,6 +198,7 @@ __all__ = [
     "Worker",
     "WorkerInfo",
     "configure",
+    "current_job",
     "get_default_manager",
 ]
 

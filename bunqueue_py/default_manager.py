@@ -1,4 +1,5 @@
-"""The default manager, for programs that need only one. It is opened on first use."""
+"""Managers that are opened on first use: the default manager, for programs that need only one,
+and `LazyManager`."""
 
 from __future__ import annotations
 
@@ -8,10 +9,12 @@ from typing import Any, Literal
 
 from .config import ManagerConfig
 from .durations import shown
-from .errors import BunqueueError, StorageError, ValidationError
+from .errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
 from .manager import QueueManager, checked_storage
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput
+from .sync import in_child_of_worker
+from .types import Duration
 
 DATA_PATH = "BUNQUEUE_DATA_PATH"
 SHARE = "BUNQUEUE_SHARE"
@@ -95,3 +98,42 @@ def _reset_in_child() -> None:
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_reset_in_child)
+
+
+class LazyManager:
+    """Opens a manager at its first use, so that a module can name a file and open nothing when it
+    is imported. Takes the arguments of `QueueManager`."""
+
+    def __init__(
+        self,
+        storage: MemoryStorage | Storage | PathInput,
+        config: ManagerConfig | None,
+        share: bool | Literal["join"],
+    ) -> None:
+        self._storage = checked_storage(storage)
+        self._config = config
+        self._share = self._storage is not None and share
+        self._manager: QueueManager | None = None
+        self._closed = False
+        #: by process, since a fork may happen while another thread holds the lock
+        self._locks: dict[int, threading.Lock] = {}
+
+    def get(self) -> QueueManager:
+        """Returns the manager. Raises like `QueueManager`."""
+        if self._manager is not None:
+            return self._manager
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
+            if self._closed:
+                raise ManagerClosedError("this manager was closed before its first use")
+            # a worker's process may be killed at any time, and its parent has the file open
+            share = "join" if self._share and in_child_of_worker() else self._share
+            manager = self._manager or QueueManager(self._storage, config=self._config, share=share)
+            if not manager.backend.is_inert:
+                self._manager = manager
+            return manager
+
+    def close(self, timeout: Duration | None) -> bool:
+        """See `QueueManager.close`."""
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
+            self._closed = True
+        return self._manager is None or self._manager.close(timeout)

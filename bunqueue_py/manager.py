@@ -22,7 +22,7 @@ from typing_extensions import Self
 
 from .background.loop import TaskLoop
 from .client.calls import ManagerCalls
-from .client.job import Job
+from .client.job import Job, current_job
 from .client.listeners import EventHub
 from .clock import Clock, Ids, SystemClock, SystemIds
 from .config import ManagerConfig
@@ -105,7 +105,8 @@ class QueueManager(ManagerCalls):
         share: bool | Literal["join"] = False,
         _ids: Ids | None = None,
     ) -> None:
-        inert = in_child_of_worker()
+        # a worker's process imports modules that open managers; only a handler there means it
+        inert = in_child_of_worker() and not (share == "join" and current_job() is not None)
         kept = None if inert else checked_storage(storage)
         if config is not None and not isinstance(config, ManagerConfig):
             raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")

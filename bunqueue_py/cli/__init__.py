@@ -13,7 +13,7 @@ from typing import NoReturn
 from ..default_manager import DATA_PATH
 from ..display import visible
 from ..errors import BunqueueError, SerializationError, StorageError, ValidationError
-from . import commands
+from . import commands, services
 from .output import NO, UNAVAILABLE, WRONG_USE, say
 
 INTERRUPTED = 130
@@ -28,7 +28,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # what a manager warns of, such as the owner's other settings, is meant for applications
     log = logging.getLogger("bunqueue_py.share")
     level = log.level
-    log.setLevel(logging.ERROR)
+    if given.command is not services.run_workers:
+        log.setLevel(logging.ERROR)
     try:
         code: int = given.command(given)
         return code
@@ -87,8 +88,12 @@ def _parser() -> ArgumentParser:
     )
     choices = parser.add_subparsers(required=True, metavar="COMMAND")
 
-    def command(name: str, run: Callable[[Namespace], int], text: str) -> Callable[..., object]:
-        made = choices.add_parser(name, help=text, description=text, parents=[common])
+    def command(
+        name: str, run: Callable[[Namespace], int], text: str, has_file: bool = True
+    ) -> Callable[..., object]:
+        made = choices.add_parser(
+            name, help=text, description=text, parents=[common] if has_file else []
+        )
         made.set_defaults(command=run, command_name=name, parser=made)
         return made.add_argument
 
@@ -150,4 +155,10 @@ def _parser() -> ArgumentParser:
     option("queues", nargs="+", metavar="QUEUE")
     option = command("resume", commands.resume_queues, "end a pause")
     option("queues", nargs="+", metavar="QUEUE")
+
+    option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
+    option("target", metavar="MODULE:NAME", help="a Tasks object, its workers(...), or a Worker")
+    option("--queue", action="append", help="only this queue of the Tasks; may be repeated")
+    option("--concurrency", type=_number, metavar="N", help="jobs at once, for each queue (1)")
+    option("--executor", choices=("thread", "process"), help="for tasks that name none (thread)")
     return parser

@@ -6,7 +6,9 @@ import logging
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple
+
+from typing_extensions import Self, TypeVar
 
 from ..durations import ms_to_moment, optional_moment
 from ..errors import JobNotFoundError, SerializationError
@@ -14,16 +16,20 @@ from ..model.cancel import Cancellation
 from ..model.failure import undecodable_of
 from ..model.flow_node import FlowNode
 from ..model.job import AttemptRow, plain_timeline
-from ..model.rows import DATA, UNREAD, JobSnapshot, current_job
+from ..model.rows import DATA, UNREAD, JobSnapshot, current_snapshot
 from ..types import Attempt, Duration, JobState, LogPage, TimelineEntry
 
 if TYPE_CHECKING:
     from .calls import ManagerCalls
 
 
-class Job(JobSnapshot):
+R = TypeVar("R", default=Any, covariant=True)
+
+
+class Job(JobSnapshot, Generic[R]):
     """A job, with the values that it had when it was read; `refresh()` reads them again. `token` is
-    set if the job was pulled, or handed to a handler, and `None` if it was only looked up.
+    set if the job was pulled, or handed to a handler, and `None` if it was only looked up. For
+    type checkers, `Job[str]` is a job whose result is a `str`.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:
@@ -273,19 +279,19 @@ class Job(JobSnapshot):
 
     # -- calls -------------------------------------------------------------------------------
 
-    def result(self, timeout: Duration | None = None) -> Any:
+    def result(self, timeout: Duration | None = None) -> R:
         """Waits until the job has completed, and returns its result.
 
         Raises `JobFailedError`, `JobNotFoundError` if it was removed, `ResultExpiredError`,
         `WaitTimeoutError`, `ManagerClosedError`.
         """
-        return self._manager.wait_for(self._id, timeout)
+        return self._manager.wait_for(self._id, timeout)  # type: ignore[no-any-return]
 
-    def __await__(self) -> Generator[Any, None, Any]:
+    def __await__(self) -> Generator[Any, None, R]:
         """`await job` is like `job.result()`, but does not block the event loop."""
         return self._manager.wait_for_async(self._id).__await__()
 
-    def refresh(self) -> Job:
+    def refresh(self) -> Self:
         """Reads the job again, and updates this object. Raises `JobNotFoundError`."""
         found = self._manager.get_job(self._id)
         if found is None:
@@ -497,6 +503,16 @@ def _attempt_from(row: AttemptRow) -> Attempt:
     )
 
 
+def current_job() -> Job | None:
+    """Returns the job of the handler or task that calls this; `None` outside of one. In a batch it
+    is the first job.
+
+    >>> current_job() is None
+    True
+    """
+    return current_snapshot()  # type: ignore[return-value]
+
+
 class JobLogFilter(logging.Filter):
     """Gives every log record made in a handler a `job_id` and a `queue`; other records get `"-"`.
     Records of the library itself about a job have them already.
@@ -512,7 +528,7 @@ class JobLogFilter(logging.Filter):
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Adds the two attributes."""
-        job = current_job()
+        job = current_snapshot()
         if not hasattr(record, "job_id"):
             record.job_id = "-" if job is None else job._id
             record.queue = "-" if job is None else job._queue

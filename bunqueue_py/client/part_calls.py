@@ -328,7 +328,7 @@ class PartCalls:
 
     def scheduler_run_now(self, queue: Any, schedule_id: str) -> Job:
         """See `QueueSchedulers.run_now`."""
-        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)  # type: ignore[return-value]
+        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)  # type: ignore[arg-type]
 
     def scheduler_pause(self, queue: Any, schedule_id: str, paused: bool) -> None:
         """See `QueueSchedulers.pause` and `QueueSchedulers.resume`."""

@@ -15,6 +15,7 @@ from ..model.figures import MinuteCount
 from ..model.options import (
     JobOptions,
     JobSpec,
+    OptionsCache,
     OtherOptions,
     check_known,
     checked_name,
@@ -351,7 +352,7 @@ class Queue:
         if not hasattr(manager, "push_batch"):
             raise ValidationError(f"manager must be a QueueManager, not {shown(manager)}")
         if self._defaults:
-            _check_defaults(self._defaults)
+            check_defaults(self._defaults)
         self._manager = manager
         self._name = manager.known_queue(name)
 
@@ -430,7 +431,7 @@ class Queue:
             if deduplication is not NOT_GIVEN:
                 given["deduplication"] = deduplication
             if self._defaults:
-                given = self._merged(given)
+                given = merged_options(self._defaults, given)
             return self._manager.push(self._name, data, name=name, **given)
         # faster than `**options`, which would create dictionaries
         return self._manager.push(
@@ -448,19 +449,10 @@ class Queue:
             jobs = map(self._with_defaults, checked_iterable(jobs, "jobs"))
         return self._manager.push_batch(self._name, jobs)
 
-    def _merged(self, options: dict[str, Any]) -> dict[str, Any]:
-        merged = {**self._defaults, **options}
-        # `run_at` of the call overrides a default `delay`, and the other way round
-        if "run_at" in options and "delay" not in options:
-            merged.pop("delay", None)
-        elif "delay" in options and "run_at" not in options:
-            merged.pop("run_at", None)
-        return merged
-
     def _with_defaults(self, spec: JobSpec | tuple[str, Any]) -> JobSpec | tuple[str, Any]:
         # invalid entries are left to push_batch, whose errors name their position
         if isinstance(spec, JobSpec):
-            made = JobSpec(spec.name, spec.data, **self._merged(spec.options))
+            made = JobSpec(spec.name, spec.data, **merged_options(self._defaults, spec.options))
             made.origin = spec
             return made
         if isinstance(spec, tuple) and len(spec) == 2:
@@ -648,7 +640,17 @@ class Queue:
         self._manager.wait_until_empty(self._name, timeout)
 
 
-def _check_defaults(defaults: dict[str, Any]) -> None:
-    from ..model.options import OptionsCache
+def merged_options(defaults: dict[str, Any], options: dict[str, Any]) -> dict[str, Any]:
+    """Returns the defaults, overridden by the options."""
+    merged = {**defaults, **options}
+    # `run_at` of the call overrides a default `delay`, and the other way round
+    if "run_at" in options and "delay" not in options:
+        merged.pop("delay", None)
+    elif "delay" in options and "run_at" not in options:
+        merged.pop("run_at", None)
+    return merged
 
+
+def check_defaults(defaults: dict[str, Any]) -> None:
+    """Raises what adding a job with these options would."""
     OptionsCache().resolve(dict(defaults), lambda: MAX_DURATION_MS)

@@ -7,7 +7,7 @@ import logging
 import signal
 import socket
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Literal, get_args
 
@@ -337,12 +337,7 @@ class Worker(Emitter[WorkerEvent]):
         close it: the first signal waits for handlers, up to `close_timeout`, a second one does not.
         Earlier signal handlers are restored at the end. Raises the error that stopped the worker,
         if any, such as a process that cannot import the handler."""
-        if self._engine.crew_class is not None:
-            raise BunqueueError(self._never_ends("run()"))
-        if not self._engine.is_inert:
-            _run_until_closed(self)
-        if self._fatal is not None:
-            raise self._fatal
+        run_until_closed([self])
 
     def _never_ends(self, call: str) -> str:
         return (
@@ -581,48 +576,74 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
 # -- Worker.run ------------------------------------------------------------------------------------
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
-_ENDED = 0
-"""The byte that reports the worker's end. A signal is reported by its number."""
+_ENDED, _ONE_ENDED = 0, 255
+"""The bytes that report the end of all workers, and of one. A signal is reported by its number."""
 
 
-def _run_until_closed(worker: Worker) -> None:
-    """Starts the worker and waits until it has ended. The first signal closes it, on another
-    thread; the second one closes it without waiting for handlers."""
+def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
+    """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
+    now, given_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
+    began, returned = now(), True
+    for worker in workers[1:]:
+        if worker.is_running:
+            worker._crew.stop()
+    for worker in workers:
+        most_ms = worker._options.close_timeout_ms if given_ms is None else given_ms
+        left = None if most_ms is None else max(0, began + most_ms - now()) / 1000
+        returned = worker.close(left, force) and returned
+    return returned
+
+
+def run_until_closed(workers: Sequence[Worker]) -> None:
+    """`Worker.run` for several workers of a manager. If one of them ends, all do."""
+    engine = workers[0]._engine
+    if engine.crew_class is not None:
+        raise BunqueueError(workers[0]._never_ends("run()"))
+    if not engine.is_inert:
+        _run_until_signal(workers)
+    for worker in workers:
+        if worker._fatal is not None:
+            raise worker._fatal
+
+
+def _run_until_signal(workers: Sequence[Worker]) -> None:
+    """Starts the workers and waits until they have ended. The first signal closes them, on another
+    thread; the second one closes them without waiting for handlers."""
     # Python writes the number of each signal into the socket, so none is missed. A thread that
     # waits for a lock can miss a signal that comes just before it begins to wait
     reader, writer = socket.socketpair()
     writer.setblocking(False)
-    signals = 0
+    signals, running = 0, len(workers)
 
-    def report_end() -> None:
+    def report(byte: int) -> None:
         with contextlib.suppress(OSError):  # full, or closed since nothing is awaited any more
-            writer.send(bytes((_ENDED,)))
+            writer.send(bytes((byte,)))
 
     def close() -> None:
         try:
-            worker.close()
+            close_together(workers, None, False)
         except BunqueueError:
             pass  # the manager is closed, and has closed the worker
         finally:
             # a handler that does not return would keep the worker from reporting its end
-            report_end()
+            report(_ENDED)
 
     # installed before the start, since the first handler may already send a signal
     with reader, writer, _signals_written_to(writer):
-        worker.start()
-        worker._when_ended(report_end)
+        for worker in workers:
+            worker.start()._when_ended(lambda: report(_ONE_ENDED))
+        closer = None
         while True:
             for byte in reader.recv(256):
-                if byte == _ENDED:
+                signals += byte in SIGNALS
+                running -= byte == _ONE_ENDED
+                if byte == _ENDED or not running:
                     return
-                if byte not in SIGNALS:
-                    continue
-                signals += 1
-                if signals == 1:
-                    spawn(f"{worker.name}-closer", close)
-                else:
-                    worker.close(force=True)
+                if signals > 1:
+                    close_together(workers, None, True)
                     return
+                if closer is None and (signals or running < len(workers)):
+                    closer = spawn(f"{workers[0].name}-closer", close)
 
 
 @contextlib.contextmanager

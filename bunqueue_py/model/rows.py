@@ -233,7 +233,7 @@ CURRENT_JOB: ContextVar[JobSnapshot | None] = ContextVar("bunqueue_py current jo
 """The job of a coroutine handler, in its task. Threads of workers have it in `bunqueue_slot`."""
 
 
-def current_job() -> JobSnapshot | None:
+def current_snapshot() -> JobSnapshot | None:
     """Returns the job of the handler that calls this; `None` outside of a handler."""
     job = CURRENT_JOB.get()
     if job is None:

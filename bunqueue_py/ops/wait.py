@@ -14,7 +14,7 @@ from ..errors import JobFailedError, JobNotFoundError, ManagerClosedError, WaitT
 from ..model.failure import Failure, one_line
 from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
 from ..model.limits import Limits
-from ..model.rows import RESULT_SIZE, current_job
+from ..model.rows import RESULT_SIZE, current_snapshot
 from ..shard.queue_state import QueueState
 from ..shard.shard import Watcher
 from ..shard.waiters import Waiter
@@ -97,7 +97,7 @@ def held_up_by_caller(
                 f"the caller blocks the event loop that the worker of queue {queue.name!r} runs "
                 "on: await the job, or hand the call to asyncio.to_thread()"
             )
-    job = current_job()
+    job = current_snapshot()
     if job is None or job._manager is not state.manager:
         return None
     own = state.index.get(job._id)

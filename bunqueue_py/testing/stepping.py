@@ -23,6 +23,7 @@ from ..local_engine import LocalEngine
 from ..manager import QueueManager
 from ..model.events import Inbox, Mailbox, RawEvent
 from ..model.flow_node import FlowNode, FlowPlan
+from ..model.rows import CURRENT_JOB
 from ..model.schedule import Scheduler
 from ..shard.queue_state import QueueState
 from ..shard.shard import CLOSED
@@ -350,6 +351,7 @@ class SteppedCrew(Crew):
         simulation = self.simulation
         self.running += 1
         simulation.handler_began(job)
+        outer = CURRENT_JOB.set(job)
         try:
             if simulation.planned:
                 simulation.planned_failure(self._queue)
@@ -364,6 +366,7 @@ class SteppedCrew(Crew):
             if result is not HANG and not self.lost:
                 return result
         finally:
+            CURRENT_JOB.reset(outer)
             self.running -= 1
             # the handler was left
             simulation.handlers_running -= 1

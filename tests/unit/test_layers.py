@@ -66,9 +66,10 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     # default_manager is used by `Queue("emails")` without a manager; all others follow the rule.
     # The verbs of ops are what workers have their engine do.
     "client": frozenset({"foundation", "model", "ops", "client-front", "default_manager"}),
-    "cli": BELOW_CLIENT | {"client"},
+    "tasks": BELOW_CLIENT | {"client"},
+    "cli": BELOW_CLIENT | {"client", "tasks"},
     "__main__": frozenset({"cli"}),
-    "front door": BELOW_CLIENT | {"client"},
+    "front door": BELOW_CLIENT | {"client", "tasks"},
     "testing": BELOW_CLIENT | {"client", "front door"},  # everything; nothing imports it
 }
 

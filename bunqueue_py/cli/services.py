@@ -1,0 +1,31 @@
+"""The commands that run until they are stopped."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from functools import partial
+
+from ..client.worker import Worker
+from ..durations import shown
+from ..errors import ValidationError
+from ..tasks import Tasks, TaskWorkers
+from .output import DONE, say
+from .place import import_from_here
+
+
+def run_workers(given: Namespace) -> int:
+    if given.at or given.json or given.serializer:
+        raise ValidationError("run takes no --at, --json or --serializer: the module has them")
+    target = import_from_here(given.target)
+    options = {"concurrency": given.concurrency, "executor": given.executor}
+    options = {name: value for name, value in options.items() if value is not None}
+    if isinstance(target, Tasks):
+        target = target.workers(*given.queue or (), **options)
+    elif not isinstance(target, (TaskWorkers, Worker)):
+        raise ValidationError(f"{given.target} must be a Tasks or a Worker, not {shown(target)}")
+    elif options or given.queue:
+        raise ValidationError(f"{given.target} has its options already; they are for a Tasks")
+    for worker in [target] if isinstance(target, Worker) else target:
+        worker.on("ready", partial(say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
+    target.run()
+    return DONE

@@ -1,0 +1,460 @@
+"""Tasks by decorator: `Tasks`, `Task` and their workers, a thin layer on `Queue` and `Worker`."""
+
+from __future__ import annotations
+
+import inspect
+import os
+import sys
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import AsyncExitStack, ExitStack, contextmanager
+from copy import copy
+from datetime import datetime
+from functools import update_wrapper
+from typing import Any, Generic, Literal, ParamSpec, Protocol, overload
+
+from typing_extensions import Self, TypeVar, Unpack
+
+from .client.job import Job
+from .client.queue import Queue, check_defaults, merged_options
+from .client.worker import Worker, close_together, run_until_closed
+from .client.worker_options import checked_executor
+from .config import ManagerConfig
+from .default_manager import LazyManager, get_default_manager
+from .durations import shown
+from .errors import UnrecoverableError, ValidationError
+from .manager import QueueManager
+from .model.flow_node import FlowNode
+from .model.import_path import import_path, is_out_of_reach
+from .model.options import JobOptions, JobSpec, check_known, checked_name, checked_queue_name
+from .model.schedule import option_parts
+from .model.timing import checked_timing
+from .storage.base import MemoryStorage, Storage
+from .storage.sqlite.paths import PathInput
+from .types import Duration
+
+P = ParamSpec("P")
+R = TypeVar("R")
+Called = TypeVar("Called", default=R)
+"""What a direct call returns: the result, or a coroutine that gives it."""
+
+Executor = Literal["thread", "process"]
+
+IN_CODE = "code:"
+"""How the ids of the schedulers of periodic tasks begin."""
+
+
+class Parameters:
+    """The parameters of a task's function. Checks calls much faster than `Signature.bind`."""
+
+    def __init__(self, fn: Callable[..., Any]) -> None:
+        self._title = f"{fn.__name__}()"
+        self._signature = inspect.signature(fn)
+        named = []
+        for each in self._signature.parameters.values():
+            if each.kind in (each.VAR_POSITIONAL, each.POSITIONAL_ONLY):
+                raise TypeError(
+                    f"{self._title} cannot be a task: a job keeps arguments by their names, and "
+                    f"{each.name!r} is {each.kind.description}. Make it a plain parameter"
+                )
+            if each.kind is not each.VAR_KEYWORD:
+                named.append(each)
+        self._positional = [each.name for each in named if each.kind is not each.KEYWORD_ONLY]
+        self._required = {each.name for each in named if each.default is each.empty}
+        self._names = {each.name for each in named}
+        self._takes_any = len(named) < len(self._signature.parameters)
+
+    def by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Returns the arguments of a call, without defaults. Raises `TypeError`."""
+        data = dict(zip(self._positional, args, strict=False), **kwargs)
+        if not (
+            len(data) == len(args) + len(kwargs)
+            and data.keys() >= self._required
+            and (self._takes_any or data.keys() <= self._names)
+        ):
+            try:
+                self._signature.bind(*args, **kwargs)
+            except TypeError as error:
+                raise TypeError(f"{self._title}: {error}") from None
+        return data
+
+
+class Task(Generic[P, R, Called]):
+    """A function that can also be run as a job; made by `Tasks.task`. Calling it runs the function
+    here and now. `name` and `queue` are those of its jobs.
+
+    The calls that make a job take the function's arguments. They raise `TypeError` if these do not
+    fit, and otherwise like `Queue.add`.
+    """
+
+    def __init__(
+        self, tasks: Tasks, fn: Callable[P, Called], name: str, queue: str, options: dict[str, Any]
+    ) -> None:
+        update_wrapper(self, fn, updated=())
+        self.name, self.queue = name, queue
+        self._tasks, self._fn, self._options = tasks, fn, options
+        self._parameters = Parameters(fn)
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name!r} of {self.queue!r}>"
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Called:
+        return self._fn(*args, **kwargs)
+
+    def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Adds a job that makes this call."""
+        data = self._parameters.by_name(args, kwargs)
+        return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)
+
+    def after(self, delay: Duration, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Adds a job that makes this call after `delay`."""
+        return self.using(delay=delay).delay(*args, **kwargs)
+
+    def at(self, moment: datetime, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Adds a job that makes this call at `moment`, which needs a time zone."""
+        return self.using(run_at=moment).delay(*args, **kwargs)
+
+    def using(self, **options: Unpack[JobOptions]) -> Self:
+        """Returns the task with further job options. This one stays as it is."""
+        check_known({**options})
+        changed = copy(self)
+        changed._options = merged_options(self._options, {**options})
+        return changed
+
+    def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
+        """Returns the job without adding it, for `add_bulk` and schedulers of its queue."""
+        return JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
+
+    def node(self, /, *args: P.args, **kwargs: P.kwargs) -> FlowNode:
+        """Returns the job without adding it, as a part of a flow."""
+        data = self._parameters.by_name(args, kwargs)
+        return FlowNode(self.queue, self.name, data, **self._options)
+
+    def _handle(self, job: Job) -> Any:
+        data = {} if job.data is None else job.data
+        try:
+            if not isinstance(data, dict):
+                raise TypeError(f"its data is a {type(data).__name__}, not a dict of arguments")
+            arguments = self._parameters.by_name((), data)
+        except TypeError as error:
+            raise UnrecoverableError(
+                f"the job does not fit the task {self.name!r}, whose function may have changed "
+                f"since the job was added: {error}"
+            ) from None
+        fn: Callable[..., Any] = self._fn
+        return fn(**arguments)
+
+    async def _handle_async(self, job: Job) -> Any:
+        return await self._handle(job)
+
+    def _handler(self, executor: str) -> Callable[[Job], Any] | str:
+        if executor == "thread":
+            return self._handle_async if inspect.iscoroutinefunction(self._fn) else self._handle
+        path = import_path(self)
+        if path is None or is_out_of_reach(path):
+            raise ValidationError(
+                f'executor="process": a process imports the task {self.name!r} by the name of its '
+                "function, so decorate it at the top of a module that can be imported"
+            )
+        return f"{path}._handle"
+
+
+class TaskDecorator(Protocol):
+    """What `Tasks.task(...)` and `Tasks.periodic(...)` return."""
+
+    @overload
+    def __call__(
+        self, fn: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> Task[P, R, Coroutine[Any, Any, R]]: ...
+    @overload
+    def __call__(self, fn: Callable[P, R], /) -> Task[P, R]: ...
+
+
+class Tasks:
+    """The tasks of an application.
+
+    `where`: a `QueueManager`; or a path or storage, which is opened at the first use, with `config`
+    and `share`; or `None` for the default manager. `queue` and the job options are defaults for all
+    tasks.
+
+    >>> with QueueManager() as manager:
+    ...     tasks = Tasks(manager, attempts=5)
+    ...     @tasks.task
+    ...     def add(a: int, b: int = 1) -> int:
+    ...         return a + b
+    ...     with tasks.workers(concurrency=2):
+    ...         add.delay(41).result(timeout=10)
+    42
+    """
+
+    def __init__(
+        self,
+        where: QueueManager | MemoryStorage | Storage | PathInput | None = None,
+        *,
+        queue: str = "default",
+        config: ManagerConfig | None = None,
+        share: bool | Literal["join"] = True,
+        **options: Unpack[JobOptions],
+    ) -> None:
+        self._queue = checked_queue_name(queue)
+        self._options: dict[str, Any] = {**options}
+        check_defaults(self._options)
+        self._given = where if isinstance(where, QueueManager) else None
+        self._own: LazyManager | None = None
+        if where is not None and not isinstance(where, QueueManager):
+            self._own = LazyManager(where, config, share)
+        elif config is not None or share is not True:
+            raise ValidationError('config and share are for a file: Tasks("jobs.db", ...)')
+        self._module = sys._getframe(1).f_globals
+        self._by_queue: dict[str, dict[str, Task[..., Any]]] = {}
+        self._executors: dict[str, str] = {}
+        #: by queue and task: the arguments of `schedulers.upsert`
+        self._plans: dict[tuple[str, str], dict[str, Any]] = {}
+
+    @property
+    def manager(self) -> QueueManager:
+        """The manager of the tasks. Opens it if this is its first use."""
+        if self._given is not None:
+            return self._given
+        return get_default_manager() if self._own is None else self._own.get()
+
+    @contextmanager
+    def on(self, manager: QueueManager) -> Iterator[Self]:
+        """For tests: within the block, all threads use that manager, such as `harness.manager`."""
+        if not isinstance(manager, QueueManager):
+            raise ValidationError(f"give a QueueManager or harness.manager, not {shown(manager)}")
+        before, self._given = self._given, manager
+        try:
+            yield self
+        finally:
+            self._given = before
+
+    def close(self, timeout: Duration | None = None) -> bool:
+        """Closes the file, if this object was given one; see `QueueManager.close`. The end of the
+        program does it, too."""
+        return self._own is None or self._own.close(timeout)
+
+    @overload
+    def task(
+        self, fn: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> Task[P, R, Coroutine[Any, Any, R]]: ...
+    @overload
+    def task(self, fn: Callable[P, R], /) -> Task[P, R]: ...
+    @overload
+    def task(
+        self,
+        *,
+        queue: str | None = None,
+        name: str | None = None,
+        executor: Executor | None = None,
+        **options: Unpack[JobOptions],
+    ) -> TaskDecorator: ...
+    def task(
+        self,
+        fn: Any = None,
+        /,
+        *,
+        queue: str | None = None,
+        name: str | None = None,
+        executor: Executor | None = None,
+        **options: Unpack[JobOptions],
+    ) -> Any:
+        """Makes a function a `Task`: `@tasks.task`, or `@tasks.task(queue="emails", attempts=5)`.
+
+        `name`: of its jobs, by default that of the function; unique in its queue. `executor`: that
+        of its queue's worker, so of all tasks of the queue. Raises `TypeError` for anything but a
+        plain or coroutine function whose parameters can be given by name.
+        """
+
+        def decorate(fn: Callable[..., Any]) -> Task[..., Any]:
+            return self._register(self._new_task(fn, queue, name, {**options}), executor)
+
+        return decorate if fn is None else decorate(fn)
+
+    def periodic(
+        self,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        tz: str = "UTC",
+        immediately: bool = False,
+        catch_up: bool = False,
+        prevent_overlap: bool = True,
+        queue: str | None = None,
+        name: str | None = None,
+        executor: Executor | None = None,
+        **options: Unpack[JobOptions],
+    ) -> TaskDecorator:
+        """Like `task`, for a function that needs no arguments and runs at planned times; see
+        `QueueSchedulers.upsert`. The plan takes effect when workers start."""
+        checked_timing(every, cron, tz)
+        plan = {
+            "every": every,
+            "cron": cron,
+            "tz": tz,
+            "immediately": immediately,
+            "catch_up": catch_up,
+            "prevent_overlap": prevent_overlap,
+        }
+
+        def decorate(fn: Any) -> Any:
+            task = self._new_task(fn, queue, name, {**options})
+            option_parts(task.spec().options)  # refuses now what a scheduler could not add
+            self._register(task, executor)
+            self._plans[task.queue, task.name] = plan
+            return task
+
+        return decorate
+
+    def _new_task(
+        self, fn: Any, queue: str | None, name: str | None, options: dict[str, Any]
+    ) -> Task[..., Any]:
+        problem = _why_no_task(fn)
+        if problem is not None:
+            raise TypeError(f"{shown(fn)} cannot be a task: {problem}")
+        options = merged_options(self._options, options)
+        check_defaults(options)
+        name = checked_name(fn.__name__ if name is None else name, "name")
+        return Task(
+            self, fn, name, self._queue if queue is None else checked_queue_name(queue), options
+        )
+
+    def _register(self, task: Task[..., Any], executor: str | None) -> Task[..., Any]:
+        other = self._by_queue.get(task.queue, {}).get(task.name)
+        if other is not None and not _is_imported_again(other, task):
+            raise ValidationError(
+                f"queue {task.queue!r} has a task {task.name!r} already, in {other.__module__}: "
+                "give one of them another name= or queue="
+            )
+        if executor is not None:
+            of_queue = self._executors.setdefault(task.queue, checked_executor(executor))
+            if of_queue != executor:
+                raise ValidationError(
+                    f"the tasks of queue {task.queue!r} share one worker, which has another "
+                    f"executor: give {task.name!r} a queue of its own"
+                )
+        self._by_queue.setdefault(task.queue, {})[task.name] = task
+        return task
+
+    def workers(self, *queues: str, executor: Executor = "thread", **options: Any) -> TaskWorkers:
+        """Returns a worker for each queue that has tasks, or for those named; not started yet.
+
+        `options` are those of `Worker`, and count for each: `concurrency=4` is four for each queue.
+        `executor` is for queues whose tasks name none.
+        """
+        checked_executor(executor)
+        for queue in queues or [*self._by_queue] or [self._queue]:
+            if queue not in self._by_queue:
+                raise ValidationError(
+                    f"queue {shown(queue)} has no task: import the modules that define its tasks"
+                )
+        manager, workers = self.manager, {}
+        for queue in dict.fromkeys(queues or self._by_queue):
+            own = {**options, "executor": self._executors.get(queue, executor)}
+            if manager.backend.crew_class is not None or manager.backend.is_inert:
+                # the Harness runs all handlers on the test's thread
+                own.update(executor="thread", recycle=None)
+            tasks = self._by_queue[queue]
+            handlers = {name: task._handler(own["executor"]) for name, task in tasks.items()}
+            workers[queue] = Worker(Queue(queue, manager), handlers, **own)
+        return TaskWorkers([*workers.values()], lambda: self._apply_plans(manager, [*workers]))
+
+    def _apply_plans(self, manager: QueueManager, queues: list[str]) -> None:
+        """Makes the schedulers of those queues what the code says."""
+        if manager.backend.is_inert:
+            return
+        tag = self._tag()
+        served = {queue for worker in manager.workers.list() for queue in worker.queues}
+        for old in manager.schedulers.list():
+            name = old.id.removeprefix(IN_CODE)
+            if name == old.id or (old.queue, name) in self._plans:
+                continue
+            # a queue that this object does not know has left its code, or is another object's
+            is_abandoned = tag in old.job.options.get("tags", ()) and old.queue not in served
+            if old.queue in queues or (is_abandoned and old.queue not in self._by_queue):
+                manager.schedulers.remove(old.queue, old.id)
+        for (queue, name), plan in self._plans.items():
+            if queue in queues:
+                task = self._by_queue[queue][name]
+                job = task.using(tags=[*(task._options.get("tags") or ()), tag]).spec()
+                manager.schedulers.upsert(queue, IN_CODE + name, job=job, **plan)
+
+    def _tag(self) -> str:
+        """Tells the schedulers of this object from those of others: `module:variable`."""
+        spec, file = self._module.get("__spec__"), self._module.get("__file__") or ""
+        module = inspect.getmodulename(file) if spec is None else spec.name
+        names = [name for name, value in list(self._module.items()) if value is self]
+        return ":".join([module or "__main__", *names[:1]])
+
+
+def _why_no_task(fn: Any) -> str | None:
+    if isinstance(fn, Task):
+        return "it is one already"
+    if isinstance(fn, type):
+        return "it is a class. Decorate a function that uses it"
+    if not inspect.ismethod(fn) and not inspect.isfunction(inspect.unwrap(fn)):
+        return "it is no Python function. Decorate one that calls it"
+    if fn.__name__ == "<lambda>":
+        return "a lambda has no name for its jobs. Use def"
+    if inspect.ismethod(fn) or fn.__qualname__.split(".")[-2:-1] not in ([], ["<locals>"]):
+        return "it is a method, and a job keeps no object. Decorate a function that takes its id"
+    if inspect.isgeneratorfunction(fn) or inspect.isasyncgenfunction(fn):
+        return "calling a generator function runs none of its code. Return a list"
+    return None
+
+
+def _is_imported_again(old: Task[..., Any], new: Task[..., Any]) -> bool:
+    """Whether both come from one `def`, whose module has run twice: as `__main__`, and by name."""
+    codes = [inspect.unwrap(task).__code__ for task in (old, new)]
+    places = {(os.path.realpath(code.co_filename), code.co_firstlineno) for code in codes}
+    return len(places) == 1 and codes[0] is not codes[1]
+
+
+class TaskWorkers:
+    """The workers of `Tasks.workers`, which start and close together. Use it like a `Worker`: in a
+    `with` or `async with` block, by `start()` and `close()`, or by `run()`. Iterating gives each
+    `Worker`."""
+
+    def __init__(self, workers: list[Worker], apply_plans: Callable[[], None]) -> None:
+        self._workers = workers
+        self._apply_plans = apply_plans
+
+    def __iter__(self) -> Iterator[Worker]:
+        return iter(self._workers)
+
+    def start(self) -> Self:
+        """Updates the schedulers of periodic tasks, and starts the workers."""
+        self._apply_plans()
+        with ExitStack() as started:
+            for worker in self:
+                started.enter_context(worker)
+            started.pop_all()
+        return self
+
+    def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
+        """Closes all workers; see `Worker.close`."""
+        return close_together(self._workers, timeout, force)
+
+    def run(self) -> None:
+        """Starts the workers, and blocks until SIGINT or SIGTERM, or until one of them has ended;
+        see `Worker.run`."""
+        self._apply_plans()
+        run_until_closed(self._workers)
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        self._apply_plans()
+        async with AsyncExitStack() as started:
+            for worker in self:
+                await started.enter_async_context(worker)
+            started.pop_all()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        import asyncio
+
+        await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
