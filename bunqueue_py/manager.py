@@ -22,7 +22,7 @@ from typing_extensions import Self
 
 from .background.loop import TaskLoop
 from .client.calls import ManagerCalls
-from .client.job import Job, current_job
+from .client.job import Job
 from .client.listeners import EventHub
 from .clock import Clock, Ids, SystemClock, SystemIds
 from .config import ManagerConfig
@@ -41,7 +41,7 @@ from .state import State
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput, absolute, without_address
 from .storage.sqlite.storage import SqliteStorage
-from .sync import MANAGER, in_child_of_worker, make_lock, spawn, wait_for_event
+from .sync import MANAGER, child_is_ready, in_child_of_worker, make_lock, spawn, wait_for_event
 from .types import ANY, Duration, GroupChoice
 from .types import Report as FileReport
 
@@ -106,7 +106,7 @@ class QueueManager(ManagerCalls):
         _ids: Ids | None = None,
     ) -> None:
         # a worker's process imports modules that open managers; only a handler there means it
-        inert = in_child_of_worker() and not (share == "join" and current_job() is not None)
+        inert = in_child_of_worker() and not (share == "join" and child_is_ready.is_set())
         kept = None if inert else checked_storage(storage)
         if config is not None and not isinstance(config, ManagerConfig):
             raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")

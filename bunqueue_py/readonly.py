@@ -454,10 +454,11 @@ class _FileEngine:
 
     def scheduler_get(self, queue: str, schedule_id: str) -> Scheduler | None:
         found = self._schedules(queue, schedule_id)
-        return self._scheduler(*found[0]) if found else None
+        return scheduler_view(*found[0], self.decode) if found else None
 
-    def scheduler_list(self, queue: str | None) -> list[Scheduler]:
-        return [self._scheduler(*found) for found in self._schedules(queue)]
+    def scheduler_list(self, queue: str | None, with_data: bool) -> list[Scheduler]:
+        loads = self.decode if with_data else None
+        return [scheduler_view(*found, loads) for found in self._schedules(queue)]
 
     def scheduler_preview(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
         found = self._schedules(queue, schedule_id)
@@ -469,11 +470,6 @@ class _FileEngine:
         for history in self._parsed(rows, lambda _, body: history_from(body)):
             return history_view(history, self.get_state)
         return [] if self._schedules(queue, schedule_id) else None
-
-    def _scheduler(
-        self, queue: str, schedule_id: str, definition: Definition, progress: Progress
-    ) -> Scheduler:
-        return scheduler_view(queue, schedule_id, definition, progress, self.decode)
 
     def _schedules(
         self, queue: str | None, schedule_id: str | None = None

@@ -273,6 +273,10 @@ CHILD_NAME = "bunqueue-child"
 """The names of the processes of workers begin with this."""
 
 
+child_is_ready = threading.Event()
+"""Set in a worker's process when it has imported its handlers."""
+
+
 def in_child_of_worker() -> bool:
     """Whether this process belongs to a worker with `executor="process"`. Its name tells, which is
     set before the process imports modules of the application."""

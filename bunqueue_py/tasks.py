@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import logging
 import os
 import sys
 from collections.abc import Callable, Coroutine, Iterator
@@ -31,6 +32,8 @@ from .model.timing import checked_timing
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput
 from .types import Duration
+
+_log = logging.getLogger("bunqueue_py.schedules")
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -198,13 +201,13 @@ class Tasks:
         self._queue = checked_queue_name(queue)
         self._options: dict[str, Any] = {**options}
         check_defaults(self._options)
-        self._given = where if isinstance(where, QueueManager) else None
-        self._own: LazyManager | None = None
+        self._given_manager = where if isinstance(where, QueueManager) else None
+        self._lazy_manager: LazyManager | None = None
         if where is not None and not isinstance(where, QueueManager):
-            self._own = LazyManager(where, config, share)
+            self._lazy_manager = LazyManager(where, config, share)
         elif config is not None or share is not True:
             raise ValidationError('config and share are for a file: Tasks("jobs.db", ...)')
-        self._module = sys._getframe(1).f_globals
+        self._globals = sys._getframe(1).f_globals
         self._by_queue: dict[str, dict[str, Task[..., Any]]] = {}
         self._executors: dict[str, str] = {}
         #: by queue and task: the arguments of `schedulers.upsert`
@@ -213,25 +216,25 @@ class Tasks:
     @property
     def manager(self) -> QueueManager:
         """The manager of the tasks. Opens it if this is its first use."""
-        if self._given is not None:
-            return self._given
-        return get_default_manager() if self._own is None else self._own.get()
+        if self._given_manager is not None:
+            return self._given_manager
+        return get_default_manager() if self._lazy_manager is None else self._lazy_manager.get()
 
     @contextmanager
     def on(self, manager: QueueManager) -> Iterator[Self]:
         """For tests: within the block, all threads use that manager, such as `harness.manager`."""
         if not isinstance(manager, QueueManager):
             raise ValidationError(f"give a QueueManager or harness.manager, not {shown(manager)}")
-        before, self._given = self._given, manager
+        before, self._given_manager = self._given_manager, manager
         try:
             yield self
         finally:
-            self._given = before
+            self._given_manager = before
 
     def close(self, timeout: Duration | None = None) -> bool:
         """Closes the file, if this object was given one; see `QueueManager.close`. The end of the
         program does it, too."""
-        return self._own is None or self._own.close(timeout)
+        return self._lazy_manager is None or self._lazy_manager.close(timeout)
 
     @overload
     def task(
@@ -242,6 +245,7 @@ class Tasks:
     @overload
     def task(
         self,
+        /,
         *,
         queue: str | None = None,
         name: str | None = None,
@@ -342,48 +346,65 @@ class Tasks:
         `executor` is for queues whose tasks name none.
         """
         checked_executor(executor)
-        for queue in queues or [*self._by_queue] or [self._queue]:
+        self._adopt_second_import()
+        if not self._by_queue:
+            raise ValidationError("this object has no task: import the modules that define them")
+        for queue in map(checked_queue_name, queues):
             if queue not in self._by_queue:
                 raise ValidationError(
-                    f"queue {shown(queue)} has no task: import the modules that define its tasks"
+                    f"queue {queue!r} has no task: import the modules that define its tasks"
                 )
-        manager, workers = self.manager, {}
-        for queue in dict.fromkeys(queues or self._by_queue):
-            own = {**options, "executor": self._executors.get(queue, executor)}
-            if manager.backend.crew_class is not None or manager.backend.is_inert:
-                # the Harness runs all handlers on the test's thread
-                own.update(executor="thread", recycle=None)
-            tasks = self._by_queue[queue]
-            handlers = {name: task._handler(own["executor"]) for name, task in tasks.items()}
-            workers[queue] = Worker(Queue(queue, manager), handlers, **own)
-        return TaskWorkers([*workers.values()], lambda: self._apply_plans(manager, [*workers]))
+        manager, workers = self.manager, []
+        executors = {
+            queue: self._executors.get(queue, executor) for queue in queues or self._by_queue
+        }
+        for queue, kind in executors.items():
+            if manager.backend.crew_class is not None:
+                kind = "thread"  # the Harness runs all handlers on the test's thread
+            own: dict[str, Any] = {**options, "executor": kind}
+            if kind == "thread" and "process" in executors.values():
+                own["recycle"] = None  # it is meant for the others
+            handlers = {name: task._handler(kind) for name, task in self._by_queue[queue].items()}
+            workers.append(Worker(Queue(queue, manager), handlers, **own))
+        return TaskWorkers(workers, lambda: self._apply_plans(manager, queues))
 
-    def _apply_plans(self, manager: QueueManager, queues: list[str]) -> None:
-        """Makes the schedulers of those queues what the code says."""
+    def _adopt_second_import(self) -> None:
+        """If this object is in `__main__`, modules that import it from there get a second one, and
+        give their tasks to that."""
+        module, _, variable = (self._address() or "").partition(":")
+        twin = getattr(sys.modules.get(module), variable, None)
+        if isinstance(twin, Tasks) and twin is not self:
+            for queue, tasks in twin._by_queue.items():
+                self._by_queue[queue] = {**tasks, **self._by_queue.get(queue, {})}
+            self._executors.update(twin._executors)
+            self._plans.update(twin._plans)
+
+    def _apply_plans(self, manager: QueueManager, only: tuple[str, ...]) -> None:
+        """Makes the schedulers of those queues, or of all, what the code says."""
         if manager.backend.is_inert:
             return
-        tag = self._tag()
-        served = {queue for worker in manager.workers.list() for queue in worker.queues}
-        for old in manager.schedulers.list():
-            name = old.id.removeprefix(IN_CODE)
-            if name == old.id or (old.queue, name) in self._plans:
-                continue
-            # a queue that this object does not know has left its code, or is another object's
-            is_abandoned = tag in old.job.options.get("tags", ()) and old.queue not in served
-            if old.queue in queues or (is_abandoned and old.queue not in self._by_queue):
-                manager.schedulers.remove(old.queue, old.id)
+        queues, address = only or self._by_queue, self._address()
+        for old in manager.scheduler_list(with_data=False):
+            if old.id.startswith(IN_CODE):
+                # the tag tells a queue that has left this code from one of another `Tasks`
+                has_tag = address in old.job.options.get("tags", ())
+                is_ours = old.queue in queues or (has_tag and not only)
+                if is_ours and (old.queue, old.id.removeprefix(IN_CODE)) not in self._plans:
+                    manager.schedulers.remove(old.queue, old.id)
+                    _log.warning("scheduler %r of %r is removed: no task has it", old.id, old.queue)
         for (queue, name), plan in self._plans.items():
             if queue in queues:
                 task = self._by_queue[queue][name]
-                job = task.using(tags=[*(task._options.get("tags") or ()), tag]).spec()
-                manager.schedulers.upsert(queue, IN_CODE + name, job=job, **plan)
+                if address is not None:
+                    task = task.using(tags=[*task._options.get("tags", ()), address])
+                manager.schedulers.upsert(queue, IN_CODE + name, job=task.spec(), **plan)
 
-    def _tag(self) -> str:
-        """Tells the schedulers of this object from those of others: `module:variable`."""
-        spec, file = self._module.get("__spec__"), self._module.get("__file__") or ""
-        module = inspect.getmodulename(file) if spec is None else spec.name
-        names = [name for name, value in list(self._module.items()) if value is self]
-        return ":".join([module or "__main__", *names[:1]])
+    def _address(self) -> str | None:
+        """`module:variable` of this object; `None` if it is no variable of its module."""
+        spec, file = self._globals.get("__spec__"), self._globals.get("__file__") or ""
+        module = (inspect.getmodulename(file) or "__main__") if spec is None else spec.name
+        names = [name for name, value in list(self._globals.items()) if value is self]
+        return f"{module}:{names[0]}" if names else None
 
 
 def _why_no_task(fn: Any) -> str | None:

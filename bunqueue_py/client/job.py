@@ -442,7 +442,7 @@ class Ack(NamedTuple):
 
 @dataclass(frozen=True)
 class SearchResult:
-    """What a search has found. `jobs` is a page of its `matches`; their data is read at the first
+    """What a search has found. `jobs` is a page of its `matches`; long data is read at the first
     access. Of the `total` jobs that it could have searched, it has `looked_at` the newest."""
 
     jobs: Sequence[Job]

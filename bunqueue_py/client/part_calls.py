@@ -317,9 +317,11 @@ class PartCalls:
             schedule.remove_schedule, name_of_queue(queue), checked_name(schedule_id, "id")
         )
 
-    def scheduler_list(self, queue: Any = None) -> list[Scheduler]:
-        """See `ManagerSchedulers.list`."""
-        return self._do(schedule.list_schedules, None if queue is None else name_of_queue(queue))
+    def scheduler_list(self, queue: Any = None, *, with_data: bool = True) -> list[Scheduler]:
+        """See `ManagerSchedulers.list`. Without data, nothing has to be decoded."""
+        return self._do(
+            schedule.list_schedules, None if queue is None else name_of_queue(queue), with_data
+        )
 
     def scheduler_preview(self, queue: Any, schedule_id: str, n: int) -> list[datetime]:
         """See `QueueSchedulers.preview`."""

@@ -55,7 +55,7 @@ from ..model.import_path import import_object, import_path, is_out_of_reach
 from ..model.job import ExtrasRow
 from ..model.rows import CURRENT_JOB, DATA, EXTRAS
 from ..serializers import JsonSerializer, PickleSerializer, Serializer
-from ..sync import CONNECTION, MANAGER, ExitForkedChild, make_lock, spawn
+from ..sync import CONNECTION, MANAGER, ExitForkedChild, child_is_ready, make_lock, spawn
 from ..types import Duration, JobState
 from .job import Job
 from .worker_options import check_no_generator, checked_handler, coroutine_error, results_of
@@ -358,6 +358,7 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
         text, stack = describe(error)
         send(pipe, "unusable", [text, list(stack)])
         return
+    child_is_ready.set()
     HandlerProcess(pipe, call, serializer, settings).serve()
 
 

@@ -584,7 +584,7 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
     """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
     now, given_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
     began, returned = now(), True
-    for worker in workers[1:]:
+    for worker in workers[1:]:  # they would take jobs while the first waits for its handlers
         if worker.is_running:
             worker._crew.stop()
     for worker in workers:

@@ -217,11 +217,12 @@ class Codec:
         columns = zip(*[_job_values(job, parts) for job in jobs], strict=True)
         return ["J", len(jobs), *(c[:1] if c.count(c[0]) == len(c) else c for c in columns)]
 
-    def _pack_data(self, value: Any, parts: _Parts) -> list[Any]:
+    def _pack_data(self, value: Any, parts: _Parts) -> list[Any] | None:
         """A value of the application."""
         if value.__class__ is Encoded:
             return ["a", parts.add(value.data)]
-        assert self._dumps is not None
+        if self._dumps is None:
+            return None  # the owner has left it out
         try:
             encoded = self._dumps(value)
         except SerializationError as error:

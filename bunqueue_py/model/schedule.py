@@ -102,9 +102,9 @@ class Definition(NamedTuple):
     data: bytes
     options: dict[str, Any]
 
-    def spec(self, loads: Callable[[bytes], Any]) -> JobSpec:
-        """Returns the job that it adds."""
-        return JobSpec(self.name, loads(self.data), **options_of(self.options))
+    def spec(self, loads: Callable[[bytes], Any] | None) -> JobSpec:
+        """Returns the job that it adds; without `loads`, without its data."""
+        return JobSpec(self.name, loads and loads(self.data), **options_of(self.options))
 
 
 class Progress(NamedTuple):
@@ -136,7 +136,7 @@ def scheduler_view(
     schedule_id: str,
     definition: Definition,
     progress: Progress,
-    loads: Callable[[bytes], Any],
+    loads: Callable[[bytes], Any] | None,
 ) -> Scheduler:
     """Returns what users see of a scheduler."""
     timing = definition.timing

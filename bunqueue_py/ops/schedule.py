@@ -263,14 +263,14 @@ def get_schedule(state: State, queue_name: str, schedule_id: str) -> Scheduler |
     return None if schedule is None else _schedule_view(state, schedule)
 
 
-def list_schedules(state: State, queue_name: str | None) -> list[Scheduler]:
+def list_schedules(state: State, queue_name: str | None, with_data: bool) -> list[Scheduler]:
     """The schedulers of the queue (`None`: of all queues), by queue and id. Leaves out and logs
     those whose data cannot be decoded; `get_schedule` raises `SerializationError` for them."""
     check_open(state)
     found = []
     for schedule in state.schedules.of(queue_name):
         try:
-            found.append(_schedule_view(state, schedule))
+            found.append(_schedule_view(state, schedule, with_data))
         except SerializationError as error:
             name = f"{schedule.queue.name}/{schedule.id}"
             _log.warning("scheduler %s is left out: %s", name, error)
@@ -289,10 +289,12 @@ def preview_schedule(
     return planned_moments(schedule.definition, schedule.progress, n)
 
 
-def _schedule_view(state: State, schedule: Schedule) -> Scheduler:
+def _schedule_view(state: State, schedule: Schedule, with_data: bool = True) -> Scheduler:
     # both objects are replaced, never changed, so reading them needs no lock
     definition, progress = schedule.definition, schedule.progress
-    return scheduler_view(schedule.queue.name, schedule.id, definition, progress, state.loads)
+    return scheduler_view(
+        schedule.queue.name, schedule.id, definition, progress, state.loads if with_data else None
+    )
 
 
 def progress_moments(bodies: dict[str, Any]) -> list[int]:

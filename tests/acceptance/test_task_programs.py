@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 SHOP = """
 import asyncio, os
 from app import tasks
-from bunqueue_py import current_job
+from bunqueue_py import Recycle, current_job
 
 @tasks.task
 def plain(n):
@@ -43,7 +43,7 @@ async def main():
 
 if __name__ == "__main__":
     import shop  # once more, by its name
-    with tasks.workers("default", "cpu"):
+    with tasks.workers("default", "cpu", recycle=Recycle(5)):
         pid, *rest = compute.delay().result()
         assert pid != os.getpid() and rest == ["compute", [2, "plain"]]
         if os.fork() == 0:
@@ -62,6 +62,17 @@ def shop(tmp_path, monkeypatch):
 
 def test_tasks_run_on_every_executor_and_are_called_from_processes_and_forks(shop):
     subprocess.run([sys.executable, "shop.py"], timeout=TIMEOUT, check=True)
+
+
+def test_a_main_module_runs_tasks_of_modules_that_import_it_again(shop):
+    with open("app.py", "a") as app:
+        app.write(
+            "if __name__ == '__main__':\n"
+            "    import shop\n"
+            "    with tasks.workers('default'):\n"
+            "        assert shop.plain.delay(1).result() == [1, 'plain']\n"
+        )
+    subprocess.run([sys.executable, "app.py"], timeout=TIMEOUT, check=True)
 
 
 def test_the_command_runs_all_workers_until_sigterm(shop):

@@ -142,23 +142,28 @@ def test_tasks_run_in_bulk_and_in_flows_and_know_their_job(h, tasks):
     assert (current_job(), h.manager.workers.list()) == (None, [])
 
 
-def test_schedulers_become_what_the_code_says(h, tasks):
-    def start(tasks):
-        tasks.workers().start().close()
+def test_schedulers_become_what_the_code_says(h):
+    def tasks_in(file, queue):
+        module = {"__file__": file, "Tasks": Tasks, "manager": h.manager, "queue": queue}
+        exec("tasks = Tasks(manager, queue=queue)", module)
+        return module["tasks"]
+
+    def start(tasks, *queues):
+        tasks.workers(*queues).start().close()
         return {s.id: s.every for s in h.manager.schedulers.list()}
 
-    other = {"__file__": "billing.py", "Tasks": Tasks, "manager": h.manager}
-    exec("tasks = Tasks(manager, queue='bills')", other)
-    other["tasks"].periodic(every=1, name="bill")(tick)
+    tasks, other = tasks_in("shop.py", "q"), tasks_in("billing.py", "bills")
+    other.periodic(every=1, name="bill")(tick)
     h.queue("q").schedulers.upsert("by hand", every=2)
-    foreign = start(other["tasks"])
+    foreign = start(other)
     assert len(foreign) == 2
     for name, queue in [("stays", "q"), ("goes", "q"), ("goes with its queue", "r")]:
         tasks.periodic(every=60, name=name, queue=queue)(tick)
     assert len(start(tasks)) == 5
 
-    newer = Tasks(h.manager, queue="q")
+    newer = tasks_in("shop.py", "q")
     newer.periodic(every=30, name="stays")(tick)
+    assert "code:goes with its queue" in start(newer, "q")
     assert start(newer) == {**foreign, "code:stays": 30}
     with newer.workers():
         h.advance(seconds=60)
