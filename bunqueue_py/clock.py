@@ -3,6 +3,7 @@ so a test can control both."""
 
 from __future__ import annotations
 
+import os
 import random
 import secrets
 import time
@@ -157,3 +158,8 @@ class SystemIds:
         self.job_id: Callable[[], str] = job_id
         self.token: Callable[[], str] = token
         self.random: Callable[[], float] = random.Random().random
+
+
+def new_secret() -> str:
+    """Returns a text that cannot be guessed, for a link."""
+    return os.urandom(16).hex()

@@ -16,7 +16,7 @@ HIDDEN = "(hidden)"
 MAX_DEPTH = 100
 
 _UNSAFE = re.compile(
-    r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"
+    r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"
 )
 _UNITS = ((86_400, "d", 3_600, "h"), (3_600, "h", 60, "m"), (60, "m", 1, "s"))
 
@@ -24,12 +24,12 @@ _UNITS = ((86_400, "d", 3_600, "h"), (3_600, "h", 60, "m"), (60, "m", 1, "s"))
 def visible(text: str) -> str:
     """Escapes control characters and marks of direction, which could steer a terminal or reorder
     the text around them."""
-    return _UNSAFE.sub(lambda found: ascii(found[0])[1:-1], text)
+    return visible_lines(text).replace("\n", "\\n")
 
 
 def visible_lines(text: str) -> str:
     """Like `visible`, but keeps line breaks."""
-    return "\n".join(map(visible, text.split("\n")))
+    return _UNSAFE.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
 def time_span(seconds: float) -> str:

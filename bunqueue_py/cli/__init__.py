@@ -161,4 +161,9 @@ def _parser() -> ArgumentParser:
     option("--queue", action="append", help="only this queue of the Tasks; may be repeated")
     option("--concurrency", type=_number, metavar="N", help="jobs at once, for each queue (1)")
     option("--executor", choices=("thread", "process"), help="for tasks that name none (thread)")
+
+    option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")
+    option("--port", type=_number, default=0, metavar="N", help="by default a free one")
+    option("--hide", action="append", default=[], metavar="KEY", help="a key or pattern to hide")
+    option("--read-only", action="store_true", help="allow no changes")
     return parser

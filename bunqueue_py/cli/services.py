@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from contextlib import suppress
 from functools import partial
 
 from ..client.worker import Worker
 from ..durations import shown
 from ..errors import ValidationError
 from ..tasks import Tasks, TaskWorkers
-from .output import DONE, say
-from .place import import_from_here
+from .output import DONE, print_json, print_lines, say
+from .place import Place, import_from_here
 
 
 def run_workers(given: Namespace) -> int:
@@ -28,4 +29,24 @@ def run_workers(given: Namespace) -> int:
     for worker in [target] if isinstance(target, Worker) else target:
         worker.on("ready", partial(say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
     target.run()
+    return DONE
+
+
+def serve_dashboard(given: Namespace) -> int:
+    place = Place(given)
+    try:
+        from ..web.server import LocalServer
+
+        server = LocalServer(place.reading, given.port, given.hide, read_only=given.read_only)
+    except ImportError as error:
+        raise ValidationError(str(error)) from None
+    except (OSError, OverflowError) as error:
+        raise ValidationError(f"port {given.port} cannot be used: {error}") from None
+    with server, suppress(KeyboardInterrupt):
+        if given.json:
+            print_json({"url": server.url})
+        else:
+            print_lines([server.url])
+        say("anybody on this machine who has this link can use it; Ctrl-C ends it")
+        server.serve_forever()
     return DONE

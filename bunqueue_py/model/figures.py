@@ -318,7 +318,7 @@ class WorkerInfo:
     `active`: number of jobs that it has, with prefetched ones. `processed`: number of jobs that it
     has completed. `failed`: number of runs that failed. `last_seen`: the last heartbeat of a busy
     worker, the current time for an idle one. `stale`: it has not been seen for
-    `worker_stale_after`.
+    `worker_stale_after`. `job_ids`: the jobs whose handlers it has started.
     """
 
     id: str
@@ -333,6 +333,7 @@ class WorkerInfo:
     started_at: datetime
     last_seen: datetime
     stale: bool
+    job_ids: tuple[str, ...] = field(default=(), compare=False, repr=False)
 
 
 @dataclass(frozen=True)

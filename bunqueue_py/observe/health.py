@@ -11,6 +11,7 @@ from ..durations import ms_to_moment, optional_moment
 from ..model.figures import HealthReport, OverdueHandler, StorageStatus, TaskHealth, WorkerInfo
 from ..model.job import COMPLETED
 from ..ops.sections import check_gate
+from ..ops.workers import held_by
 from ..state import State
 from ..stores.tasks import DueTime, TaskStats
 from ..stores.workers import WorkerEntry
@@ -54,6 +55,8 @@ def worker_infos(state: State) -> list[WorkerInfo]:
 def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
     now, card = state.now(), entry.status
     seen_ms = entry.seen_ms(now)
+    queue = state.queues.get(entry.queue)
+    runs = [] if queue is None else held_by(queue, card.name)
     return WorkerInfo(
         id=entry.id,
         name=card.name,
@@ -67,6 +70,7 @@ def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
         started_at=ms_to_moment(entry.started_ms),
         last_seen=ms_to_moment(seen_ms),
         stale=now - seen_ms >= state.periods.worker_stale_after,
+        job_ids=tuple(run.record.id for run in runs if run.begun),
     )
 
 

@@ -9,9 +9,10 @@ from itertools import islice
 
 from ..model.figures import QueueOverview, queue_overview
 from ..model.job import JobRecord
-from ..model.rows import JobSnapshot
+from ..model.rows import INLINE_BYTES, JobSnapshot
 from ..model.search import ALL_JOBS, JobFilter, flow_roots
 from ..shard.queue_state import QueueState
+from ..shard.ready_queue import merged
 from ..shard.tally import last_hour
 from ..state import State
 from ..types import JobState
@@ -75,11 +76,16 @@ def find_jobs(
     if queue is None:
         return [], 0, 0, 0
     needed = min(look_at, offset + limit) if wanted == ALL_JOBS else look_at
-    with queue.lock:
-        check_gate(state, queue.shard)
-        now, wall = state.now(), state.wall()
-        total = queue.count_listed(states, now, wall)
-        records = list(islice(queue.listing(states, now, wall, newest_first=True), needed))
+    total, streams = 0, []
+    for each in states:
+        with queue.lock:
+            check_gate(state, queue.shard)
+            now, wall = state.now(), state.wall()
+            if count := queue.count_listed(each, now, wall):
+                total += count
+                streams += queue.streams(each, now, wall, newest_first=True, copy=needed)
+    # a job may have gone on to the next state meanwhile
+    records = dict.fromkeys(islice(merged(streams, newest_first=True), needed))
     looked_at = min(total, look_at)
     matches = [record for record in records if wanted.matches(record)]
     jobs = [j for j in _snapshots(state, matches[offset : offset + limit]) if j._state in states]
@@ -100,12 +106,13 @@ def recent_flows(state: State, limit: int, look_at: int) -> Found:
 
 
 def _snapshots(state: State, records: Iterable[JobRecord]) -> list[JobSnapshot]:
-    """Snapshots without data, of the jobs that still exist."""
+    """Snapshots of the jobs that still exist. Long data is left out."""
     jobs = []
     for record in records:
         queue: QueueState = record.queue
         with queue.lock:
             check_gate(state, queue.shard)
             if state.index.get(record.id) is record:
-                jobs.append(snapshot_now(state, queue, record).detach(with_data=False))
+                job = snapshot_now(state, queue, record)
+                jobs.append(job.detach(with_data=len(record.data) <= INLINE_BYTES))
     return jobs

@@ -241,7 +241,7 @@ def release_owner(state: State, owner: str, queue_name: str | None = None) -> in
     for queue in list(state.queues.values()):
         if queue_name is not None and queue.name != queue_name:
             continue
-        held = _held_by(queue, owner)
+        held = held_by(queue, owner)
         for i in range(0, len(held), _BATCH):
             released += _release_batch(state, queue, held[i : i + _BATCH])
     return released
@@ -259,7 +259,7 @@ def release_lost(state: State, entry: WorkerEntry) -> int:
         return 0
 
 
-def _held_by(queue: QueueState, owner: str) -> list[Delivery]:
+def held_by(queue: QueueState, owner: str) -> list[Delivery]:
     """The deliveries of that owner. Takes no lock, since the list is made in one step; each is
     checked again before it is given back."""
     deliveries = (record.delivery for record in list(queue.active.values()))

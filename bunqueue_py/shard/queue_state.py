@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from datetime import timedelta
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from ..durations import MAX_DURATION_MS
@@ -420,10 +421,10 @@ class QueueState:
         """Counts the jobs by the states that users see. O(log n); moves nothing."""
         return JobCounts(*self.by_state(now, wall))
 
-    def count_listed(self, states: Sequence[JobState], now: int, wall: int) -> int:
-        """The length of the `listing` of those states."""
+    def count_listed(self, state: JobState, now: int, wall: int) -> int:
+        """The length of the `listing` of that state."""
         counts = JobCounts(*self.by_state(now, wall, as_listed=True))
-        return sum(getattr(counts, state.name.lower()) for state in states)
+        return int(getattr(counts, state.name.lower()))
 
     def by_state(
         self, now: int, wall: int, as_listed: bool = False
@@ -460,30 +461,40 @@ class QueueState:
         )
 
     def streams(
-        self, state: JobState, now: int, wall: int, *, newest_first: bool
+        self, state: JobState, now: int, wall: int, *, newest_first: bool, copy: int | None = None
     ) -> list[Iterator[Stamped]]:
-        """Returns iterators over the records in that state, each in the order of entering it."""
+        """Returns iterators over the records in that state, each in the order of entering it. With
+        `copy`, each has at most that many records, and can be used without the lock."""
+
+        def taken(items: Iterator[Any]) -> Iterator[Any]:
+            return items if copy is None else iter(list(islice(items, copy)))
+
         if state in (JobState.WAITING, JobState.PRIORITIZED):
             high = state is JobState.PRIORITIZED
             return [
-                *(map(stamped, s) for s in self.ready_streams(high, newest_first=newest_first)),
-                self.delayed.due(now, 0, prioritized=high, newest_first=newest_first),
-                self.anchored.due(wall, now - wall, prioritized=high, newest_first=newest_first),
+                *(
+                    map(stamped, taken(s))
+                    for s in self.ready_streams(high, newest_first=newest_first)
+                ),
+                taken(self.delayed.due(now, 0, prioritized=high, newest_first=newest_first)),
+                taken(
+                    self.anchored.due(wall, now - wall, prioritized=high, newest_first=newest_first)
+                ),
             ]
         if state is JobState.DELAYED:
             return [
-                self.delayed.waiting(now, newest_first=newest_first),
-                self.anchored.waiting(wall, newest_first=newest_first),
+                taken(self.delayed.waiting(now, newest_first=newest_first)),
+                taken(self.anchored.waiting(wall, newest_first=newest_first)),
             ]
         if state is JobState.COMPLETED:
-            return [map(stamped, self.completed.values(newest_first=newest_first))]
+            return [map(stamped, taken(self.completed.values(newest_first=newest_first)))]
         kept: dict[str, JobRecord] = {
             JobState.WAITING_CHILDREN: self.gated,
             JobState.ACTIVE: self.active,
             JobState.FAILED: self.dead.records,
         }.get(state, {})
         records = reversed(kept.values()) if newest_first else iter(kept.values())
-        return [map(stamped, records)]
+        return [map(stamped, taken(records))]
 
     def ready_streams(self, high: bool, *, newest_first: bool = False) -> list[Iterator[JobRecord]]:
         """Returns iterators over the ready records, each in the order in which they became ready.

@@ -6,8 +6,10 @@ import signal
 import struct
 import subprocess
 import sys
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -122,3 +124,21 @@ def test_a_service_that_starts_during_a_command_joins_it_and_takes_over(dead_let
                 assert process.communicate(timeout=TIMEOUT)[0] == b"42\n"
                 assert queue.add("double", 1).result(TIMEOUT) == 2
                 assert manager.health().owner == os.getpid()
+
+
+def test_the_dashboard_is_served_to_those_who_have_its_link(dead_letter):
+    def status_of(method, path):
+        with closing(HTTPConnection(url.netloc, timeout=TIMEOUT)) as connection:
+            connection.request(method, path, headers={"sec-fetch-site": "same-origin"})
+            return connection.getresponse().status
+
+    with running(*COMMAND, "web", stdout=subprocess.PIPE, text=True) as process:
+        url = urlsplit(process.stdout.readline().strip())
+        assert (url.hostname, status_of("GET", "/"), status_of("GET", url.path)) == (
+            "127.0.0.1",
+            403,
+            200,
+        )
+        with QueueManager("jobs.db", share=True) as manager:
+            assert status_of("POST", f"{url.path}?do=pause&queue=q") == 303
+            assert manager.is_paused("q")

@@ -39,6 +39,7 @@ BENCHMARKS = {
     "sweep": "sweep",
     "flows": "flows",
     "shared": "shared",
+    "tools": "tools",
 }
 """Names on the command line, and the modules that do the measuring."""
 

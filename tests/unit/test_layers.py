@@ -67,7 +67,8 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     # The verbs of ops are what workers have their engine do.
     "client": frozenset({"foundation", "model", "ops", "client-front", "default_manager"}),
     "tasks": BELOW_CLIENT | {"client"},
-    "cli": BELOW_CLIENT | {"client", "tasks"},
+    "web": BELOW_CLIENT | {"client"},
+    "cli": BELOW_CLIENT | {"client", "tasks", "web"},
     "__main__": frozenset({"cli"}),
     "front door": BELOW_CLIENT | {"client", "tasks"},
     "testing": BELOW_CLIENT | {"client", "front door"},  # everything; nothing imports it
@@ -80,6 +81,7 @@ EXTRAS: Mapping[str, str] = {
     "prometheus_client": "observe.collector",
     "pytest": "testing.pytest_plugin",
     "urllib3": "observe.http",
+    "jinja2": "web.render",
     "cronsim": "model.cron",
 }
 

@@ -1,0 +1,223 @@
+"""`Dashboard`: who may do what, and the same answers for WSGI, ASGI and Django.
+
+All that a request says is in its query, also for a POST. So no body is ever read, and the path does
+not matter.
+"""
+
+from __future__ import annotations
+
+import inspect
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from http import HTTPStatus
+from importlib import import_module
+from typing import Any, NamedTuple
+from urllib.parse import parse_qsl
+
+from ..client.calls import ManagerCalls
+from ..durations import shown
+from ..errors import (
+    BunqueueError,
+    JobNotFoundError,
+    ManagerClosedError,
+    StorageError,
+    ValidationError,
+)
+from ..readonly import ReadonlyManager
+from .actions import act
+from .hiding import Hider
+from .pages import PAGES, Visit
+from .render import HEADERS, ICON, link, render
+
+_log = logging.getLogger("bunqueue_py.web")
+
+MAX_QUERY = 16_384
+MAX_BODY = 65_536
+
+_STATUS_OF_ERROR = {
+    JobNotFoundError: 404,
+    ValidationError: 400,
+    StorageError: 503,
+    ManagerClosedError: 503,
+}
+
+
+class Request(NamedTuple):
+    """`headers` has names in lower case."""
+
+    method: str
+    query: str
+    headers: Mapping[str, str]
+
+
+class Reply(NamedTuple):
+    status: int
+    headers: dict[str, str]
+    body: bytes = b""
+
+
+class Dashboard:
+    """Pages that show and steer the queues of a manager. Mount `asgi`, `wsgi` or `django`.
+
+    `manager`: a manager or a read-only view; or a function that returns one, such as
+    `lambda: tasks.manager`, if it is to be opened later. `title`: the name on the pages.
+
+    `may(request)` returns `"look"`, `"change"`, or `None` to refuse. It gets the ASGI scope, the
+    WSGI environ or Django's request. For ASGI it may be a coroutine function.
+
+    `hide`: keys whose values are not shown and not searched, wherever they are in data and results.
+    They may have `*` and `?`, and case does not matter.
+
+    >>> from bunqueue_py import QueueManager
+    >>> with QueueManager() as manager:
+    ...     dashboard = Dashboard(manager, may=lambda request: "look", hide={"iban", "*token*"})
+    ...     page = dashboard.wsgi({"REQUEST_METHOD": "GET"}, lambda status, _: print(status))
+    200 OK
+    """
+
+    def __init__(
+        self,
+        manager: ManagerCalls | Callable[[], ManagerCalls],
+        *,
+        may: Callable[[Any], str | Awaitable[str | None] | None],
+        hide: Iterable[str] = (),
+        title: str = "bunqueue_py",
+    ) -> None:
+        if not isinstance(manager, ManagerCalls) and not callable(manager):
+            raise ValidationError(
+                f"manager must be a manager or a function that returns one, not {shown(manager)}"
+            )
+        if not callable(may):
+            raise ValidationError(f"may must be a function of the request, not {shown(may)}")
+        self._manager, self._may, self._title = manager, may, title
+        self._hider = Hider(hide)
+
+    # -- the three ways in -------------------------------------------------------------------
+
+    def wsgi(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> list[bytes]:
+        """The WSGI application, for Flask and others."""
+        reply = self._answer(_request_of(environ), self._ask(environ))
+        start_response(
+            f"{reply.status} {HTTPStatus(reply.status).phrase}", [*reply.headers.items()]
+        )
+        return [reply.body]
+
+    def django(self, request: Any) -> Any:
+        """The Django view."""
+        status, headers, body = self._answer(_request_of(request.META), self._ask(request))
+        return import_module("django.http").HttpResponse(body, status=status, headers=headers)
+
+    django.csrf_exempt = True  # type: ignore[attr-defined]  # see `_is_from_own_page`
+
+    async def asgi(self, scope: Any, receive: Any, send: Any) -> None:
+        """The ASGI application, for Starlette, FastAPI and others."""
+        import asyncio
+
+        if scope["type"] != "http":
+            if scope["type"] == "websocket":
+                await send({"type": "websocket.close"})
+            return
+        right = await asyncio.to_thread(self._ask, scope)
+        if inspect.isawaitable(right):
+            try:
+                right = await right
+            except Exception as error:  # as in `_ask`
+                right = error
+        headers = {k.decode("latin-1").lower(): v.decode("latin-1") for k, v in scope["headers"]}
+        request = Request(scope["method"], scope["query_string"].decode("latin-1"), headers)
+        reply = await asyncio.to_thread(self._answer, request, right)
+        encoded = [(name.encode(), value.encode()) for name, value in reply.headers.items()]
+        await send({"type": "http.response.start", "status": reply.status, "headers": encoded})
+        await send({"type": "http.response.body", "body": reply.body})
+
+    # -- answers -----------------------------------------------------------------------------
+
+    def _ask(self, request: Any) -> object:
+        """What `may` returns or raises."""
+        try:
+            return self._may(request)
+        except Exception as error:  # the application's function may raise anything
+            return error
+
+    def _answer(self, request: Request, right: object) -> Reply:
+        reply = _refusal(request, right) or self._serve(request, may_change=right == "change")
+        headers = {**HEADERS, **reply.headers, "content-length": str(len(reply.body))}
+        return Reply(reply.status, headers, b"" if request.method == "HEAD" else reply.body)
+
+    def _serve(self, request: Request, *, may_change: bool) -> Reply:
+        try:
+            query = _parse_query(request.query)
+            manager = self._manager() if callable(self._manager) else self._manager
+            may_change = may_change and not isinstance(manager, ReadonlyManager)
+            if request.method == "POST":
+                if not may_change:
+                    return _plain(403, "You may look, but not change anything.")
+                back = _parse_query(query.get("back", "").removeprefix("?"))
+                return Reply(303, {"location": link(act(manager, query, back))})
+            page = query.get("page", "queues")
+            if page == "icon":
+                return Reply(200, {"content-type": "image/svg+xml"}, ICON.encode())
+            if page not in PAGES:
+                return self._problem(404, "There is no such page.")
+            visit = Visit(manager, query, self._hider, may_change)
+            values = {**visit.frame(), **PAGES[page](visit)}
+            return Reply(200, {}, render(page, title=self._title, **values))
+        except BunqueueError as error:
+            status = next(
+                (n for kind, n in _STATUS_OF_ERROR.items() if isinstance(error, kind)), 409
+            )
+            return self._problem(status, str(error))
+
+    def _problem(self, status: int, text: str) -> Reply:
+        heading = HTTPStatus(status).phrase
+        return Reply(status, {}, render("problem", title=self._title, heading=heading, text=text))
+
+
+def _request_of(environ: Mapping[str, Any]) -> Request:
+    headers = {
+        name.removeprefix("HTTP_").replace("_", "-").lower(): str(value)
+        for name, value in environ.items()
+        if name.startswith(("HTTP_", "CONTENT_"))
+    }
+    return Request(environ["REQUEST_METHOD"], environ.get("QUERY_STRING", ""), headers)
+
+
+def _parse_query(text: str) -> dict[str, str]:
+    try:
+        return dict(parse_qsl(text, errors="surrogatepass"))
+    except UnicodeError:
+        raise ValidationError("the address is not valid UTF-8") from None
+
+
+def _refusal(request: Request, right: object) -> Reply | None:
+    if right is None:
+        return _plain(403, "You may not see this page.")
+    if right not in ("look", "change"):
+        raised = right if isinstance(right, Exception) else None
+        _log.error('may() must return "look", "change" or None: %s', shown(right), exc_info=raised)
+        return _plain(500, "Your rights could not be checked; the server's log says why.")
+    if request.method not in ("GET", "HEAD", "POST"):
+        return Reply(405, {"allow": "GET, HEAD, POST"})
+    if len(request.query) > MAX_QUERY:
+        return _plain(414, "The address is too long.")
+    if request.method == "POST":
+        length = request.headers.get("content-length") or "0"
+        if not length.isdecimal() or float(length) > MAX_BODY:
+            return _plain(413, "The request is too large.")
+        if not _is_from_own_page(request.headers):
+            return _plain(403, "A change counts only from the dashboard's own pages.")
+    return None
+
+
+def _is_from_own_page(headers: Mapping[str, str]) -> bool:
+    """Browsers set these headers, and no page can. So there is no need for a session or token."""
+    if "sec-fetch-site" in headers:
+        return headers["sec-fetch-site"] == "same-origin"
+    # over plain HTTP, browsers send only this one
+    origin = headers.get("origin", "").partition("://")[2]
+    forwarded = headers.get("x-forwarded-host", "").partition(",")[0].strip()
+    return bool(origin) and origin in (headers.get("host"), forwarded)
+
+
+def _plain(status: int, text: str) -> Reply:
+    return Reply(status, {"content-type": "text/plain; charset=utf-8"}, text.encode())

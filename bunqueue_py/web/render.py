@@ -1,0 +1,129 @@
+"""From values to HTML: the templates, the functions that they call, and the headers of a page."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from hashlib import sha256
+from importlib.resources import files
+from typing import Any
+from urllib.parse import urlencode
+
+from ..display import counted, time_span, visible_lines
+from ..types import TimelineEntry
+
+try:
+    import jinja2
+except ImportError as error:
+    raise ImportError("the dashboard needs jinja2: pip install 'bunqueue-py[web]'") from error
+
+
+def _read_asset(name: str) -> str:
+    return (files("bunqueue_py.web") / "templates" / name).read_text(encoding="utf-8")
+
+
+def _allowed_by_hash(text: str) -> str:
+    return f"'sha256-{b64encode(sha256(text.encode()).digest()).decode()}'"
+
+
+STYLE, SCRIPT, ICON = map(_read_asset, ("style.css", "script.js", "icon.svg"))
+
+HEADERS = {
+    "content-type": "text/html; charset=utf-8",
+    "content-security-policy": (
+        f"default-src 'none'; style-src {_allowed_by_hash(STYLE)}; "
+        f"script-src {_allowed_by_hash(SCRIPT)}; connect-src 'self'; img-src 'self'; "
+        "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+    ),
+    "cache-control": "no-store",
+    "referrer-policy": "same-origin",
+    "x-content-type-options": "nosniff",
+    "x-frame-options": "DENY",
+}
+
+
+def link(query: Mapping[str, Any] | None = None, /, **changes: Any) -> str:
+    """An address with only a query, which works wherever the dashboard is mounted."""
+    values = {k: v for k, v in {**(query or {}), **changes}.items() if v is not None}
+    return "?" + urlencode(values, errors="surrogatepass")
+
+
+def relative_time(moment: datetime, now: datetime) -> str:
+    seconds = (now - moment).total_seconds()
+    return f"{time_span(seconds)} ago" if seconds >= 0 else f"in {time_span(-seconds)}"
+
+
+def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tuple[str, str, int]:
+    """Stacked bars, one for each `step` minutes, in a box of 60 by 100. Returns the SVG paths of
+    completed and of failed jobs, and the count of the highest bar."""
+    if not any(completed) and not any(failed):
+        return "", "", 0
+    lower, upper = ([sum(c[i : i + step]) for i in range(0, 60, step)] for c in (completed, failed))
+    top = max(map(int.__add__, lower, upper))
+    good = bad = ""
+    for x, below, above in zip(range(0, 60, step), lower, upper, strict=True):
+        # rounded up, so that one failure among thousands can be seen
+        height = -below * 97 // top
+        if below:
+            good += f"M{x} 100v{height}"
+        if above:
+            bad += f"M{x} {100 + height}v{min(-3, -above * 97 // top)}"
+    return good, bad, top
+
+
+def time_range(
+    lives: Iterable[Sequence[TimelineEntry]], now: datetime
+) -> tuple[datetime, datetime]:
+    """From the first step of those jobs to the end of the last, or until now."""
+    ends = [(life[0].at, life[-1].at if _has_ended(life[-1]) else now) for life in lives]
+    return min(first for first, _ in ends), max(last for _, last in ends)
+
+
+def time_bars(
+    life: Sequence[TimelineEntry], first: datetime, last: datetime
+) -> list[tuple[str, float, float]]:
+    """The steps of a job's life as (kind, start, width), in percent of the time range."""
+    whole = max((last - first).total_seconds(), 0.001)
+    bars = []
+    for step, following in zip(life, [*life[1:], TimelineEntry("", last)], strict=True):
+        if step.state == "active":
+            kind = {"completed": "ok", "failed": "bad", "retrying": "bad"}.get(
+                following.state, "run"
+            )
+        else:
+            kind = "later" if step.state in ("delayed", "retrying", "waiting-children") else "wait"
+        if not _has_ended(step):
+            start, end = ((s.at - first).total_seconds() / whole * 99 for s in (step, following))
+            bars.append((kind, round(start, 2), round(max(end - start, 1), 2)))
+    # a short run must not be covered by the wait that follows it
+    return sorted(bars, key=lambda bar: bar[0] not in ("later", "wait"))
+
+
+def _has_ended(step: TimelineEntry) -> bool:
+    return step.state in ("completed", "failed")
+
+
+_templates = jinja2.Environment(
+    loader=jinja2.FunctionLoader(_read_asset),
+    autoescape=True,
+    undefined=jinja2.StrictUndefined,
+    trim_blocks=True,
+    lstrip_blocks=True,
+)
+_templates.filters.update(
+    n="{:,}".format,
+    utc="{:%Y-%m-%d %H:%M:%S} UTC".format,
+    span=time_span,
+    counted=counted,
+    relative=relative_time,
+    bar_paths=bar_paths,
+)
+_templates.globals.update(
+    link=link, time_range=time_range, time_bars=time_bars, style=STYLE, script=SCRIPT, icon=ICON
+)
+
+
+def render(page: str, /, **values: Any) -> bytes:
+    """The page as HTML. Control characters are escaped in all of it, so no template can forget."""
+    return visible_lines(_templates.get_template(f"{page}.html").render(values)).encode()

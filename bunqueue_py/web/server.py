@@ -1,0 +1,50 @@
+"""`LocalServer`: the dashboard of `bunqueue-py web`, for a browser on the same machine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack
+from hmac import compare_digest
+from socketserver import ThreadingMixIn
+from typing import Any
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
+
+from ..client.calls import ManagerCalls
+from ..clock import new_secret
+from .dashboard import Dashboard
+
+
+class _QuietHandler(WSGIRequestHandler):
+    def log_message(self, *args: Any) -> None:
+        """Logs nothing: each line would have the token."""
+
+
+class LocalServer(ThreadingMixIn, WSGIServer):
+    """Serves at `url`. Calls `connect` for each request, so the file's owner may come and go."""
+
+    daemon_threads = True
+
+    def __init__(
+        self,
+        connect: Callable[[], AbstractContextManager[ManagerCalls]],
+        port: int,
+        hide: Sequence[str],
+        *,
+        read_only: bool,
+    ) -> None:
+        super().__init__(("127.0.0.1", port), _QuietHandler)
+        # in the path, since a browser would send a cookie to every other port of this host, too
+        path = f"/{new_secret()}/"
+        self.url = f"http://127.0.0.1:{self.server_port}{path}"
+
+        def may(environ: dict[str, Any]) -> str | None:
+            if not compare_digest(environ["PATH_INFO"].encode(), path.encode()):
+                return None
+            return "look" if read_only else "change"
+
+        def application(environ: dict[str, Any], start_response: Any) -> list[bytes]:
+            with ExitStack() as stack:
+                dashboard = Dashboard(lambda: stack.enter_context(connect()), may=may, hide=hide)
+                return dashboard.wsgi(environ, start_response)
+
+        self.set_app(application)

@@ -1,0 +1,54 @@
+// Polling and the choice of a theme. Everything else works without this script.
+"use strict";
+const root = document.documentElement;
+const live = document.getElementById("live");
+const CONTROLS = "a, button, input, select";
+
+// A page must not change under somebody who types, selects text or presses a button.
+function isBusy() {
+  return document.querySelector("main :is(input, select):focus, main :active, form[data-edited]")
+    || !getSelection().isCollapsed;
+}
+
+function targetOf(control) {
+  return control.getAttribute("href") ?? control.getAttribute("formaction") ?? control.textContent;
+}
+
+function replace(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  const focused = old.contains(document.activeElement) && targetOf(document.activeElement);
+  old.replaceWith(fresh);
+  [...fresh.querySelectorAll(CONTROLS)].find((c) => targetOf(c) === focused)?.focus({ preventScroll: true });
+}
+
+async function poll() {
+  if (live.checked && !document.hidden && !isBusy()) {
+    try {
+      const reply = await fetch(location.href, { redirect: "error", signal: AbortSignal.timeout(30000) });
+      if (!reply.ok) throw new Error(`status ${reply.status}`);
+      const page = new DOMParser().parseFromString(await reply.text(), "text/html");
+      for (const part of isBusy() ? [] : ["main", "nav", "#clock"]) {
+        replace(document.querySelector(part), page.querySelector(part));
+      }
+    } catch (error) {
+      Object.assign(document.getElementById("clock"), { className: "hot", textContent: `Not up to date: ${error.message}` });
+    }
+  }
+  setTimeout(poll, 5000);
+}
+
+// What was just done is said once, and is no part of an address to pass on.
+const address = new URL(location.href);
+for (const name of ["done", "count"]) address.searchParams.delete(name);
+history.replaceState(null, "", address);
+
+for (const control of document.querySelectorAll(".foot [hidden]")) control.hidden = false;
+document.addEventListener("input", (event) => event.target.form?.setAttribute("data-edited", ""));
+if (live) setTimeout(poll, 5000);
+
+document.getElementById("theme").addEventListener("click", () => {
+  const isDark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  root.dataset.theme = isDark ? "light" : "dark";
+  localStorage.setItem("bunqueue-theme", root.dataset.theme);
+});
+root.dataset.theme = localStorage.getItem("bunqueue-theme") ?? "";

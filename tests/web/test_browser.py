@@ -1,0 +1,109 @@
+"""The dashboard in Chromium."""
+
+from importlib.util import find_spec
+
+import pytest
+
+from bunqueue_py.testing import Harness
+from tests.web.pictures import CHROMIUM, LOOKS, chromium, fill_shop, serving
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        CHROMIUM is None or find_spec("axe_playwright_python") is None,
+        reason="needs Chromium on the PATH, and the extra dev",
+    ),
+]
+
+
+@pytest.fixture
+def shop():
+    with Harness() as h:
+        addresses = fill_shop(h)
+        with serving(h.manager) as url, chromium() as browser:
+            yield h.manager, browser, {name: url + query for name, query in addresses.items()}
+
+
+def watched_page(browser, **options):
+    page, errors = browser.new_page(**options), []
+    page.on("console", lambda line: errors.append(line.text))
+    page.on("pageerror", lambda error: errors.append(error))
+    page.clock.install()
+    page.clock.pause_at("2100-01-01")  # so that only the test makes it poll
+    return page, errors
+
+
+def test_every_page_fits_and_is_accessible(shop):
+    from axe_playwright_python.sync_playwright import Axe
+
+    manager, browser, urls = shop
+    manager.push("w" * 256, "w" * 999, name="w" * 256).discard()
+    for width, scheme in LOOKS:
+        size = {"width": width, "height": 800}
+        page, errors = watched_page(browser, viewport=size, color_scheme=scheme)
+        page.clock.resume()  # the checker needs timers
+        for name, url in urls.items():
+            page.goto(url)
+            page.evaluate("document.getElementById('live')?.click()")
+            assert page.evaluate("document.documentElement.scrollWidth") <= width, name
+            found = Axe().run(page)
+            assert not found.violations_count, (name, width, scheme, found.generate_report())
+        assert errors == []
+
+
+def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
+    manager, browser, urls = shop
+    page = browser.new_page(java_script_enabled=False)
+
+    def press(label, within="main"):
+        with page.expect_navigation():
+            page.locator(within).get_by_text(label, exact=True).first.press("Enter")
+
+    page.goto(urls["queues"])
+    press("Pause", "tr:has-text('emails')")
+    assert manager.is_paused("emails")
+
+    press("See the failures")
+    press("Try one")
+    manager.ack(manager.pull("payouts"))
+    page.reload()
+    assert "It works now" in page.inner_text("#tried")
+    press("Retry all")
+    assert page.inner_text("h1") == "Retry 35 jobs?"
+    press("Spread over ten minutes")
+    counts = manager.counts("payouts")
+    assert (counts.failed, counts.waiting, counts.delayed) == (0, 1, 34)
+
+    press("Workers", "nav")
+    press("Cancel")
+    press("Cancel for good")
+    assert manager.dlq_stats("documents").by_reason["cancelled"] == 1
+
+    press("Jobs", "nav")
+    page.fill("[name=text]", "ada@")
+    press("Search")
+    assert "text=ada" in page.url
+    assert page.locator("tbody .name").all_inner_texts() == ["reminder"]
+
+
+def test_a_page_polls_unless_it_is_hidden_and_keeps_the_focus(shop):
+    manager, browser, urls = shop
+    page, errors = watched_page(browser)
+    page.goto(urls["queues"])
+    page.get_by_role("link", name="emails").focus()
+    manager.push("brand-new")
+    page.evaluate(
+        """() => {
+            const real = fetch;
+            Object.assign(window, {asked: 0, away: true, fetch: (url) => (asked++, real(url))});
+            Object.defineProperty(document, 'hidden', {get: () => away});
+        }"""
+    )
+    page.clock.run_for(20_000)
+    assert page.evaluate("away = false, asked") == 0
+    page.clock.run_for(5_000)
+    page.get_by_role("link", name="brand-new").wait_for()
+    assert (page.evaluate("[asked, document.activeElement.textContent]"), errors) == (
+        [1, "emails"],
+        [],
+    )

@@ -1,0 +1,210 @@
+"""The dashboard's pages, buttons and refusals, through its WSGI application."""
+
+import html
+import re
+
+import pytest
+from werkzeug.test import Client
+
+from bunqueue_py import FlowNode, FlowProducer, JobSpec, JsonSerializer, ManagerConfig, QueueManager
+from bunqueue_py.testing import Harness, hang
+from bunqueue_py.web import Dashboard
+
+OWN = {"Sec-Fetch-Site": "same-origin"}
+NASTY = "<x-evil>\"'&{{7*7}}\u202e\x1b#?=/"
+
+
+@pytest.fixture
+def h():
+    with Harness() as harness:
+        yield harness
+
+
+def client(manager, right="change", **options):
+    return Client(Dashboard(manager, may=lambda request: right, **options).wsgi)
+
+
+def addresses(page, attribute="href", label="[^<]*"):
+    return [html.unescape(a) for a in re.findall(rf'{attribute}="([^"]*)"[^>]*>{label}<', page)]
+
+
+def press(web, address, *labels):
+    """Follows links, and presses the last button. Returns the page after it."""
+    for label in labels[:-1]:
+        address = addresses(web.get(address).text, "href", label)[0]
+    reply = web.post(addresses(web.get(address).text, "formaction", labels[-1])[0], headers=OWN)
+    assert (reply.status_code, reply.location[0]) == (303, "?")
+    return web.get(reply.location).text
+
+
+def crawl(web):
+    """The text of all pages that links lead to."""
+    pages, left = {}, ["?"]
+    while left:
+        address = left.pop()
+        if address not in pages:
+            reply = web.get(address)
+            assert reply.status_code == 200, address
+            assert all(a[0] == "?" for a in addresses(reply.text, "(?:href|action|src)"))
+            pages[address] = reply.text
+            left += addresses(reply.text)
+    return "".join(pages.values())
+
+
+def fail(manager, error, data=None, name="pay", log="calling", **options):
+    manager.push("q", data, name=name, attempts=1, **options)
+    job = manager.pull("q", owner=name)
+    job.log(log)
+    manager.fail(job, error)
+    return job
+
+
+@pytest.mark.parametrize("joined", [False, True])
+def test_what_users_typed_stays_text(h, joined):
+    manager, text = h.join() if joined else h.manager, NASTY + "\0\ud800"
+    job = fail(
+        manager, ValueError(text), {NASTY: text[:-1]}, NASTY, text, custom_id=NASTY, tags=[NASTY]
+    )
+    manager.schedulers.upsert("r", NASTY, every=60, job=JobSpec(NASTY))
+    FlowProducer(manager).add(FlowNode("r", NASTY, children=[FlowNode("r", NASTY)]))
+    h.worker("r", lambda job: hang(), name=NASTY)
+    h.run_until_idle()
+    web = client(manager, title=NASTY)
+    query = {"page": "jobs", "text": NASTY, "cause": NASTY, "queue": NASTY}
+    everything = crawl(web) + web.get(query_string=query).text
+    assert "&lt;x-evil&gt;&#34;&#39;&amp;{{7*7}}\\u202e" in everything
+    assert not re.search("<x-evil|\u202e|\0|\x1b", everything)
+    assert "Retried 1 job." in press(web, "?page=dead-letters", "Retry all", "All at once")
+    assert job.refresh().state == "waiting"
+
+
+def test_hidden_values_are_not_shown_and_not_found(h):
+    data = {"to": "ada", "accounts": [{"IBAN": "SECRET-1"}], "my_token": {"a": ("SECRET-2",)}}
+    job = fail(h.manager, KeyError("SECRET-1"), data, log="using SECRET-2", custom_id="SECRET-1")
+    h.manager.push("q")
+    h.manager.ack(h.manager.pull("q"), {"token": "SECRET-3"})
+    web, open_web = client(h.manager, hide={"iban", "*token*"}), client(h.manager)
+    assert "SECRET" not in crawl(web)
+    assert job.id in web.get("?page=jobs&text=ada").text
+    for search in ("text=secret", "error=secret"):
+        assert job.id not in web.get(f"?page=jobs&{search}").text
+        assert job.id in open_web.get(f"?page=jobs&{search}").text
+
+
+def test_long_values_are_cut(h):
+    text = "<" * (10 * 2**20 - 2)
+    job = fail(h.manager, text, text, log=text)
+    for address in ("?page=jobs", "?page=dead-letters", f"?page=job&id={job.id}"):
+        assert 1_000 < len(client(h.manager).get(address).text) < 250_000
+
+
+def test_a_view_shows_all_but_what_it_cannot_decode_and_changes_nothing(tmp_path):
+    path = tmp_path / "jobs.db"
+
+    class Other(JsonSerializer):
+        name = "other"
+
+    with QueueManager(path, config=ManagerConfig(serializer=Other())) as manager:
+        fail(manager, "no", {"a": 1})
+        FlowProducer(manager).chain([FlowNode("q", "a"), FlowNode("q", "b")])
+        manager.schedulers.upsert("q", "s", every=3600)
+    web = client(QueueManager.open_readonly(path))
+    everything = crawl(web)
+    assert "cannot be shown" in everything
+    assert not addresses(everything, "formaction")
+    assert web.post("?do=pause&queue=q", headers=OWN).status_code == 403
+
+
+def test_jobs_of_all_queues_come_newest_first_in_pages(h):
+    ids = []
+    for n in range(70):
+        ids.insert(0, h.manager.push("a" if n % 9 else f"b{n}").id)
+        h.advance(seconds=1)
+    web = client(h.manager)
+    first = web.get("?page=jobs&state=waiting").text
+    second = web.get(addresses(first, "href", "Next")[0]).text
+    assert re.findall(r"page=job&amp;id=([\w-]+)", first + second) == ids
+    assert not addresses(second, "href", "Next")
+
+
+def test_buttons_of_schedules_and_jobs(h):
+    h.manager.schedulers.upsert("q", "s", every=60, job=JobSpec("a", delay=5))
+    web = client(lambda: h.manager)
+    for label, paused in (("Pause", True), ("Resume", False), ("Run now", False)):
+        press(web, "?page=schedules", label)
+        assert h.manager.schedulers.get("q", "s").paused is paused
+    (job,) = h.added("q")
+    address = f"?page=job&id={job.id}"
+    for label in ("Run now", "Run again"):
+        press(web, address, label)
+        h.manager.ack(h.manager.pull("q"))
+    assert "Removed 1 job." in press(web, address, "Remove", "Remove for good")
+    assert web.get(address).status_code == 404
+
+
+def test_a_button_does_only_what_its_page_showed(h):
+    job, other, web = fail(h.manager, KeyError()), fail(h.manager, "x"), client(h.manager)
+    listing = web.get("?page=dead-letters").text
+    (purge,) = addresses(web.get(addresses(listing, "href", "Remove")[0]).text, "formaction")
+    h.advance(seconds=1)
+    later = fail(h.manager, KeyError())
+    web.post(purge, headers=OWN)
+    assert h.manager.get_jobs("q") == [other, later], job
+    other.retry()
+    h.manager.ack(h.manager.pull("q"))
+    tries = addresses(listing, "formaction", "Try one")
+    assert [web.post(address, headers=OWN).status_code for address in tries] == [404, 409]
+
+
+@pytest.mark.parametrize(
+    ("right", "headers", "status"),
+    [
+        ("change", OWN, 303),
+        ("change", {"Origin": "http://localhost"}, 303),
+        ("change", {"Origin": "http://shop.example", "X-Forwarded-Host": "shop.example"}, 303),
+        ("change", {}, 403),
+        ("change", {"Origin": "null"}, 403),
+        ("change", {"Origin": "http://localhost:81"}, 403),
+        ("change", {"Sec-Fetch-Site": "same-site", "Origin": "http://localhost"}, 403),
+        ("look", OWN, 403),
+        (None, OWN, 403),
+        (True, OWN, 500),
+    ],
+)
+def test_a_change_needs_the_right_and_the_same_site(h, right, headers, status):
+    web = client(h.manager, right)
+    web.get("?do=pause&queue=q", headers=headers)
+    reply = web.post("?do=pause&queue=q&back=//other.example%0d%0ax:+1", headers=headers)
+    assert (reply.status_code, h.manager.is_paused("q")) == (status, status == 303)
+    assert reply.location in (None, "?done=pause")
+    assert (reply.headers["cache-control"], reply.headers["x-frame-options"]) == (
+        "no-store",
+        "DENY",
+    )
+    assert reply.headers["content-security-policy"].startswith("default-src 'none'")
+
+
+def test_may_has_no_default_and_refuses_if_it_raises(h, caplog):
+    with pytest.raises(TypeError, match="may"):
+        Dashboard(h.manager)
+    reply = Client(Dashboard(h.manager, may=lambda request: request["user"]).wsgi).get()
+    assert (reply.status_code, "KeyError" in reply.text, "KeyError" in caplog.text) == (
+        500,
+        False,
+        True,
+    )
+
+
+def test_bad_requests_are_refused(h):
+    web = client(h.manager)
+    huge = {"CONTENT_LENGTH": str(100 * 2**20)}
+    assert web.post("?do=pause&queue=q", headers=OWN, environ_overrides=huge).status_code == 413
+    assert (web.put().status_code, web.get("?" + "a" * 20_000).status_code) == (405, 414)
+    assert web.get("?page=../base").status_code == 404
+    for query in ("offset=-1", "page=jobs&state=x", "text=%ff", "page=confirm&do=purge", "count=x"):
+        assert web.get(f"?{query}").status_code == 400, query
+    for query in ("", "do=pause", "do=pause&queue=a+b", "do=purge&queue=q&until=x"):
+        assert web.post(f"?{query}", headers=OWN).status_code == 400, query
+    manager = h.manager
+    manager.close()
+    assert web.get().status_code == 503
