@@ -29,6 +29,7 @@ from .observe.health import Checks, health_report
 from .observe.webhooks import Webhooks
 from .ops import dependencies, persist, pull, push, run_end, sections, workers
 from .ops.cleanup import clean_up_soon
+from .outbox.relay import Relay
 from .serializers import Serializer
 from .shard.shard import FORKED, INERT
 from .shard.waiters import LoopWaiter, Waiter
@@ -103,6 +104,7 @@ class LocalEngine:
         #: False once the storage is closed, or if there is none
         self.storage_is_open = storage is not None
         self._writes = False
+        self.relay = Relay(state, threaded=threaded)
         if before_judging is not None:
             persist.open_storage(state, partial(before_judging, self))
         elif storage is not None:
@@ -178,6 +180,7 @@ class LocalEngine:
         # after the webhooks that the file has are loaded
         self.webhooks = Webhooks(state, threaded=self.runs_threads)
         _disown_after_fork(self)
+        self.relay.start()
 
     def start_writing(self) -> None:
         """Starts the storage's writer, if it does not run yet."""
@@ -206,7 +209,10 @@ class LocalEngine:
         all threads ended by the deadline (timeline ms), and the storage's error, if any."""
         ended = True
         try:
-            self._seal()
+            try:
+                ended = self.relay.close(self._seconds_left(deadline))
+            finally:
+                self._seal()
         finally:
             try:
                 problem = self.close_storage(deadline)
@@ -229,6 +235,7 @@ class LocalEngine:
         try:
             self._seal()
         finally:
+            self.relay.close(0)
             self.loop.stop(0)
             self.beats.stop(0)
             self.close_storage(None)
@@ -295,7 +302,7 @@ class LocalEngine:
 
     def run_pending(self) -> int:
         self.check_open()
-        done = self.loop.run_pass()
+        done = self.relay.step() + self.loop.run_pass()
         if self.state.storage is not None:
             self.state.storage.step()
         return done + self.deliver_events() + self.webhooks.step()
@@ -319,7 +326,9 @@ class LocalEngine:
     def health(self) -> HealthReport:
         self.check_open()
         behind = self.loop.behind_ms(self.clock.timeline_ms()) if self.runs_threads else 0
-        report = health_report(self.state, behind, self.checks.problems())
+        report = health_report(
+            self.state, behind, [*self.checks.problems(), *self.relay.problems()]
+        )
         return replace(report, owner=os.getpid(), joined=self.joined())
 
     def backup(self, path: PathInput) -> None:

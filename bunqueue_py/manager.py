@@ -11,7 +11,7 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from datetime import datetime
 from functools import cache, partial, wraps
 from importlib import import_module
@@ -35,6 +35,7 @@ from .model.options import checked_bool
 from .observe.health import worker_infos
 from .observe.metrics import Metrics
 from .observe.webhooks import Webhooks
+from .outbox.transaction import OutboxTransaction, drafting_state
 from .readonly import ReadonlyManager, open_readonly
 from .serializers import Serializer
 from .state import State
@@ -118,10 +119,10 @@ class QueueManager(ManagerCalls):
                 "give background=False and step with run_pending()"
             )
         config, clock = config or ManagerConfig(), clock or SystemClock()
+        ids = _ids or SystemIds()
 
         def own(**options: Any) -> LocalEngine:
             threaded = background and not inert
-            ids = _ids or SystemIds()
             return self._make_engine(config, clock, ids, kept, threaded=threaded, **options)
 
         engine: LocalEngine | JoinedEngine
@@ -141,6 +142,7 @@ class QueueManager(ManagerCalls):
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         self._closed: threading.Event | None = None
         super().__init__(engine)
+        self._drafting = cache(partial(drafting_state, config, clock, ids))
         self.events = EventHub(self)
         if config.tracing is not False:
             from .observe import tracing
@@ -179,6 +181,7 @@ class QueueManager(ManagerCalls):
         parent are not here, and may have held any lock."""
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         super().__init__(engine)
+        self._drafting.cache_clear()
         self.events = EventHub(self)
 
     # for the testing kit and the project's own tests
@@ -292,6 +295,29 @@ class QueueManager(ManagerCalls):
         if problem is not None:
             raise problem
         return ended and workers_ended
+
+    @contextlib.contextmanager
+    def joining(self, connection: Any) -> Iterator[None]:
+        """Jobs that this thread or asyncio task adds inside the block become part of the
+        connection's transaction: they come into the queue if, and only if, that is committed.
+
+        `connection`: an `sqlite3.Connection`, an SQLAlchemy session or connection, or Django's
+        connection. Raises `ValidationError` if it is closed, in autocommit mode, or of another
+        thread. An add raises `StorageError` if the database is locked or read-only.
+
+        >>> import os, sqlite3, tempfile
+        >>> with tempfile.TemporaryDirectory() as folder, QueueManager() as manager:
+        ...     shop = sqlite3.connect(os.path.join(folder, "shop.db"))
+        ...     with shop, manager.joining(shop):
+        ...         job = manager.push("emails", {"order": 17})
+        ...     shop.close()
+        ...     manager.pull("emails", timeout=30).data
+        {'order': 17}
+        """
+        self._engine.check_open()
+        drafting = self._drafting(self._engine.max_data_bytes)
+        with self._adding_to(OutboxTransaction(self, connection, drafting)):
+            yield
 
     def backup(self, path: PathInput) -> None:
         """Copies the file to `path`, with all jobs accepted before the call. Other calls go on
@@ -410,7 +436,8 @@ def _off_loop(
         engine = self._manager.backend
         # by name, since a subclass of the manager may override the method
         bound: Callable[[], _T] = partial(getattr(self._manager, call.__name__), *args, **options)
-        if engine.may_block:
+        # the connection of a transaction belongs to this thread
+        if engine.may_block and not self._manager._transaction():
             return await engine.off_loop(bound)
         return bound()
 

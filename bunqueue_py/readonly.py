@@ -195,7 +195,7 @@ READS = frozenset(
 )
 """The calls that a view answers. All others raise `StorageError`."""
 
-_CALLS_OF_QUEUE_MANAGER = ("backup", "health", "next_due", "run_pending", "verify")
+_CALLS_OF_QUEUE_MANAGER = ("backup", "health", "joining", "next_due", "run_pending", "verify")
 
 
 def _refusing_method(name: str) -> Callable[..., NoReturn]:

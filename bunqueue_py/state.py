@@ -17,6 +17,7 @@ from .shard.shard import ShardMap
 from .storage.base import Storage, longest_value
 from .stores.dependencies import Dependencies
 from .stores.diagnostics import FailureLog, Timings
+from .stores.outboxes import Outboxes
 from .stores.results import LogStore, ProofStore, ResultStore
 from .stores.schedules import Schedules
 from .stores.subscriptions import Subscriptions, WebhookRegistry
@@ -65,6 +66,7 @@ class State(_WeaklyReferable):
     logs: LogStore
     dependencies: Dependencies
     schedules: Schedules
+    outboxes: Outboxes
     max_data_bytes: int
     trim_mask: int
     """The limits on completed jobs are checked when the number of a shard's completions has none of
@@ -144,6 +146,7 @@ def build_state(
         ),
         results=ResultStore(config.keep_results, config.max_completed_bytes),
         proofs=ProofStore(),
+        outboxes=Outboxes(),
         logs=LogStore(config.keep_logs_jobs),
         webhooks=WebhookRegistry(),
         dependencies=Dependencies(),

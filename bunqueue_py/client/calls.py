@@ -4,6 +4,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
@@ -59,12 +61,18 @@ from .part_calls import PartCalls, identify, name_of_queue
 from .schedulers import ManagerSchedulers
 
 if TYPE_CHECKING:
-    from .engine import Engine, EngineUser
+    from .engine import Engine, EngineUser, Transaction
 
 
 DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
 _STATE_NAMES = ", ".join(query.ALL_STATES)
+
+_JOINED: ContextVar[tuple[dict[ManagerCalls, Transaction], ...]] = ContextVar(
+    "bunqueue_py transactions", default=()
+)
+"""The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
+asyncio task that was created inside keeps a copy of this tuple."""
 
 
 class ManagerCalls(PartCalls):
@@ -107,6 +115,20 @@ class ManagerCalls(PartCalls):
         """The current time of the manager's clock."""
         return ms_to_moment(self._engine.clock.timeline_ms())
 
+    @contextmanager
+    def _adding_to(self, transaction: Transaction) -> Iterator[None]:
+        block = {self: transaction}
+        _JOINED.set((block, *_JOINED.get()))
+        try:
+            yield
+        finally:
+            block.clear()
+            # not `reset`: a framework may end the block in another context
+            _JOINED.set(tuple(filter(None, _JOINED.get())))
+
+    def _transaction(self) -> Transaction | None:
+        return next(filter(None, (block.get(self) for block in _JOINED.get())), None)
+
     # -- jobs in and out ---------------------------------------------------------------------
 
     def push(
@@ -129,7 +151,8 @@ class ManagerCalls(PartCalls):
             options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
         if deduplication is not None:
             options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
-        return self._engine.push(
+        taker = (_JOINED.get() and self._transaction()) or self._engine
+        return taker.push(
             queue if queue.__class__ is str else name_of_queue(queue),
             data,
             name,
@@ -139,6 +162,8 @@ class ManagerCalls(PartCalls):
     def push_batch(self, queue: Any, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         """Adds up to 100,000 jobs at once and returns them in order. If one is invalid, none is
         added; the error names it as `jobs[i]`."""
+        if transaction := self._transaction():
+            return transaction.push_batch(name_of_queue(queue), specs)
         return self._do(push_batch, name_of_queue(queue), specs)  # type: ignore[arg-type]
 
     def pull(
@@ -655,6 +680,8 @@ class ManagerCalls(PartCalls):
         self._engine.check_open()
         if not len(plan):
             return []
+        if transaction := self._transaction():
+            return transaction.add_flows(plan, chain=chain)
         return self._do(flows.add_flows, plan, chain=chain)  # type: ignore[arg-type]
 
     def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
@@ -666,6 +693,11 @@ class ManagerCalls(PartCalls):
     def add_child(self, job: Job | str, node: FlowNode) -> Job:
         """See `Job.add_child`."""
         self._engine.check_open()
+        if self._transaction():
+            raise ValidationError(
+                "add_child changes a job that is in the queue, which no rollback could undo: "
+                "call it outside of joining(), after the commit"
+            )
         job_id, token = identify(job, None)
         parent = flows.FlowParent(job_id, token, token is not None)
         found = self._do(flows.add_flows, plan_flow([node], "node"), parent=parent)

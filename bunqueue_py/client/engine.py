@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 from ..clock import Clock
 from ..model.cancel import Cancellation
 from ..model.events import Inbox
 from ..model.figures import HealthReport
+from ..model.flow_node import FlowPlan
+from ..model.options import JobSpec
 from ..serializers import Serializer
 from ..stores.workers import WorkerStatus
 from ..types import ANY, Duration, GroupChoice, Outcome
@@ -256,3 +258,16 @@ class ManagedWorker(Protocol):
     def _close_with_manager(self, timeout: float | None) -> bool:
         """`close`, called by the manager. Does not wait again for handlers that an earlier close
         has waited for in vain."""
+
+
+class Transaction(Protocol):
+    """Takes the jobs that are added inside `manager.joining()`, in place of the engine."""
+
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
+        """See `ManagerCalls.push`."""
+
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        """See `ManagerCalls.push_batch`."""
+
+    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
+        """See `ManagerCalls.add_flows`."""

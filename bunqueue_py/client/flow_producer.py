@@ -158,7 +158,7 @@ class FlowProducer:
         removed are left out. Raises `JobNotFoundError`."""
         checked_int(depth, "depth", 1, MAX_LEVELS)
         job_id = job.id if isinstance(job, Job) else job
-        found = self._manager.get_job(job_id)
+        found = self._manager.get_job(job)
         if found is None:
             raise JobNotFoundError(f"there is no job {job_id!r}", job_id=job_id)
         root = FlowResult(found)

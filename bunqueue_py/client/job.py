@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple
 from typing_extensions import Self, TypeVar
 
 from ..durations import ms_to_moment, optional_moment
-from ..errors import JobNotFoundError, SerializationError
+from ..errors import JobNotFoundError, JobStateError, SerializationError
 from ..model.cancel import Cancellation
 from ..model.failure import undecodable_of
 from ..model.flow_node import FlowNode
 from ..model.job import AttemptRow, plain_timeline
-from ..model.rows import DATA, UNREAD, JobSnapshot, current_snapshot
+from ..model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
+from ..ops.outbox import id_in_queue
 from ..types import Attempt, Duration, JobState, LogPage, TimelineEntry
 
 if TYPE_CHECKING:
@@ -533,3 +534,65 @@ class JobLogFilter(logging.Filter):
             record.job_id = "-" if job is None else job._id
             record.queue = "-" if job is None else job._queue
         return True
+
+
+class UncommittedJob(Job[R]):
+    """A job that was added inside `manager.joining()`. It knows what it was added with. For
+    everything else it first looks whether it has come into the queue."""
+
+    __slots__ = ("_duplicate",)
+    _duplicate: bool | None
+
+    @classmethod
+    def written(cls, manager: ManagerCalls, row: JobRow, *, in_flow: bool) -> Self:
+        """The job of a row that was written just now."""
+        job = cls.of(manager, row, JobState.WAITING)
+        job._manager = _AfterCommit(job, manager)  # type: ignore[assignment]
+        if not in_flow and (job._custom_id is not None or job._terms is not None):
+            job._duplicate = None
+        return job
+
+    @property
+    def id(self) -> str:
+        """Its id, or that of the job whose duplicate it is."""
+        if self._duplicate is None:
+            self._find_in_queue()
+        return self._id
+
+    @property
+    def duplicate(self) -> bool:
+        """Whether the queue had a job with its custom id or key."""
+        if self._duplicate is None:
+            self._find_in_queue()
+        return bool(self._duplicate)
+
+    @duplicate.setter
+    def duplicate(self, value: bool) -> None:
+        self._duplicate = value
+
+    def _find_in_queue(self) -> None:
+        waiting: object = self._manager
+        if not isinstance(waiting, _AfterCommit):
+            return
+        found = waiting.manager._do(id_in_queue, self._row[0])
+        if found is None:
+            raise JobStateError(
+                f"job {self._id} was added in a transaction and is not in the queue: this has to "
+                "wait for the commit. If the transaction has ended, it was rolled back, or "
+                "health() tells why the job cannot be taken over",
+                job_id=self._id,
+            )
+        self._id, self._duplicate, self._manager = found, found != self._row[0], waiting.manager
+
+
+class _AfterCommit:
+    """Stands for the manager of an `UncommittedJob` until that is in the queue."""
+
+    def __init__(self, job: UncommittedJob[Any], manager: ManagerCalls) -> None:
+        self._job, self.manager, self.decode = job, manager, manager.decode
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        self._job._find_in_queue()
+        return getattr(self.manager, name)

@@ -46,7 +46,7 @@ from ..types import (
     RateLimit,
     StallConfig,
 )
-from .job import DlqEntry, Job, dlq_entry
+from .job import DlqEntry, Job, UncommittedJob, dlq_entry
 
 if TYPE_CHECKING:
     from .engine import Engine
@@ -362,6 +362,8 @@ def identify(job: Any, token: str | None) -> tuple[str, str | None]:
     """Returns the id and token of a job given as a `Job` or by id. A given token comes first."""
     if job.__class__ is Job:
         return job._id, job.token if token is None else token
+    if isinstance(job, UncommittedJob):
+        job._find_in_queue()
     if isinstance(job, Job):
         return job.id, job.token if token is None else token
     if not isinstance(job, str):

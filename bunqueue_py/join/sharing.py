@@ -275,6 +275,8 @@ class Sharing:
     ) -> None:
         """The file is open: hears which runs go on elsewhere, and what was not on disk yet."""
         engine.start_writing()
+        # the others may report runs of jobs that are only in an outbox
+        engine.relay.take_at_start()
         self._takeover = takeover = Takeover(engine.state, lost, self._storage.peers_before)
         self._server = Server(engine, self._database, _version(), SCHEMA, takeover)
         self._server.start()

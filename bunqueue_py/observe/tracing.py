@@ -38,7 +38,7 @@ def instrument(manager: Any, provider: Any) -> None:
     """Traces the manager's jobs. `provider`: a `TracerProvider`, or True for the global one."""
     given = None if provider is True else provider
     tracer = trace.get_tracer(SYSTEM, tracer_provider=given)
-    manager.push = _traced_push(tracer, manager.push)
+    manager.push = _traced_push(tracer, manager.push, manager._transaction)
     manager.push_batch = _traced_push_batch(tracer, manager.push_batch)
     manager.add_flows = _traced_add_flows(tracer, manager.add_flows)
     manager.add_child = _traced_add_child(tracer, manager.add_child)
@@ -86,16 +86,19 @@ def _error_type(error: BaseException) -> str:
     return module + kind.__qualname__
 
 
-def _traced_push(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
+def _traced_push(
+    tracer: Tracer, call: Callable[..., Any], in_transaction: Callable[[], object]
+) -> Callable[..., Any]:
     def push(queue: Any, data: Any = None, *, name: str = "default", **options: Any) -> Any:
         with _add_span(tracer, queue) as span:
             context = _current_context()
             if context is not None:
                 options[TRACE] = context
             job = call(queue, data, name=name, **options)
-            span.set_attribute("messaging.message.id", job.id)
+            span.set_attribute("messaging.message.id", job._id)
             span.set_attribute("bunqueue.job.name", job.name)
-            if job.duplicate:
+            # in a transaction, nobody knows yet whether it is a duplicate
+            if not in_transaction() and job.duplicate:
                 span.set_attribute("bunqueue.job.duplicate", True)
             return job
 
@@ -120,6 +123,7 @@ def _with_trace(spec: Any, context: str) -> Any:
     if isinstance(spec, JobSpec):
         traced = JobSpec(spec.name, spec.data)
         traced.options = {**spec.options, TRACE: context}
+        traced.origin = spec.origin or spec
         return traced
     if isinstance(spec, tuple) and len(spec) == 2:
         traced = JobSpec(spec[0], spec[1])

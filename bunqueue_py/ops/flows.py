@@ -204,7 +204,7 @@ def add_flows(
             shards.update(state.shards.shards)
 
     def add(held: Sequence[Shard]) -> tuple[list[JobSnapshot], int]:
-        added = _add_all(state, flow, parent_record, parent, held, done_on_file)
+        added = add_drafts(state, flow, parent_record, parent, held, done_on_file)
         return added, storage.next_commit if durable and storage is not None else 0
 
     jobs, commit = state.shards.holding(shards, add)
@@ -215,7 +215,7 @@ def add_flows(
     return jobs
 
 
-def _add_all(
+def add_drafts(
     state: State,
     flow: FlowDraft,
     parent_record: JobRecord | None,

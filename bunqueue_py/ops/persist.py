@@ -35,6 +35,7 @@ from ..shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
 from ..shard.unique_keys import terms_apply
 from ..state import State
 from ..storage.base import BeginCommit, Recovered
+from ..stores.outboxes import OUTBOX_KIND, RECEIPT_KIND
 from ..stores.results import LogLine, Proof
 from ..stores.subscriptions import WEBHOOK_KIND
 from ..sync import SHARD, age_objects, collector_paused, make_lock
@@ -215,6 +216,11 @@ def restore(
             with _skip_unreadable(kind, key):
                 queue_name, _, hour = key.partition("\0")
                 restore_minutes(state, _queue_of(state, queue_name), hour, body)
+        elif kind == OUTBOX_KIND:
+            state.outboxes.databases.add(key)
+        elif kind == RECEIPT_KIND:
+            with _skip_unreadable(kind, key):
+                state.outboxes.add_receipt(key, *body)
         elif kind in schedules:
             schedules[kind][key] = body
     lost: list[JobRecord] = []

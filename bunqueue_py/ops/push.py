@@ -108,7 +108,18 @@ def draft(
     record = JobRecord(state.new_id(), queue, name, shared, priority, encoded)
     if own is not None:
         record.custom_id, record.unique_key, record.key_terms = custom_id, key, terms
+        if own.depends_on and state.outboxes.databases:
+            own = _with_committed(state, own)
     return record, own
+
+
+def _with_committed(state: State, own: PerJobOptions) -> PerJobOptions:
+    """A dependency may have been committed just now, and still be in its outbox."""
+    if any(isinstance(i, str) and i not in state.index for i in own.depends_on):
+        state.outboxes.take_committed()
+    ids = state.outboxes.ids
+    named = [ids.get(i, i) if isinstance(i, str) else i for i in own.depends_on]
+    return own._replace(depends_on=tuple(named))
 
 
 def ensure_queue(state: State, name: object) -> QueueState:
@@ -224,7 +235,7 @@ def _admit_batch(
             record, own = drafts[at]
             if own is not None:
                 if batch is not None:
-                    batch.rename(record)
+                    rename_dependencies(record, batch.alias)
                 refused = admission_error(state, queue, record, own, now, done_on_file)
                 if refused is not None:
                     break
@@ -253,14 +264,15 @@ class BatchDependencies:
         self.done_on_file = done_on_file
         self.alias: dict[str, str] = {}
 
-    def rename(self, record: JobRecord) -> None:
-        """Has the record wait for the existing jobs that were found instead of new ones."""
-        links = links_of(record)
-        if links is not None and self.alias and not self.alias.keys().isdisjoint(links.edges):
-            extras = record.need_extras()
-            extras.links = renamed = Links(links.parent_id, links.on_failure)
-            for job_id, code in links.edges.items():
-                renamed.put(self.alias.get(job_id, job_id), code)
+
+def rename_dependencies(record: JobRecord, alias: dict[str, str]) -> None:
+    """Has a new record wait for the existing jobs that were found instead of new ones."""
+    links = links_of(record)
+    if links is not None and alias and not alias.keys().isdisjoint(links.edges):
+        extras = record.need_extras()
+        extras.links = renamed = Links(links.parent_id, links.on_failure)
+        for job_id, code in links.edges.items():
+            renamed.put(alias.get(job_id, job_id), code)
 
 
 def link_dependencies(state: State, record: JobRecord, own: PerJobOptions) -> frozenset[str]:

@@ -453,5 +453,6 @@ def after_change(state: State, shard: Shard, commit: int = 0, job_id: str | None
 
 def flush(state: State, timeout_ms: int | None) -> None:
     """Returns once everything that was accepted so far is on disk."""
+    state.outboxes.take_committed()
     if state.storage is not None:
         state.storage.flush(timeout_ms)

@@ -300,6 +300,7 @@ def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:
 
 def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> None:
     """Returns once no job of the queue is pending or active. Raises `WaitTimeoutError`."""
+    state.outboxes.take_committed()
     queue = ensure_queue(state, queue_name)
     deadline = None if timeout_ms is None else state.now() + timeout_ms
     waiter = Waiter()

@@ -124,6 +124,8 @@ class Simulation:
 
     def jobs_added(self, jobs: Iterable[Job]) -> None:
         """Jobs were added, or found again as duplicates."""
+        if self.manager._transaction():
+            return
         for job in jobs:
             if not job.duplicate:
                 self.jobs.put(job)
@@ -162,7 +164,7 @@ class Simulation:
         Returns whether there was anything to do."""
         clock, state = self.clock, self.manager._state
         now, wall = clock.timeline_ms(), clock.wall_ms()
-        did, delivered = False, 0
+        did, delivered = self.manager._local.relay.step() > 0, 0
         if wall - now != state.schedules.offset_ms and state.schedules.moved(now, wall):
             state.alarm.set(now)
         if state.beat.due_ms <= now:

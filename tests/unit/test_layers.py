@@ -37,6 +37,7 @@ BELOW_STATE = NOUNS | {"foundation", "model", "config"}
 BELOW_FRONT = BELOW_STATE | {"state", "ops", "background", "observe"}
 BELOW_CLIENT = BELOW_FRONT | {
     "client-front",
+    "outbox",
     "local_engine",
     "readonly",
     "join",
@@ -55,13 +56,15 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     "background": BELOW_STATE | {"state", "ops"},
     "observe": BELOW_STATE | {"state", "ops"},
     "client-front": BELOW_FRONT,
+    # jobs that are added in a transaction of the application
+    "outbox": BELOW_FRONT | {"client-front"},
     # the engine whose jobs are in the memory of this process
-    "local_engine": BELOW_FRONT | {"client-front"},
+    "local_engine": BELOW_FRONT | {"client-front", "outbox"},
     # the one that reads the file of another process
     "readonly": BELOW_FRONT | {"client-front"},
     # owners of a file serve other processes, which reach them through an engine of their own
     "join": BELOW_FRONT | {"client-front", "local_engine"},
-    "manager": BELOW_FRONT | {"client-front", "local_engine", "readonly", "join"},
+    "manager": BELOW_FRONT | {"client-front", "local_engine", "readonly", "join", "outbox"},
     "default_manager": BELOW_FRONT | {"client-front", "manager"},
     # default_manager is used by `Queue("emails")` without a manager; all others follow the rule.
     # The verbs of ops are what workers have their engine do.

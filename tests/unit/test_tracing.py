@@ -1,8 +1,10 @@
 """Spans of adding and running jobs."""
 
 import asyncio
+import sqlite3
 import sys
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -460,3 +462,19 @@ def test_without_its_extra_tracing_raises_and_names_what_to_install(
     monkeypatch.setitem(sys.modules, "opentelemetry", None)
     with pytest.raises(ImportError, match=r"pip install 'bunqueue-py\[otel\]'"):
         QueueManager(config=ManagerConfig(tracing=True))
+
+
+def test_jobs_of_a_traced_batch_can_depend_on_each_other(provider: TracerProvider) -> None:
+    with traced(provider) as manager:
+        spec = JobSpec("first")
+        first, second = manager.push_batch("q", [spec, JobSpec("second", depends_on=[spec])])
+        assert second.depends_on == (first.id,)
+
+
+def test_an_add_in_a_transaction_is_traced(
+    provider: TracerProvider, exporter: InMemorySpanExporter, tmp_path: Path
+) -> None:
+    with traced(provider) as manager, closing(sqlite3.connect(tmp_path / "shop.db")) as shop:
+        with shop, manager.joining(shop):
+            job = manager.push("q", custom_id="c")
+        assert named(exporter, "add q")[0].attributes["messaging.message.id"] == job.id

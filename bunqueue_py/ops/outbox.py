@@ -1,0 +1,156 @@
+"""Jobs that come through an outbox: how a row describes them, and how they are added only once.
+
+A row's jobs and a receipt for the row reach the disk in one commit. The row is deleted after that,
+and the receipt last. So a row without a receipt was never taken, whenever a process dies.
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from ..errors import SerializationError, ValidationError
+from ..model.codec import row_from_parts, row_parts
+from ..model.flow_node import FlowPlan
+from ..model.job import JobRecord
+from ..model.options import ONLY_NAMES, PerJobOptions
+from ..model.rows import DATA, QUEUE, JobRow, record_from
+from ..shard.shard import Shard
+from ..state import State
+from ..stores.dependencies import GONE
+from ..stores.outboxes import OUTBOX_KIND, RECEIPT_KIND
+from .admit import admission_error, admit
+from .dependencies import dependency_status
+from .flows import FlowDraft, add_drafts
+from .push import completed_on_file, ensure_queue, rename_dependencies
+from .sections import after_lock, changing, check_open, refuse_push
+
+FORMAT = 1
+
+
+def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -> str:
+    """The body of a row with one job, or with the jobs of a flow."""
+    described = [
+        {
+            "job": row_parts(row),
+            "options": {k: v for k, v in own._asdict().items() if v != getattr(ONLY_NAMES, k)},
+            "data": b64encode(row[DATA] or b"").decode(),
+        }
+        for row, own in jobs
+    ]
+    return json.dumps({"format": FORMAT, "flow": flow, "jobs": described}, separators=(",", ":"))
+
+
+def _read_jobs(state: State, body: str) -> tuple[list[tuple[JobRecord, PerJobOptions]], bool]:
+    """Reverses `describe_jobs`."""
+    try:
+        described = json.loads(body)
+        if described["format"] != FORMAT:
+            raise ValueError(f"format {described['format']} is of another version of bunqueue_py")
+        return [_read_job(state, job) for job in described["jobs"]], described["flow"]
+    except (TypeError, ValueError, LookupError) as error:
+        raise SerializationError(f"its body cannot be read: {error!r}") from error
+
+
+def _read_job(state: State, job: dict[str, Any]) -> tuple[JobRecord, PerJobOptions]:
+    row = row_from_parts(job["job"], b64decode(job["data"]), state.config.max_timeline)
+    record = record_from(row, ensure_queue(state, row[QUEUE]))
+    own = PerJobOptions(**job["options"])
+    # a job that this one depends on may have turned out to be a duplicate
+    ids = {str(i): state.outboxes.ids.get(str(i), str(i)) for i in own.depends_on}
+    rename_dependencies(record, ids)
+    return record, own._replace(tags=tuple(own.tags), depends_on=tuple(ids.values()))
+
+
+def register_outbox(state: State, database: str) -> str:
+    """Stores that the database has an outbox, so that the next start looks there. Returns the
+    `target` of rows for this engine."""
+    check_open(state)
+    outboxes = state.outboxes
+    if database == outboxes.name:
+        raise ValidationError(
+            "this connection is to the queue's own file: keep the application's tables in another"
+        )
+    if database not in outboxes.databases:
+        _store(state, OUTBOX_KIND, [database], True)
+        if state.storage is not None:
+            state.storage.flush()
+        outboxes.databases.add(database)
+    return outboxes.name
+
+
+def watch_outbox(state: State, database: str) -> None:
+    """A transaction that is still open has written to that outbox."""
+    state.outboxes.watch(database)
+
+
+def id_in_queue(state: State, job_id: str) -> str | None:
+    """The id that a job from an outbox has in the queue; `None` if it has not come in."""
+    check_open(state)
+    if job_id not in state.outboxes.ids:
+        state.outboxes.take_committed()
+    is_known = dependency_status(state, job_id).kind != GONE or completed_on_file(state, [job_id])
+    return state.outboxes.ids.get(job_id, job_id if is_known else None)
+
+
+def take_row(state: State, database: str, row_id: str, body: str) -> int:
+    """Adds the jobs of a row with its receipt, unless it has one. Returns how many there were.
+    Raises the errors of a push; nothing has changed then."""
+    if row_id in state.outboxes.receipts.get(database, ()):
+        return 0
+    jobs, is_flow = _read_jobs(state, body)
+    done_on_file = completed_on_file(state, {str(i) for _, own in jobs for i in own.depends_on})
+    if state.storage is not None and state.storage.troubled:
+        refuse_push(state, durable=False)
+
+    def add(held: Sequence[Shard]) -> None:
+        job_id = row_id
+        if row_id in state.index:
+            pass  # Ctrl-C has come between the jobs and the receipt
+        elif is_flow:
+            add_drafts(state, _as_flow(jobs), None, None, held, done_on_file)
+        else:
+            job_id = _add_job(state, *jobs[0], done_on_file)
+        if held[0].dirty is not None:
+            held[0].dirty.mark_rest(RECEIPT_KIND, row_id, [database, job_id])
+        state.outboxes.add_receipt(row_id, database, job_id)
+
+    shards = {record.queue.shard for record, _ in jobs}
+    state.shards.holding(shards, add)
+    for shard in shards:
+        after_lock(state, shard)
+    return len(jobs)
+
+
+def _add_job(
+    state: State, record: JobRecord, own: PerJobOptions, done_on_file: frozenset[str]
+) -> str:
+    queue, now = record.queue, state.now()
+    with changing(state, queue.shard):
+        refused = admission_error(state, queue, record, own, now, done_on_file)
+        if refused is not None:
+            raise refused
+        return admit(state, queue, record, own, now, done_on_file)[0].id
+
+
+def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
+    # the records are linked already; the plan only names them in errors, as `jobs[i]`
+    plan = FlowPlan("jobs")
+    plan.roots, plan.parents = list(range(len(jobs))), [None] * len(jobs)
+    return FlowDraft(plan, [record for record, _ in jobs], [own for _, own in jobs], plan.roots)
+
+
+def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
+    """Those rows are deleted for good."""
+    _store(state, RECEIPT_KIND, row_ids, None)
+    state.outboxes.receipts.get(database, set()).difference_update(row_ids)
+
+
+def _store(state: State, kind: str, keys: Iterable[str], body: Any) -> None:
+    shard = state.shards.shards[0]
+    with shard.lock, changing(state, shard):
+        if shard.dirty is not None:
+            for key in keys:
+                shard.dirty.mark_rest(kind, key, body)

@@ -1,0 +1,35 @@
+"""`Outboxes`: what an engine knows of the tables into which applications write jobs."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable
+
+OUTBOX_KIND = "outbox"
+RECEIPT_KIND = "receipt"
+_REMEMBERED = 100_000
+
+
+class Outboxes:
+    """The databases with an outbox, and the rows that were taken from them. The relay sets the
+    name and the two functions, and its lock guards the receipts."""
+
+    def __init__(self) -> None:
+        #: what rows for this engine have in the column `target`
+        self.name = ""
+        #: has the relay watch that database until its current transaction has ended
+        self.watch: Callable[[str], None] = lambda database: None
+        #: has the relay take the committed rows now, on the caller's thread
+        self.take_committed: Callable[[], object] = lambda: None
+        self.databases: set[str] = set()
+        #: by database, the ids of rows whose jobs are in the queue, and that may not be deleted yet
+        self.receipts: dict[str, set[str]] = {}
+        #: for the latest jobs, the id in the queue by the id in the row; those of duplicates differ
+        self.ids: OrderedDict[str, str] = OrderedDict()
+
+    def add_receipt(self, row_id: str, database: str, job_id: str) -> None:
+        """Notes that the row was taken, and which job it has become."""
+        self.receipts.setdefault(database, set()).add(row_id)
+        self.ids[row_id] = job_id
+        if len(self.ids) > _REMEMBERED:
+            self.ids.popitem(last=False)

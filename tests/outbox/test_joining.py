@@ -1,0 +1,392 @@
+"""Jobs that are added inside a transaction of the application."""
+
+import asyncio
+import os
+import re
+import sqlite3
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import (
+    Deduplication,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    JobStateError,
+    ManagerClosedError,
+    Queue,
+    QueueManager,
+    Repeat,
+    SerializationError,
+    StorageError,
+    Tasks,
+    ValidationError,
+    Worker,
+)
+from bunqueue_py.testing import Harness, VirtualClock
+from tests.checks import check
+
+
+class Undo(Exception):
+    pass
+
+
+@pytest.fixture
+def clock():
+    return VirtualClock()
+
+
+@pytest.fixture
+def open_manager(tmp_path, clock):
+    return lambda name="jobs.db": QueueManager(
+        name and tmp_path / name, clock=clock, background=False
+    )
+
+
+@pytest.fixture(params=[None, "jobs.db"])
+def manager(request, open_manager):
+    with open_manager(request.param) as opened:
+        yield opened
+        check(opened)
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "shop.db", timeout=30)) as connection:
+        connection.execute("PRAGMA synchronous = OFF")
+        connection.execute("CREATE TABLE orders (id)")
+        yield connection
+
+
+def arrived(manager):
+    manager.run_pending()
+    return [job.data for job in manager.pull_batch("q", 100)]
+
+
+def rows(shop):
+    return shop.execute("SELECT count(*) FROM bunqueue_outbox").fetchone()[0]
+
+
+@pytest.mark.parametrize("journal", ["delete", "wal"])
+def test_a_job_comes_with_the_commit_and_its_row_goes(manager, shop, journal):
+    shop.execute(f"PRAGMA journal_mode = {journal}").fetchall()
+    with shop:
+        shop.execute("INSERT INTO orders VALUES (17)")
+        with manager.joining(shop):
+            job = Queue("q", manager).add("confirm", 17)
+        job_id = job.id
+        assert (job.name, job.data, job.duplicate) == ("confirm", 17, False)
+        assert arrived(manager) == []
+    assert arrived(manager) == [17]
+    assert manager.get_state(job_id) == "active"
+    assert rows(shop) == 0
+
+
+def test_a_rollback_takes_jobs_back_also_to_a_savepoint(manager, shop):
+    with suppress(Undo), shop, manager.joining(shop):
+        lost = manager.push("q", 1)
+        raise Undo
+    with shop, manager.joining(shop):
+        manager.push("q", 2)
+        shop.execute("SAVEPOINT inner")
+        manager.push("q", 3)
+        shop.execute("ROLLBACK TO inner")
+        manager.push("q", 4)
+    assert arrived(manager) == [2, 4]
+    with pytest.raises(JobStateError, match="rolled back"):
+        lost.refresh()
+
+
+def test_options_mean_what_they_mean_outside(manager, shop):
+    facts = "state priority run_at tags group custom_id max_attempts data".split()
+    for n, options in enumerate(
+        [
+            {"priority": 3, "attempts": 7, "backoff": 2, "timeout": 9, "ttl": 99, "durable": True},
+            {"delay": 60, "tags": ["a"], "group": "g", "group_limit": 5, "custom_id": "c"},
+            {"run_at": manager.now + timedelta(hours=1), "remove_on_complete": True},
+            {"repeat": Repeat(every=10), "lifo": True},
+            {"deduplication": Deduplication("k", ttl=5)},
+        ]
+    ):
+        outside = manager.push(f"outside{n}", b"\0", **options)
+        expected = [getattr(outside, fact) for fact in facts]
+        with shop, manager.joining(shop):
+            inside = manager.push(f"inside{n}", b"\0", **options)
+            assert [getattr(inside, fact) for fact in facts] == expected
+        inside.refresh()
+        assert [getattr(inside, fact) for fact in facts] == expected
+
+
+def test_answers_of_the_queue_wait_for_the_commit(manager, shop):
+    first = manager.push("q", 1, custom_id="c")
+    with shop, manager.joining(shop):
+        second = manager.push("q", 2, custom_id="c")
+        third = manager.push("q", 3, depends_on=[second])
+        for ask in (
+            lambda: second.id,
+            lambda: second.duplicate,
+            third.result,
+            third.remove,
+            lambda: manager.wait_for(third),
+        ):
+            with pytest.raises(JobStateError, match="wait for the commit"):
+                ask()
+    assert (second.id, second.duplicate) == (first.id, True)
+    assert third.refresh().depends_on == (first.id,)
+    manager.ack(manager.pull("q"), "done")
+    assert second.result() == "done"
+    assert arrived(manager) == [3]
+
+
+def test_a_job_can_be_depended_on_right_after_the_commit(manager, shop):
+    with shop, manager.joining(shop):
+        first = manager.push("q", 1)
+    assert manager.push("q", 2, depends_on=[first]).state == "waiting-children"
+
+
+def test_jobs_of_a_batch_depend_on_each_other(manager, shop):
+    early = JobSpec("early", 1)
+    with shop, manager.joining(shop):
+        late, _ = Queue("q", manager).add_bulk([JobSpec("late", 2, depends_on=[early]), early])
+    assert late.refresh().state == "waiting-children"
+    manager.ack(manager.pull("q"))
+    assert arrived(manager) == [2]
+
+
+@pytest.mark.parametrize("width", [2, 300])
+def test_a_flow_comes_whole(manager, shop, width):
+    children = [FlowNode("parts", "part", n) for n in range(width)]
+    with shop, manager.joining(shop):
+        flow = FlowProducer(manager).add(FlowNode("q", "sum", children=children, custom_id="f"))
+        FlowProducer(manager).chain([FlowNode("q", "a", 1), FlowNode("q", "b", 2)])
+        assert flow.children[0].job.parent_id == flow.job.id
+    assert arrived(manager) == [1]
+    for part in manager.pull_batch("parts", 1000):
+        manager.ack(part, part.data)
+    assert list(manager.pull("q").children_values().values()) == list(range(width))
+
+
+def test_a_refused_add_leaves_the_transaction_whole(manager, shop):
+    parent = manager.push("other")
+    with shop, manager.joining(shop):
+        manager.push("q", 1)
+        with pytest.raises(SerializationError):
+            manager.push_batch("q", [("good", 2), ("bad", object())])
+        with pytest.raises(ValidationError):
+            manager.push("", 3)
+        with pytest.raises(ValidationError, match="outside of joining"):
+            parent.add_child(FlowNode("q", "child"))
+        shop.execute(
+            "CREATE TRIGGER two BEFORE INSERT ON bunqueue_outbox "
+            "WHEN (SELECT count(*) FROM bunqueue_outbox) = 2 BEGIN SELECT raise(ABORT, 'no'); END"
+        )
+        with pytest.raises(StorageError):
+            manager.push_batch("q", [("fits", 4), ("does not", 5)])
+        manager.push("q", 6)
+    assert arrived(manager) == [1, 6]
+
+
+def test_a_block_holds_for_its_manager_and_thread_and_the_innermost_counts(
+    manager, shop, open_manager, tmp_path
+):
+    with (
+        closing(sqlite3.connect(tmp_path / "other.db")) as other,
+        open_manager(None) as second,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        with manager.joining(shop):
+            pool.submit(manager.push, "q", "thread").result()
+            second.push("q", "second")
+            with other, manager.joining(other):
+                manager.push("q", "inner")
+            manager.push("q", "outer")
+        manager.push("q", "after")
+        shop.rollback()
+        assert arrived(manager) == ["thread", "after", "inner"]
+        assert arrived(second) == ["second"]
+
+
+def test_connections_without_a_transaction_to_join_are_refused(open_manager, shop, tmp_path):
+    def join(connection):
+        with manager.joining(connection):
+            manager.push("q")
+
+    path = tmp_path / "shop.db"
+    with open_manager() as manager, ThreadPoolExecutor(1) as pool:
+        for error, text, connection in [
+            (ValidationError, "autocommit", sqlite3.connect(path, isolation_level=None)),
+            (ValidationError, "in memory", sqlite3.connect(":memory:")),
+            (ValidationError, "own file", sqlite3.connect(tmp_path / "jobs.db")),
+            (StorageError, "readonly", sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)),
+        ]:
+            with closing(connection), pytest.raises(error, match=text):
+                join(connection)
+        with pytest.raises(ValidationError, match="closed"):
+            join(connection)
+        with pytest.raises(ValidationError, match="same thread"):
+            pool.submit(join, shop).result()
+        with pytest.raises(ValidationError, match="must be an sqlite3"):
+            join("shop.db")
+        shop.execute("BEGIN IMMEDIATE")
+        with (
+            closing(sqlite3.connect(path, 0)) as hasty,
+            pytest.raises(StorageError, match="locked"),
+        ):
+            join(hasty)
+        assert arrived(manager) == []
+    with pytest.raises(ManagerClosedError):
+        join(shop)
+
+
+def test_health_tells_of_rows_that_are_refused_until_they_fit(manager, shop, clock):
+    with shop, manager.joining(shop):
+        jobs = [manager.push("q", n, group="g", group_limit=1) for n in (1, 2)]
+        damaged = manager.push("q", 3)
+        shop.execute("UPDATE bunqueue_outbox SET body = '[' WHERE id = ?", [damaged.id])
+        manager.push("q", 4)
+    assert sorted(arrived(manager)) == [1, 4]
+    [problem] = manager.health().problems
+    assert re.search(rf"\(2\), such as {jobs[1].id}: group 'g'", problem)
+    clock.advance(seconds=5)
+    assert arrived(manager) == [2]
+    assert "cannot be read" in manager.health().problems[0]
+    with shop:
+        shop.execute("DELETE FROM bunqueue_outbox")
+    clock.advance(seconds=5)
+    manager.run_pending()
+    assert manager.health().ok
+
+
+def test_health_tells_of_a_database_that_stays_locked(manager, shop, clock):
+    with shop, manager.joining(shop):
+        manager.push("q", 1)
+    shop.execute("BEGIN EXCLUSIVE")
+    clock.advance(seconds=5)
+    assert arrived(manager) == []
+    assert "locked" in manager.health().problems[0]
+    shop.rollback()
+    assert arrived(manager) == [1]
+    assert manager.health().ok
+
+
+def test_the_next_start_takes_new_rows_and_none_twice(open_manager, shop):
+    with open_manager() as manager, manager.joining(shop):
+        manager.push("q", 1, remove_on_complete=True)
+        shop.commit()
+        manager.push("q", 2)  # holds the lock, so the first row cannot be deleted
+        manager.run_pending()
+        manager.ack(manager.pull("q"))
+    shop.commit()
+    assert rows(shop) == 2
+    with open_manager() as manager:
+        assert manager.counts("q").waiting == 1
+        assert arrived(manager) == [2]
+        check(manager)
+    assert rows(shop) == 0
+
+
+def test_two_queues_use_one_table_that_a_migration_has_made(open_manager, shop):
+    page = (Path(__file__).parents[2] / "docs" / "transactions.md").read_text()
+    shop.execute(re.search(r"```sql\n(.*?)```", page, re.DOTALL)[1])
+    with open_manager("a.db") as a, open_manager("b.db") as b:
+        with shop, a.joining(shop), b.joining(shop):
+            a.push("q", "a")
+            b.push("q", "b")
+        assert (arrived(a), arrived(b), rows(shop)) == (["a"], ["b"], 0)
+
+
+def test_health_tells_of_rows_for_a_file_that_was_moved(open_manager, shop, tmp_path):
+    with shop, open_manager() as manager, manager.joining(shop):
+        manager.push("q", 1)
+    os.rename(tmp_path / "jobs.db", tmp_path / "moved.db")
+    with open_manager("moved.db") as manager:
+        manager.run_pending()
+        assert "there is no such file" in manager.health().problems[0]
+    shop.close()
+    os.remove(tmp_path / "shop.db")
+    with open_manager("moved.db") as manager:
+        manager.run_pending()
+        assert manager.health().ok
+
+
+def test_the_testing_kit_runs_committed_jobs(shop):
+    with Harness() as kit:
+        queue = Queue("q", kit.manager)
+        Worker(queue, lambda job: job.data * 2).start()
+        with shop, kit.manager.joining(shop):
+            job_id = queue.add("double", 2).id
+            queue.add("double", 3, custom_id="c")
+        kit.run_until_idle()
+        assert kit.manager.get_result(job_id) == 4
+
+
+def test_tasks_of_a_process_that_has_joined_and_no_thread_stays(shop, tmp_path):
+    with (
+        QueueManager(tmp_path / "jobs.db", share=True) as owner,
+        QueueManager(tmp_path / "jobs.db", share="join") as joined,
+    ):
+
+        @Tasks(joined).task(name="double", queue="q")
+        def double(n):
+            return n * 2
+
+        with shop, joined.joining(shop):
+            job = double.delay(2)
+            with pytest.raises(JobStateError):
+                job.result()
+        owner.ack(owner.pull("q", timeout=30), 4)
+        assert job.result(30) == 4
+        for thread in threading.enumerate():
+            if thread.name == "bunqueue-outbox":
+                thread.join(30)
+                assert not thread.is_alive()
+        assert rows(shop) == 0
+
+
+def test_coroutines_join_too_and_a_task_that_outlives_the_block_does_not(shop, tmp_path):
+    async def main():
+        with manager.joining(shop):
+            await manager.aio.push("q", "inside")
+            later = asyncio.create_task(manager.aio.push("q", "later"))
+        await later
+        assert manager.counts("q").waiting == 1
+        shop.commit()
+        await manager.aio.flush()
+        assert manager.counts("q").waiting == 2
+
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        asyncio.run(main())
+
+
+@pytest.mark.parametrize("kind", ["session", "connection"])
+def test_sqlalchemy(manager, shop, tmp_path, kind):
+    sqlalchemy, orm = pytest.importorskip("sqlalchemy"), pytest.importorskip("sqlalchemy.orm")
+    engine = sqlalchemy.create_engine(
+        f"sqlite:///{tmp_path}/shop.db", poolclass=sqlalchemy.NullPool
+    )
+    with orm.Session(engine) if kind == "session" else engine.connect() as given:
+        with given.begin(), manager.joining(given):
+            manager.push("q", 1)
+            with suppress(Undo), given.begin_nested():
+                manager.push("q", 2)
+                raise Undo
+            with given.begin_nested():
+                manager.push("q", 3)
+            assert arrived(manager) == []
+        with manager.joining(given):
+            manager.push("q", 4)
+            given.rollback()
+            manager.push("q", 5)
+            given.commit()
+    assert arrived(manager) == [1, 3, 5]
+    with (
+        engine.execution_options(isolation_level="AUTOCOMMIT").connect() as given,
+        pytest.raises(ValidationError, match="autocommit"),
+        manager.joining(given),
+    ):
+        pass
