@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from enum import Enum, auto
 from http import HTTPStatus
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -40,6 +41,15 @@ _STATUS_OF_ERROR = {
     StorageError: 503,
     ManagerClosedError: 503,
 }
+
+
+class Access(Enum):
+    """What `may` has decided. `UNKNOWN`: it has raised, or returned something else."""
+
+    REFUSED = auto()
+    LOOK = auto()
+    CHANGE = auto()
+    UNKNOWN = auto()
 
 
 class Request(NamedTuple):
@@ -117,37 +127,40 @@ class Dashboard:
             if scope["type"] == "websocket":
                 await send({"type": "websocket.close"})
             return
-        right = await asyncio.to_thread(self._ask, scope)
-        if inspect.isawaitable(right):
-            try:
-                right = await right
-            except Exception as error:  # as in `_ask`
-                right = error
+        try:
+            answer = await asyncio.to_thread(self._may, scope)
+            access = _access_of(await answer if inspect.isawaitable(answer) else answer)
+        except Exception as error:  # as in `_ask`
+            access = _log_unknown_access(error)
         headers = {k.decode("latin-1").lower(): v.decode("latin-1") for k, v in scope["headers"]}
         request = Request(scope["method"], scope["query_string"].decode("latin-1"), headers)
-        reply = await asyncio.to_thread(self._answer, request, right)
+        reply = await asyncio.to_thread(self._answer, request, access)
         encoded = [(name.encode(), value.encode()) for name, value in reply.headers.items()]
         await send({"type": "http.response.start", "status": reply.status, "headers": encoded})
         await send({"type": "http.response.body", "body": reply.body})
 
     # -- answers -----------------------------------------------------------------------------
 
-    def _ask(self, request: Any) -> object:
-        """What `may` returns or raises."""
+    def _ask(self, request: Any) -> Access:
         try:
-            return self._may(request)
+            return _access_of(self._may(request))
         except Exception as error:  # the application's function may raise anything
-            return error
+            return _log_unknown_access(error)
 
-    def _answer(self, request: Request, right: object) -> Reply:
-        reply = _refusal(request, right) or self._serve(request, may_change=right == "change")
+    def _answer(self, request: Request, access: Access) -> Reply:
+        reply = _refusal(request, access) or self._serve(
+            request, may_change=access is Access.CHANGE
+        )
         headers = {**HEADERS, **reply.headers, "content-length": str(len(reply.body))}
         return Reply(reply.status, headers, b"" if request.method == "HEAD" else reply.body)
 
     def _serve(self, request: Request, *, may_change: bool) -> Reply:
         try:
             query = _parse_query(request.query)
-            manager = self._manager() if callable(self._manager) else self._manager
+            manager: object = self._manager() if callable(self._manager) else self._manager
+            if not isinstance(manager, ManagerCalls):
+                kind = "None" if manager is None else f"a {type(manager).__name__}"
+                return self._problem(503, f"The manager function returned {kind}, not a manager.")
             may_change = may_change and not isinstance(manager, ReadonlyManager)
             if request.method == "POST":
                 if not may_change:
@@ -189,12 +202,23 @@ def _parse_query(text: str) -> dict[str, str]:
         raise ValidationError("the address is not valid UTF-8") from None
 
 
-def _refusal(request: Request, right: object) -> Reply | None:
-    if right is None:
+def _access_of(answer: object) -> Access:
+    if answer is None:
+        return Access.REFUSED
+    if answer not in ("look", "change"):
+        raise ValidationError(f'it must return "look", "change" or None, not {shown(answer)}')
+    return Access.CHANGE if answer == "change" else Access.LOOK
+
+
+def _log_unknown_access(error: Exception) -> Access:
+    _log.error("may() has failed", exc_info=error)
+    return Access.UNKNOWN
+
+
+def _refusal(request: Request, access: Access) -> Reply | None:
+    if access is Access.REFUSED:
         return _plain(403, "You may not see this page.")
-    if right not in ("look", "change"):
-        raised = right if isinstance(right, Exception) else None
-        _log.error('may() must return "look", "change" or None: %s', shown(right), exc_info=raised)
+    if access is Access.UNKNOWN:
         return _plain(500, "Your rights could not be checked; the server's log says why.")
     if request.method not in ("GET", "HEAD", "POST"):
         return Reply(405, {"allow": "GET, HEAD, POST"})

@@ -1,28 +1,43 @@
 """What the application has put into a job, as pages may show it: without hidden values, and of
-limited length. Templates get a `ShownJob`, never a `Job`."""
+limited length. Templates get a `RedactedJob`, never a `Job`."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from fnmatch import translate
 from functools import cached_property
-from typing import Any
+from json.encoder import encode_basestring
+from typing import Any, NamedTuple
 
 from ..client.job import Job
 from ..display import HIDDEN, as_json_value
 from ..durations import shown
-from ..errors import BunqueueError, ValidationError
+from ..errors import BunqueueError, SerializationError, ValidationError
 from ..model.failure import bounded
-from ..model.rows import DATA
+from ..model.rows import DATA, RESULT_SIZE
 from ..model.search import SEARCHED_BYTES
 from ..types import Attempt, LogEntry
 
-MAX_SHOWN = 20_000
+MAX_CHARACTERS = 20_000
+PREVIEW_CHARACTERS = 100
+MAX_BYTES_IN_LIST = SEARCHED_BYTES
+MAX_BYTES_ON_JOB_PAGE = 2**20
+"""Larger data and results are not decoded: going through a megabyte can take half a second."""
 SHORTEST_SECRET = 4
 """Shorter values are not looked for in errors and logs, where they would match by chance."""
+
+# as `bounded`, `dependency_failure` and `as_json_value` write them
+_CUT_MARK = re.compile(r"(\.\.\. \([\d,]+ characters in all\))")
+_DEPENDENCY_FAILED = re.compile(r"(?:child|dependency) (?P<id>[\da-f-]{36}) .*?failed(?=: )")
+_BYTES = re.compile(r"""b(['"])(?P<escaped>(?:[ -\[\]-~]|\\[\\'tnr]|\\x[0-9a-f]{2})*)\1""")
+
+_NO_SERIALIZER = (
+    "cannot be decoded; name the application's serializer with --serializer MODULE:NAME"
+)
 
 _PLAIN_FIELDS = frozenset(
     """
@@ -33,34 +48,90 @@ _PLAIN_FIELDS = frozenset(
 
 
 class Hider:
-    """The keys whose values are hidden. `hides(key)` is `None` if there are none."""
+    """The keys whose values are hidden."""
 
     def __init__(self, patterns: Iterable[str]) -> None:
         given = [patterns] if isinstance(patterns, str) else list(patterns)
         if not all(isinstance(pattern, str) for pattern in given):
             raise ValidationError(f'hide must be keys such as {{"iban"}}, not {shown(patterns)}')
-        self.hides = re.compile("|".join(map(translate, given)), re.I).match if given else None
+        self.has_keys = bool(given)
+        self._pattern = re.compile("|".join(map(translate, given)), re.I)
+
+    def hides(self, key: str) -> bool:
+        return self.has_keys and self._pattern.match(key) is not None
 
     def secrets_in(self, value: Any, *, hidden: bool = False) -> Iterator[str]:
-        """The hidden values in JSON data, as an error or a log line may quote them."""
+        """The hidden values in JSON data, as text."""
         if isinstance(value, dict):
             for key, part in value.items():
-                yield from self.secrets_in(
-                    part, hidden=hidden or bool(self.hides and self.hides(key))
-                )
+                yield from self.secrets_in(part, hidden=hidden or self.hides(key))
         elif isinstance(value, list):
             for part in value:
                 yield from self.secrets_in(part, hidden=hidden)
-        elif hidden and type(value) in (str, int, float) and len(str(value)) >= SHORTEST_SECRET:
-            text = str(value)
-            yield from (text, repr(text)[1:-1], json.dumps(text)[1:-1])
+        elif hidden and type(value) in (str, int, float):
+            yield str(value)
 
 
-class ShownJob:
-    """A job for templates."""
+def _spellings(secret: str) -> Iterator[str]:
+    """The ways in which an error or a log line may quote a value."""
+    if found := _BYTES.fullmatch(secret):
+        yield found["escaped"]
+        raw = found["escaped"].encode().decode("unicode_escape").encode("latin-1")
+        secret = raw.decode(errors="replace")
+    if len(secret) >= SHORTEST_SECRET:
+        yield from (secret, repr(secret)[1:-1], json.dumps(secret)[1:-1])
+        yield from secret.splitlines()  # a stack trace keeps only its last lines
 
-    def __init__(self, job: Job, hider: Hider) -> None:
-        self._job, self._hider = job, hider
+
+class _Secrets:
+    """Replaces values in texts, also where the engine has cut a text in the middle of one."""
+
+    def __init__(self, values: Iterable[str]) -> None:
+        texts = {t for value in values for t in _spellings(value) if len(t) >= SHORTEST_SECRET}
+        self._sorted = sorted(texts)
+        self._longest_first = sorted(self._sorted, key=len, reverse=True)
+
+    def replace_in(self, text: str) -> str:
+        if not self._sorted:
+            return text
+        pieces = _CUT_MARK.split(text)  # text, mark, text, ...
+        pieces[:-1:2] = map(self._replace_at_end, pieces[:-1:2])
+        text = "".join(pieces)
+        for secret in self._longest_first:
+            text = text.replace(secret, HIDDEN)
+        return text
+
+    def _replace_at_end(self, text: str) -> str:
+        rest = text
+        # again and again, because what is taken off may be the end of another secret
+        while (start := self._start_of_cut_secret(rest)) is not None:
+            rest = rest[:start]
+        return text if rest == text else rest + HIDDEN
+
+    def _start_of_cut_secret(self, text: str) -> int | None:
+        """The first position from which the rest of the text is the beginning of a secret."""
+        earliest = max(0, len(text) - len(self._longest_first[0]))
+        for start in range(earliest, len(text) - SHORTEST_SECRET + 1):
+            end = text[start:]
+            index = bisect_left(self._sorted, end)
+            if index < len(self._sorted) and self._sorted[index].startswith(end):
+                return start
+        return None
+
+
+class _Payload(NamedTuple):
+    """A job's data or result with the hidden values in it, or why it is not known."""
+
+    value: Any = None
+    secrets: tuple[str, ...] = ()
+    problem: str | None = None
+
+
+class RedactedJob:
+    """A job for templates. It decodes data and a result of up to `max_bytes` each."""
+
+    def __init__(self, job: Job, hider: Hider, max_bytes: int = MAX_BYTES_IN_LIST) -> None:
+        self._job, self._hider, self._max_bytes = job, hider, max_bytes
 
     def __getattr__(self, name: str) -> Any:
         if name not in _PLAIN_FIELDS:
@@ -68,52 +139,90 @@ class ShownJob:
         return getattr(self._job, name)
 
     @cached_property
-    def _secrets(self) -> list[str]:
-        found: set[str] = set()
-        for attribute in ("data", "return_value") if self._hider.hides else ():
-            try:
-                found.update(self._hider.secrets_in(as_json_value(getattr(self._job, attribute))))
-            except BunqueueError:  # it cannot be decoded, or is gone
-                continue
-        return sorted(found, key=len, reverse=True)
+    def _data(self) -> _Payload:
+        # a search leaves long data out
+        job = self._job._manager.get_job(self.id) if self._job._row[DATA] is None else self._job
+        if job is None:
+            return _Payload(problem="the job is gone")
+        return self._decode("data", len(job._row[DATA] or b""), lambda: job.data)
+
+    @cached_property
+    def _result(self) -> _Payload:
+        return self._decode("result", self._job._row[RESULT_SIZE], lambda: self._job.return_value)
+
+    def _decode(self, what: str, size: int, read: Callable[[], Any]) -> _Payload:
+        if size > self._max_bytes:
+            return _Payload(problem=f"its {what} has {size:,} bytes, too many for this page")
+        hider = self._hider
+        try:
+            value = read()
+            if not hider.has_keys:
+                return _Payload(as_json_value(value))
+            secrets = tuple(hider.secrets_in(as_json_value(value)))
+            return _Payload(as_json_value(value, hider.hides), secrets)
+        except (BunqueueError, ValueError) as error:
+            if not hider.has_keys:
+                return _Payload(problem=bounded(str(error), 500))
+            # not the error's text: a serializer may quote what it could not read
+            if isinstance(error, SerializationError):
+                return _Payload(problem=f"its {what} {_NO_SERIALIZER}")
+            return _Payload(problem=f"its {what} cannot be read: {type(error).__name__}")
+
+    @cached_property
+    def _secrets(self) -> _Secrets:
+        return _Secrets(self._data.secrets + self._result.secrets if self._hider.has_keys else ())
 
     def clean(self, text: str | None) -> str:
-        """The text without the job's hidden values, which errors and logs like to repeat."""
-        if not text:
-            return ""
-        for secret in self._secrets:
-            text = text.replace(secret, HIDDEN)
-        return text
+        """The text without the job's hidden values, which errors and logs like to repeat. If those
+        are not known, all of it is withheld."""
+        if not text or not self._hider.has_keys:
+            return text or ""
+        if found := _DEPENDENCY_FAILED.match(text):
+            text = found[0]  # the rest is the error of another job, which has secrets of its own
+        if problem := self._data.problem or self._result.problem:
+            return f"(withheld: {problem})"
+        return self._secrets.replace_in(text)
 
-    def _as_text(self, attribute: str, indent: int | None, limit: int) -> str:
+    def _as_text(self, payload: _Payload, limit: int, indent: int | None = None) -> str:
+        """Without `indent` it is as compact as stored data, so that a search finds a copy of it."""
+        if payload.problem:
+            return f"(cannot be shown: {payload.problem})"
+        if payload.value is None:
+            return ""
+        separators = None if indent else (",", ":")
+        encoder = json.JSONEncoder(ensure_ascii=False, indent=indent, separators=separators)
+        pieces, size = [], 0
         try:
-            value = as_json_value(getattr(self._job, attribute), self._hider.hides)
             # piece by piece, so that the rest of a long value is never written
-            pieces, size = [], 0
-            for piece in json.JSONEncoder(ensure_ascii=False, indent=indent).iterencode(value):
+            for piece in encoder.iterencode(payload.value):
                 pieces.append(piece)
                 size += len(piece)
                 if size > limit:
                     break
-        except (BunqueueError, ValueError) as error:
-            # the error of a serializer may quote what it could not read
-            why = type(error).__name__ if self._hider.hides else bounded(str(error), 500)
-            return f"(cannot be shown: {why})"
-        text = "" if value is None else self.clean("".join(pieces))
-        return text[:limit] + " ..." * (size > limit)
+        except ValueError:
+            return "(cannot be shown: a number has too many digits)"
+        return self._secrets.replace_in("".join(pieces))[:limit] + " ..." * (size > limit)
 
     @property
     def data(self) -> str:
-        return self._as_text("data", 2, MAX_SHOWN)
+        return self._as_text(self._data, MAX_CHARACTERS, indent=2)
 
     @property
     def result(self) -> str:
-        return self._as_text("return_value", 2, MAX_SHOWN)
+        text = self._as_text(self._result, MAX_CHARACTERS, indent=2)
+        # it may repeat hidden values of data that could not be read
+        return self.clean(text) if self._data.problem else text
 
     @property
     def preview(self) -> str:
         """The start of its data, if that is short enough to have come with a search."""
-        return "" if self._job._row[DATA] is None else self._as_text("data", None, 100)
+        return "" if self._job._row[DATA] is None else self._as_text(self._data, PREVIEW_CHARACTERS)
+
+    @property
+    def failed_dependency_id(self) -> str | None:
+        """The child or dependency whose failure has made it a dead letter."""
+        found = _DEPENDENCY_FAILED.match(self._job.error or "")
+        return found["id"] if found and self.failed_reason == "dependency_failed" else None
 
     @property
     def error(self) -> str:
@@ -121,7 +230,7 @@ class ShownJob:
 
     @property
     def stacktrace(self) -> str:
-        return self.clean("\n".join(self._job.stacktrace))[-MAX_SHOWN:]
+        return self.clean("\n".join(self._job.stacktrace))[-MAX_CHARACTERS:]
 
     @property
     def labels(self) -> dict[str, str]:
@@ -144,14 +253,18 @@ class ShownJob:
     def log(self) -> list[LogEntry]:
         return [line._replace(text=self.clean(line.text)) for line in self._job.logs().entries]
 
-    def shows(self, *, text: str | None, error: str | None) -> bool:
-        """Whether a job that the engine has found also matches without its hidden values."""
-        if not self._hider.hides:
+    def matches(self, *, text: str | None, error: str | None) -> bool:
+        """Whether a job that the engine has found also matches without its hidden values, by the
+        rules of `JobFilter.matches`."""
+        if not self._hider.has_keys:
             return True
         if error is not None and error.casefold() not in self.error.casefold():
             return False
         if text is None:
             return True
-        data = self._as_text("data", None, SEARCHED_BYTES)
-        parts = self.id, self.name, self.clean(self._job.custom_id), self.error, data
-        return text.casefold() in "\n".join(parts).casefold()
+        text = text.casefold()
+        parts = self.id, self.clean(self._job.custom_id), self.name, self.error
+        if text in "\n".join(parts).casefold():
+            return True
+        data = self._as_text(self._data, SEARCHED_BYTES).casefold()
+        return text in data or encode_basestring(text)[1:-1] in data

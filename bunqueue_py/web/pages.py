@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeVar
 
 from ..client.calls import ManagerCalls
-from ..client.job import Job
+from ..client.job import Job, SearchResult
 from ..display import counted
 from ..durations import moment_to_ms, shown
 from ..errors import JobNotFoundError, ValidationError
@@ -20,7 +21,7 @@ from ..model.figures import QueueOverview
 from ..model.flow_node import MAX_LEVELS
 from ..model.search import SearchTerms
 from .actions import ACTIONS, Query, letter_filters, number_in
-from .hiding import Hider, ShownJob
+from .hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
 from .render import link
 
 T = TypeVar("T")
@@ -29,6 +30,9 @@ Values = dict[str, Any]
 ROWS = 50
 QUEUE_ROWS = FLOW_ROWS = 200
 LOOK_AT = 10_000
+LEAST_PER_QUEUE = 500
+BATCH_GROWTH = 8
+"""Each call searches its queue anew, so batches grow fast to keep the calls few."""
 LONG_WAIT = 300
 """Seconds after which a job that waits is worth a look."""
 
@@ -47,21 +51,22 @@ class Visit:
     def __init__(self, manager: ManagerCalls, query: Query, hider: Hider, may_change: bool) -> None:
         self.manager, self.query, self.hider, self.may_change = manager, query, hider, may_change
         #: `None` for a read-only view, which knows no workers
-        self.live = manager if isinstance(manager, QueueManager) else None
+        self.running_manager = manager if isinstance(manager, QueueManager) else None
         self.queues = manager.overview()
         self.offset = number_in(query, "offset", 1_000_000)
-        self.kept = {k: v for k, v in query.items() if k not in ("done", "count")}
+        #: the query without the report of the last button, which links must not repeat
+        self.link_query = {k: v for k, v in query.items() if k not in ("done", "count")}
 
     def frame(self) -> Values:
         """What all pages show."""
         action = ACTIONS.get(self.query.get("done", ""))
         jobs = counted(number_in(self.query, "count", 1 << 40), "job")
         return {
-            "query": self.kept,
-            "here": link(self.kept),
+            "query": self.link_query,
+            "here": link(self.link_query),
             "now": self.manager.now,
             "may_change": self.may_change,
-            "is_view": self.live is None,
+            "is_view": self.running_manager is None,
             "queues": self.queues,
             "dead": sum(queue.counts.failed for queue in self.queues),
             "done": None if action is None else action.done.format(jobs),
@@ -75,18 +80,19 @@ class Visit:
         """The part of the items that the address asks for, and the links to its neighbours."""
         rows = list(islice(items, self.offset, self.offset + size + 1))
         return rows[:size], {
-            "previous": self.offset and link(self.kept, offset=max(0, self.offset - size) or None),
-            "next": len(rows) > size and link(self.kept, offset=self.offset + size),
+            "previous": self.offset
+            and link(self.link_query, offset=max(0, self.offset - size) or None),
+            "next": len(rows) > size and link(self.link_query, offset=self.offset + size),
         }
 
-    def find(self, job_id: str | None) -> ShownJob | None:
+    def find(self, job_id: str | None, max_bytes: int = MAX_BYTES_IN_LIST) -> RedactedJob | None:
         job = self.manager.get_job(job_id) if job_id else None
-        return None if job is None else ShownJob(job, self.hider)
+        return None if job is None else RedactedJob(job, self.hider, max_bytes)
 
-    def job(self) -> ShownJob:
+    def job(self) -> RedactedJob:
         """The job in the address."""
         job_id = self.query.get("id", "")
-        job = self.find(job_id)
+        job = self.find(job_id, MAX_BYTES_ON_JOB_PAGE)
         if job is None:
             raise JobNotFoundError(f"The job {shown(job_id)} is gone.", job_id=job_id)
         return job
@@ -105,7 +111,7 @@ def _tab_counts(queues: list[QueueOverview]) -> dict[str, int]:
 def queues_page(visit: Visit) -> Values:
     queues = visit.queues
     rows, pager = visit.paged(queues, QUEUE_ROWS)
-    health = None if visit.live is None else visit.live.health()
+    health = None if visit.running_manager is None else visit.running_manager.health()
     failing = [q for q in queues if q.counts.failed and any(q.failed_by_minute)]
     waiting = sorted(
         (q for q in queues if q.ready and not q.paused), key=lambda q: -(q.oldest_ready_age or 0)
@@ -141,30 +147,16 @@ def jobs_page(visit: Visit) -> Values:
     is_search = any(terms.values())
     sizes = {q.name: q.counts.total if tab is None else _tab_counts([q])[tab] for q in chosen}
     names = [name for name, size in sizes.items() if size]
-    look_at = max(500, LOOK_AT // max(1, len(names)))
-
-    def jobs_of(queue: str) -> Iterator[Job]:
-        # few at first: of many queues, most have no job on the page
-        offset, limit = 0, (visit.offset + ROWS) // len(names) + 1
-        while True:
-            found = visit.manager.find_jobs(
-                queue,
-                TABS.get(tab or ""),
-                offset=offset,
-                limit=min(limit, look_at),
-                look_at=look_at,
-                **terms,
-            )
-            yield from found.jobs
-            offset, limit = offset + limit, limit * 8
-            if offset >= found.matches:
-                return
-
-    newest = merge(*map(jobs_of, names), key=attrgetter("entered_at"), reverse=True)
-    jobs = (ShownJob(job, visit.hider) for job in newest)
+    look_at = _share_per_queue(sizes.values())
+    search = partial(visit.manager.find_jobs, states=TABS.get(tab or ""), look_at=look_at, **terms)
+    # few at first: of many queues, most have no job on the page
+    first_batch = (visit.offset + ROWS) // max(1, len(names)) + 1
+    by_queue = (_read_in_batches(partial(search, name), first_batch) for name in names)
+    newest = merge(*by_queue, key=attrgetter("entered_at"), reverse=True)
+    jobs = (RedactedJob(job, visit.hider) for job in newest)
     by_id = visit.find(text)
     rows, pager = visit.paged(
-        [by_id] if by_id else (j for j in jobs if j.shows(text=text, error=error))
+        [by_id] if by_id else (j for j in jobs if j.matches(text=text, error=error))
     )
     return {
         "rows": rows,
@@ -174,6 +166,25 @@ def jobs_page(visit: Visit) -> Values:
         "looked_at": sum(min(size, look_at) for size in sizes.values()),
         "total": sum(sizes.values()),
     }
+
+
+def _share_per_queue(sizes: Iterable[int]) -> int:
+    """How many jobs of each queue to look at. What small queues leave goes to the larger ones."""
+    left, largest_first = LOOK_AT, sorted(sizes, reverse=True)
+    while largest_first and largest_first[-1] <= left // len(largest_first):
+        left -= largest_first.pop()
+    return max(LEAST_PER_QUEUE, left // len(largest_first)) if largest_first else LOOK_AT
+
+
+def _read_in_batches(search: Callable[..., SearchResult], size: int) -> Iterator[Job]:
+    """All matches of a search, read only when they are needed, at first `size` of them."""
+    offset = 0
+    while True:
+        found = search(offset=offset, limit=min(size, LOOK_AT))
+        yield from found.jobs
+        offset, size = offset + size, size * BATCH_GROWTH
+        if offset >= found.matches:
+            return
 
 
 def job_page(visit: Visit) -> Values:
@@ -190,7 +201,7 @@ def dead_letters_page(visit: Visit) -> Values:
     page, pager = visit.paged(sorted(groups, key=lambda group: -group[1].count))
     rows = []
     for queue, cause in page:
-        if visit.hider.hides:
+        if visit.hider.has_keys:
             newest = visit.find(cause.newest_id)
             cause = replace(cause, error="" if newest is None else newest.clean(cause.error))
         rows.append((queue, cause))
@@ -212,24 +223,37 @@ def confirm_page(visit: Visit) -> Values:
 
 def flows_page(visit: Visit) -> Values:
     found = visit.manager.recent_flows()
-    roots = [ShownJob(job, visit.hider) for job in found.jobs]
-    top = visit.job() if "id" in visit.query else next(iter(roots), None)
-    for _ in range(MAX_LEVELS):
-        parent = None if top is None else visit.find(top.parent_id)
-        if parent is None:
-            break
-        top = parent
-    rows = [] if top is None else list(islice(_walk_flow(visit, top), FLOW_ROWS + 1))
+    roots = [RedactedJob(job, visit.hider) for job in found.jobs]
+    chosen = visit.job() if "id" in visit.query else next(iter(roots), None)
+    top = _follow(visit, chosen, attrgetter("parent_id"))
+    if chosen is not None:
+        visit.link_query["id"] = chosen.id  # "Next" stays in this flow when a newer one is added
+    rows, pager = visit.paged(() if top is None else _walk_flow(visit, top), FLOW_ROWS)
     return {
         "roots": roots,
-        "rows": rows[:FLOW_ROWS],
-        "is_cut": len(rows) > FLOW_ROWS,
+        "top": top,
+        "chosen": chosen,
+        "first_failed": _follow(visit, chosen, attrgetter("failed_dependency_id")),
+        "rows": rows,
+        "pager": pager,
         "looked_at": found.looked_at,
         "total": found.total,
     }
 
 
-def _walk_flow(visit: Visit, top: ShownJob) -> Iterator[tuple[int, ShownJob]]:
+def _follow(
+    visit: Visit, job: RedactedJob | None, next_id: Callable[[RedactedJob], str | None]
+) -> RedactedJob | None:
+    """Goes from job to job, and returns the last that is still kept."""
+    for _ in range(MAX_LEVELS):
+        following = None if job is None else visit.find(next_id(job))
+        if following is None:
+            break
+        job = following
+    return job
+
+
+def _walk_flow(visit: Visit, top: RedactedJob) -> Iterator[tuple[int, RedactedJob]]:
     """The job and all that it waits for, each once, with its depth."""
     stack, seen = [(0, top.id)], {top.id}
     while stack:
@@ -254,7 +278,9 @@ def schedules_page(visit: Visit) -> Values:
 
 
 def workers_page(visit: Visit) -> Values:
-    page, pager = visit.paged([] if visit.live is None else visit.live.workers.list())
+    page, pager = visit.paged(
+        [] if visit.running_manager is None else visit.running_manager.workers.list()
+    )
     rows = [(worker, [*filter(None, map(visit.find, worker.job_ids[:10]))]) for worker in page]
     return {"rows": rows, "pager": pager}
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from hashlib import sha256
 from importlib.resources import files
+from math import ceil
 from typing import Any
 from urllib.parse import urlencode
 
@@ -28,6 +29,10 @@ def _allowed_by_hash(text: str) -> str:
 
 
 STYLE, SCRIPT, ICON = map(_read_asset, ("style.css", "script.js", "icon.svg"))
+
+CHART_MINUTES, CHART_HEIGHT = 60, 100
+LEAST_FAILED_HEIGHT = 3
+"""So that one failure among thousands of jobs can be seen."""
 
 HEADERS = {
     "content-type": "text/html; charset=utf-8",
@@ -55,20 +60,22 @@ def relative_time(moment: datetime, now: datetime) -> str:
 
 
 def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tuple[str, str, int]:
-    """Stacked bars, one for each `step` minutes, in a box of 60 by 100. Returns the SVG paths of
-    completed and of failed jobs, and the count of the highest bar."""
+    """Stacked bars, one for each `step` minutes, in a box of `CHART_MINUTES` by `CHART_HEIGHT`.
+    Returns the SVG paths of completed and of failed jobs, and the count of the highest bar."""
     if not any(completed) and not any(failed):
         return "", "", 0
-    lower, upper = ([sum(c[i : i + step]) for i in range(0, 60, step)] for c in (completed, failed))
+    starts = range(0, CHART_MINUTES, step)
+    lower, upper = ([sum(counts[x : x + step]) for x in starts] for counts in (completed, failed))
     top = max(map(int.__add__, lower, upper))
+    room = CHART_HEIGHT - LEAST_FAILED_HEIGHT
     good = bad = ""
-    for x, below, above in zip(range(0, 60, step), lower, upper, strict=True):
-        # rounded up, so that one failure among thousands can be seen
-        height = -below * 97 // top
+    for x, below, above in zip(starts, lower, upper, strict=True):
+        height = ceil(below * room / top)
         if below:
-            good += f"M{x} 100v{height}"
+            good += f"M{x} {CHART_HEIGHT}v-{height}"
         if above:
-            bad += f"M{x} {100 + height}v{min(-3, -above * 97 // top)}"
+            failed_height = max(LEAST_FAILED_HEIGHT, ceil(above * room / top))
+            bad += f"M{x} {CHART_HEIGHT - height}v-{failed_height}"
     return good, bad, top
 
 

@@ -91,8 +91,101 @@ def test_hidden_values_are_not_shown_and_not_found(h):
         assert job.id in open_web.get(f"?page=jobs&{search}").text
 
 
-def test_long_values_are_cut(h):
-    text = "<" * (10 * 2**20 - 2)
+@pytest.mark.parametrize(
+    ("secret", "quote"),
+    [
+        ("SECRET" * 200, str),
+        ("SECRET" * 4_000, str),
+        ("SECRET" * 100, lambda secret: secret * 20),
+        ("SECRET-0123456789", lambda secret: "x" * 940 + secret + "x" * 100),
+        ("\n".join(f"SECRET-{n}" for n in range(50)), str),
+        ("SECRET-ä".encode(), bytes.decode),
+        (b"SECRET-\xff'", repr),
+    ],
+    ids=["long", "very long", "repeated", "at the cut", "lines", "decoded bytes", "bytes"],
+)
+def test_cut_secrets_and_bytes_are_hidden(h, secret, quote):
+    error = ValueError(quote(secret))
+    error.__cause__ = OSError(quote(secret))
+    fail(h.manager, error, {"token": secret}, log=quote(secret))
+    everything = crawl(client(h.manager, hide={"token"}))
+    assert ("SECRET" in everything, "ValueError: " in everything) == (False, True)
+
+
+def test_a_parent_does_not_quote_the_secrets_of_its_child(h):
+    child = FlowNode("c", "pay", {"iban": "SECRET"}, attempts=1)
+    FlowProducer(h.manager).add(FlowNode("p", "order", children=[child]))
+    h.manager.fail(h.manager.pull("c"), ValueError("SECRET failed: again"))
+    web = client(h.manager, hide={"iban"})
+    assert "SECRET" not in crawl(web)
+    assert "No job was found" in web.get("?page=jobs&text=secret").text
+    assert "SECRET" in client(h.manager).get("?page=jobs&queue=p").text
+
+
+def test_errors_and_logs_are_withheld_if_the_data_cannot_be_decoded():
+    class Unreadable(JsonSerializer):
+        def loads(self, data):
+            raise ValueError(data)
+
+    with QueueManager(config=ManagerConfig(serializer=Unreadable())) as manager:
+        fail(manager, ValueError("SECRET"), {"iban": "SECRET"}, log="SECRET")
+        everything = crawl(client(manager, hide={"iban"}))
+    assert ("SECRET" in everything, "--serializer" in everything) == (False, True)
+
+
+@pytest.mark.parametrize(("size", "job_page_reads_it"), [(2**16, True), (2**20, False)])
+def test_large_data_is_not_read_and_its_error_is_withheld(h, size, job_page_reads_it):
+    job = fail(h.manager, "bad SECRET", {"iban": "SECRET", "scan": "x" * size})
+    web, address = client(h.manager, hide={"iban"}), f"?page=job&id={job.id}"
+    assert "SECRET" not in crawl(web)
+    for page in ("jobs", "dead-letters"):
+        assert "(withheld: its data has" in web.get(f"?page={page}").text
+    assert ("bad (hidden)" in web.get(address).text) is job_page_reads_it
+    without_hide = client(h.manager).get(address).text
+    assert ("bad SECRET" in without_hide, "xxx" in without_hide) == (True, job_page_reads_it)
+
+
+@pytest.mark.parametrize("hide", [(), {"iban"}])
+def test_a_search_finds_text_of_the_preview(h, hide):
+    job = h.manager.push("q", {"a": 1, "city": "Köln", "path": 'a"b'})
+    web = client(h.manager, hide=hide)
+    preview = html.unescape(re.search('<code class="cut">(.+?)<', web.get("?page=jobs").text)[1])
+    for text in (preview, '"a":1', 'a"b', "KÖLN"):
+        assert job.id in web.get(query_string={"page": "jobs", "text": text}).text, text
+
+
+def test_a_large_flow_has_pages_and_names_the_job_that_failed(h):
+    children = [*(FlowNode("q", "fine") for _ in range(200)), FlowNode("c", "bad", attempts=1)]
+    FlowProducer(h.manager).add(FlowNode("p", "order", children=children))
+    job, web = h.manager.pull("c"), client(h.manager)
+    h.manager.fail(job, "no")
+    assert ">bad<" in web.get(f"?page=flows&id={job.id}").text
+    for address in ("?page=dead-letters", f"?page=job&id={job.parent_id}"):
+        (flow,) = addresses(web.get(address).text, "href", "See the flow")
+        assert re.search(rf"because of .*{job.id}.*\s+Retry that first", web.get(flow).text)
+    (second,) = addresses(web.get("?page=flows").text, "href", "Next")
+    FlowProducer(h.manager).chain([FlowNode("q", "a"), FlowNode("q", "b")])
+    assert re.findall("level 2.*?<bdi>(.*?)<", web.get(second).text) == ["fine", "bad"]
+
+
+def test_a_large_queue_gets_the_share_that_small_ones_leave(h):
+    oldest = h.manager.push("big", name="oldest")
+    h.manager.push_batch("big", [JobSpec("n")] * 600)
+    for n in range(30):
+        h.manager.push(f"q{n}")
+    assert oldest.id in client(h.manager).get("?page=jobs&name=oldest").text
+    h.manager.push_batch("big", [JobSpec("n")] * 9_400)
+    assert "the newest 10,000 of 10,031" in client(h.manager).get("?page=jobs").text
+
+
+def test_a_function_that_returns_no_manager_is_reported():
+    reply = client(lambda: None).get()
+    assert (reply.status_code, "returned None, not a manager" in reply.text) == (503, True)
+
+
+@pytest.mark.parametrize("size", [2**20, 10 * 2**20])
+def test_long_values_are_cut(h, size):
+    text = "<" * (size - 2)
     job = fail(h.manager, text, text, log=text)
     for address in ("?page=jobs", "?page=dead-letters", f"?page=job&id={job.id}"):
         assert 1_000 < len(client(h.manager).get(address).text) < 250_000

@@ -1,7 +1,7 @@
 // Polling and the choice of a theme. Everything else works without this script.
 "use strict";
 const root = document.documentElement;
-const live = document.getElementById("live");
+const pollSwitch = document.getElementById("live");
 const CONTROLS = "a, button, input, select";
 
 // A page must not change under somebody who types, selects text or presses a button.
@@ -22,7 +22,7 @@ function replace(old, fresh) {
 }
 
 async function poll() {
-  if (live.checked && !document.hidden && !isBusy()) {
+  if (pollSwitch.checked && !document.hidden && !isBusy()) {
     try {
       const reply = await fetch(location.href, { redirect: "error", signal: AbortSignal.timeout(30000) });
       if (!reply.ok) throw new Error(`status ${reply.status}`);
@@ -44,7 +44,7 @@ history.replaceState(null, "", address);
 
 for (const control of document.querySelectorAll(".foot [hidden]")) control.hidden = false;
 document.addEventListener("input", (event) => event.target.form?.setAttribute("data-edited", ""));
-if (live) setTimeout(poll, 5000);
+if (pollSwitch) setTimeout(poll, 5000);
 
 document.getElementById("theme").addEventListener("click", () => {
   const isDark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
