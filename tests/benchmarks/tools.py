@@ -1,11 +1,13 @@
-"""What the layers above the queue cost: a task's `delay`, the command, and dashboard pages."""
+"""What the layers above the queue cost: a task's `delay`, `joining`, the command, the dashboard."""
 
 from __future__ import annotations
 
+import sqlite3
 import statistics
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from time import perf_counter
 
@@ -42,6 +44,21 @@ def adding(by_task: bool) -> float:
         )
         queue.drain()
     return took
+
+
+def after_commit() -> dict[str, float]:
+    """Milliseconds from the end of the application's commit until a pull has the job."""
+    found = []
+    with (
+        new_file() as path,
+        QueueManager(path) as manager,
+        closing(sqlite3.connect(f"{path}.shop")) as shop,
+    ):
+        for _ in range(100):
+            with shop, manager.joining(shop):
+                manager.push("q", PAYLOAD)
+            found.append(median_ms(lambda: manager.ack(manager.pull("q", timeout=30)), 1))
+    return {"median": statistics.median(found), "slow": sorted(found)[98]}
 
 
 def status() -> dict[str, float]:
@@ -87,10 +104,13 @@ def measure(settings: Settings) -> list[Row]:
     thing = Thing("delay", partial(adding, True), partial(adding, False))
     delay = interleave([thing], settings, "tasks")["delay"].cost()
     command, page = each_round("command", settings, status), pages(settings)
+    commit = each_round("joining", settings, after_commit)
     # a page has the interpreter for as long as it takes, and a busy worker does not
     share = [100 * max(times) / POLL_MS for times in zip(*page.values(), strict=True)]
     return [
         Row("a task's delay", "x Queue.add", delay, floor=3),
+        Row("from a commit into the queue, median", "ms", commit["median"], floor=50),
+        Row("from a commit into the queue, 99 in 100", "ms", commit["slow"], floor=50),
         Row("import bunqueue_py", "ms", command["import"], aim=150),
         Row("bunqueue-py status", "ms", command["status"], floor=300),
         Row("dashboard, page of 200 queues", "ms", page["queues"], floor=20),
