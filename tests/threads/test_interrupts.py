@@ -91,8 +91,8 @@ def test_an_exception_at_any_line_of_a_call_loses_no_job(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
     caplog.set_level(100)
-    # in the short form each of the two has an eighth of the lines, and not the same
-    step = slow_rounds(32 if name in OF_FLOWS else 8, 1)
+    # in the short form each of the two has a sixteenth of the lines, and not the same
+    step = slow_rounds(48 if name in OF_FLOWS else 16, 1)
     sweep(name, error, step, first=1 if step == 1 or error is KeyboardInterrupt else 5)
 
 

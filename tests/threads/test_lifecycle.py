@@ -337,9 +337,8 @@ def test_managers_and_workers_that_come_and_go_leave_no_threads_or_descriptors()
 
 
 @pytest.mark.slow
-def test_a_thousand_managers_and_workers_leave_no_threads_or_descriptors() -> None:
-    """The long form."""
-    use_and_close(1_000)
+def test_a_thousand_managers_and_workers_leave_no_threads_or_descriptors(slow_rounds) -> None:
+    use_and_close(slow_rounds(200, 1_000))
 
 
 def test_an_unreferenced_closed_manager_is_garbage_collected() -> None:

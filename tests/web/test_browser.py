@@ -33,12 +33,13 @@ def watched_page(browser, **options):
     return page, errors
 
 
-def test_every_page_fits_and_is_accessible(shop):
+def test_every_page_fits_and_is_accessible(shop, slow_rounds):
     from axe_playwright_python.sync_playwright import Axe
 
     manager, browser, urls = shop
     manager.push("w" * 256, "w" * 999, name="w" * 256).discard()
-    for width, scheme in LOOKS:
+    # the short form: wide and light, narrow and dark
+    for width, scheme in LOOKS[:: slow_rounds(3, 1)]:
         size = {"width": width, "height": 800}
         page, errors = watched_page(browser, viewport=size, color_scheme=scheme)
         page.clock.resume()  # the checker needs timers
