@@ -437,7 +437,8 @@ def _off_loop(
         # by name, since a subclass of the manager may override the method
         bound: Callable[[], _T] = partial(getattr(self._manager, call.__name__), *args, **options)
         # the connection of a transaction belongs to this thread
-        if engine.may_block and not self._manager._transaction():
+        joins = call.__name__.startswith("push") and self._manager._transaction()
+        if engine.may_block and not joins:
             return await engine.off_loop(bound)
         return bound()
 

@@ -46,7 +46,7 @@ from bunqueue_py.shard.queue_state import group_body, settings_body
 from bunqueue_py.shard.ready_queue import seq_of
 from bunqueue_py.state import State
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
-from bunqueue_py.stores.outboxes import OUTBOX_KIND, RECEIPT_KIND
+from bunqueue_py.stores.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
 from bunqueue_py.stores.results import LINES
 from bunqueue_py.stores.subscriptions import WEBHOOK_KIND
 
@@ -215,6 +215,8 @@ def _check_figures(state: State, rest: dict[tuple[str, str], Any]) -> None:
             assert rest.pop((MINUTES_KIND, minutes_name(queue_name, hour))) == text, "an hour"
         if tally is not None:
             rest.pop((MINUTES_KIND, minutes_name(queue_name, tally.hour)), None)
+    for row_id in state.outboxes.stored_aliases:
+        assert rest.pop((ALIAS_KIND, row_id)), "an alias"
     for database in state.outboxes.databases:
         assert rest.pop((OUTBOX_KIND, database)), "an outbox"
         for row_id in state.outboxes.receipts.get(database, ()):

@@ -541,6 +541,7 @@ class UncommittedJob(Job[R]):
     everything else it first looks whether it has come into the queue."""
 
     __slots__ = ("_duplicate",)
+    #: `None` while only the queue can tell
     _duplicate: bool | None
 
     @classmethod
@@ -586,7 +587,11 @@ class UncommittedJob(Job[R]):
 
 
 class _AfterCommit:
-    """Stands for the manager of an `UncommittedJob` until that is in the queue."""
+    """Stands for the manager of an `UncommittedJob` until that is in the queue.
+
+    In `self._manager.remove(self._id)`, Python looks the method up before it reads the argument. So
+    the call gets the id that the job has in the queue.
+    """
 
     def __init__(self, job: UncommittedJob[Any], manager: ManagerCalls) -> None:
         self._job, self.manager, self.decode = job, manager, manager.decode

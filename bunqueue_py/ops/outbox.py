@@ -20,7 +20,7 @@ from ..model.rows import DATA, QUEUE, JobRow, record_from
 from ..shard.shard import Shard
 from ..state import State
 from ..stores.dependencies import GONE
-from ..stores.outboxes import OUTBOX_KIND, RECEIPT_KIND
+from ..stores.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
 from .admit import admission_error, admit
 from .dependencies import dependency_status
 from .flows import FlowDraft, add_drafts
@@ -28,6 +28,7 @@ from .push import completed_on_file, ensure_queue, rename_dependencies
 from .sections import after_lock, changing, check_open, refuse_push
 
 FORMAT = 1
+MAX_ALIASES = 10_000
 
 
 def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -> str:
@@ -81,9 +82,9 @@ def register_outbox(state: State, database: str) -> str:
     return outboxes.name
 
 
-def watch_outbox(state: State, database: str) -> None:
-    """A transaction that is still open has written to that outbox."""
-    state.outboxes.watch(database)
+def watch_outbox(state: State, database: str, row_id: str) -> None:
+    """A transaction that is still open has written that row."""
+    state.outboxes.watch(database, row_id)
 
 
 def id_in_queue(state: State, job_id: str) -> str | None:
@@ -144,8 +145,16 @@ def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
 
 def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
     """Those rows are deleted for good."""
+    outboxes = state.outboxes
+    # the application may still know a duplicate only by the id in its row
+    for row_id in row_ids:
+        if outboxes.ids.get(row_id, row_id) != row_id:
+            _store(state, ALIAS_KIND, [row_id], outboxes.ids[row_id])
+            outboxes.stored_aliases.add(row_id)
+    while len(outboxes.stored_aliases) > MAX_ALIASES:
+        _store(state, ALIAS_KIND, [outboxes.stored_aliases.pop(0)], None)
     _store(state, RECEIPT_KIND, row_ids, None)
-    state.outboxes.receipts.get(database, set()).difference_update(row_ids)
+    outboxes.receipts.get(database, set()).difference_update(row_ids)
 
 
 def _store(state: State, kind: str, keys: Iterable[str], body: Any) -> None:

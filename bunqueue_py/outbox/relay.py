@@ -1,7 +1,8 @@
 """`Relay`: moves committed jobs from outboxes into the queue.
 
-SQLite does not tell of commits. So the relay watches a database from a write to its outbox until
-that transaction has ended and its rows are deleted. At other times it has no thread.
+SQLite does not tell of commits. So each write to an outbox is announced, and the relay reads the
+table until it sees that row. It deletes rows only when the writes have paused, since a second
+writer can make transactions of the application fail. With nothing left to do, it has no thread.
 """
 
 from __future__ import annotations
@@ -19,15 +20,19 @@ from ..ops.outbox import drop_receipts, take_row
 from ..state import State
 from ..storage.sqlite.storage import SqliteStorage
 from ..sync import LEAF, make_lock, spawn
-from .table import DatabaseLocked, Row, delete_rows, read_rows
+from .table import DatabaseLocked, Row, lock_and_delete, read_rows
 
 _log = logging.getLogger("bunqueue_py.storage")
 
 POLL_MS = 10
+PAUSE_MS = 1_000
+"""Rows are deleted after this time without a write, or when `MAX_RECEIPTS` have been taken."""
+MAX_RECEIPTS = 10_000
 RETRY_MS = 5_000
 """After this time, rows that were refused and databases that failed are tried again."""
 _PATIENCE_S = 2.0
 """How long a caller that needs the committed rows now waits for a locked database."""
+_UNKNOWN = "a row that was written before the start"
 
 
 @dataclass
@@ -35,31 +40,34 @@ class _Watch:
     """A database that may have rows to take or to delete."""
 
     database: str
-    readable_ms: int
-    #: when to begin again with the first row
-    retry_ms: int
-    #: counts the writes that were announced; when all have ended, only a retry is left to do
-    writes: int = 0
-    ended_writes: int = 0
+    #: The id of the row that was written last, and the last of these whose transaction has ended.
+    #: There is one writer at a time, so all earlier transactions have ended too.
+    written: str = _UNKNOWN
+    ended: str | None = None
+    #: rows up to this number have been read
     last_number: int = 0
-    #: why rows were refused, by their number
-    refused: dict[int, str] = field(default_factory=dict)
+    delete_ms: int = 0
+    retry_ms: int = 0
+    #: since when a read is due, and has not succeeded
+    unread_ms: int = 0
+    #: why rows were refused, by their id
+    refused: dict[str, str] = field(default_factory=dict)
     error: str | None = None
 
     @property
-    def is_busy(self) -> bool:
-        """Whether a transaction may be open, or rows are left to delete."""
-        return self.ended_writes < self.writes
+    def awaits_commit(self) -> bool:
+        """Whether new rows may appear at any moment."""
+        return self.ended != self.written
 
     def problem(self) -> str | None:
         """What keeps its jobs from the queue."""
-        reasons = list(self.refused.values())
+        refused = list(self.refused.items())
         if self.error is not None:
             return f"the outbox in {self.database!r} cannot be emptied: {self.error}"
-        if reasons:
+        if refused:
             return (
                 f"the outbox in {self.database!r} has rows that cannot be taken over "
-                f"({len(reasons):,}), such as {reasons[0]}"
+                f"({len(refused):,}), such as {refused[0][0]}: {refused[0][1]}"
             )
         return None
 
@@ -88,33 +96,45 @@ class Relay:
         """Takes what was committed while no manager was open."""
         self.take_at_start()
         for database in list(self._state.outboxes.databases):
-            self.watch(database)
+            self.watch(database, _UNKNOWN)
 
     def take_at_start(self) -> None:
         """The part of `start` that needs no thread, for an engine that is not open yet."""
         for database in list(self._state.outboxes.databases):
             with suppress(DatabaseLocked, StorageError):
-                self._take(_Watch(database, 0, 0), _PATIENCE_S / 10)
+                self._take(_Watch(database), _PATIENCE_S / 10)
 
-    def watch(self, database: str) -> None:
-        """Watches the database until no transaction that has written so far is open."""
+    def watch(self, database: str, row_id: str) -> None:
+        """A transaction that is still open has written that row."""
         now = self._state.now()
         with self._lock:
-            watch = self._watches.setdefault(database, _Watch(database, now, now + RETRY_MS))
-            if not watch.is_busy:
-                watch.readable_ms = now
+            if database not in self._watches:
+                self._watches[database] = _Watch(database, ended=_UNKNOWN, retry_ms=now + RETRY_MS)
+            watch = self._watches[database]
+            if not watch.awaits_commit:
+                watch.unread_ms = now
                 self._wake.set()
-            watch.writes += 1
+            watch.written, watch.ended = row_id, None
+            if len(self._receipts(watch)) < MAX_RECEIPTS:
+                watch.delete_ms = now + PAUSE_MS
             if self._threaded and not self._runs:
                 with suppress(RuntimeError):  # Python is ending: `close` takes the rows
                     self._thread = spawn("outbox", self._run)
                     self._runs = True
 
     def take_committed(self) -> None:
-        """Takes the rows that are committed now. Errors are left to `step`."""
+        """Takes the rows that are committed now. Raises `StorageError` for a database that stays
+        locked; of other errors `problems` will tell."""
         for watch in list(self._watches.values()):
-            with suppress(DatabaseLocked, StorageError):
-                self._take(watch, _PATIENCE_S)
+            try:
+                if watch.awaits_commit:
+                    with suppress(StorageError):
+                        self._take(watch, _PATIENCE_S)
+            except DatabaseLocked as error:
+                raise StorageError(
+                    f"jobs may wait in the outbox in {watch.database!r}, which is locked: this has "
+                    "to wait for the commit of the transaction that holds the lock"
+                ) from error
 
     def problems(self) -> list[str]:
         """Sentences for `health()`."""
@@ -129,8 +149,9 @@ class Relay:
             self._thread.join(timeout)
             if self._thread.is_alive():
                 return False
-        if timeout != 0:
-            self.step()
+        for watch in list(self._watches.values()) if timeout != 0 else ():
+            watch.delete_ms = 0
+            self._look_at(watch)
         return True
 
     def _run(self) -> None:
@@ -140,65 +161,68 @@ class Relay:
                 if not self._runs:
                     return
                 self._wake.clear()
-                is_busy = any(watch.is_busy for watch in self._watches.values())
-            self._wake.wait((POLL_MS if is_busy else RETRY_MS) / 1000)
+                now = self._state.now()
+                wait_ms = min(
+                    0 if watch.awaits_commit else watch.delete_ms - now
+                    for watch in self._watches.values()
+                )
+            self._wake.wait(max(POLL_MS, wait_ms) / 1000)
             self.step()
 
     def step(self) -> int:
-        """Looks once at each database that is watched. Returns how many jobs came in."""
+        """Does what is due for each database. Returns how many jobs came in."""
         if not self._watches:
             return 0
         return sum(self._look_at(watch) for watch in list(self._watches.values()))
 
     def _look_at(self, watch: _Watch) -> int:
-        now, had_problem, taken = self._state.now(), watch.problem(), 0
-        again = now >= watch.retry_ms
-        if again:
-            watch.retry_ms = now + RETRY_MS
-        elif not watch.is_busy:
+        now, written, had_problem = self._state.now(), watch.written, watch.problem()
+        if not watch.awaits_commit and now < watch.delete_ms:
             return 0
-        writes = watch.writes
+        taken, is_empty = 0, False
         try:
-            taken = self._take(watch, 0, again=again)
-            watch.readable_ms = now
-            if self._delete_taken(watch) <= watch.last_number:
-                watch.ended_writes = writes
-            else:
-                self.watch(watch.database)
-            watch.error = None
+            taken += self._take(watch, 0, anew=bool(watch.refused) and now >= watch.retry_ms)
+            watch.unread_ms = now
+            if now >= watch.delete_ms:
+                watch.delete_ms = now + (RETRY_MS if watch.refused else PAUSE_MS)
+                self._delete_taken(watch)
+                # we had the write lock, so a row that is not there now was rolled back
+                taken += self._take(watch, 0, anew=True)
+                watch.ended, watch.error = written, None
+                is_empty = not (watch.refused or self._receipts(watch))
         except DatabaseLocked as error:
-            self.watch(watch.database)
-            watch.error = str(error) if now - watch.readable_ms >= RETRY_MS else None
+            watch.error = str(error) if now - watch.unread_ms > RETRY_MS else None
         except Exception as error:
-            watch.ended_writes, watch.error = writes, str(error)
-            if not os.path.exists(watch.database):
-                # a deleted database has no jobs for us; each start looks whether it is back
-                watch.error, watch.refused = None, {}
-        problem = watch.problem()
-        if problem and not had_problem:
-            log(_log, logging.WARNING, "%s", problem)
+            watch.ended, watch.delete_ms = written, now + RETRY_MS
+            # a deleted database has no jobs for us; each start looks whether it is back
+            is_empty = not os.path.exists(watch.database)
+            watch.error = None if is_empty else str(error)
+        if not had_problem and watch.problem():
+            log(_log, logging.WARNING, "%s", watch.problem())
         with self._lock:
-            if not problem and not watch.is_busy:
-                self._watches.pop(watch.database, None)
+            if is_empty and not watch.awaits_commit and self._watches.get(watch.database) is watch:
+                del self._watches[watch.database]
         return taken
 
-    def _take(self, watch: _Watch, patience_s: float, *, again: bool = False) -> int:
-        """Takes the new rows, or `again` all. Returns how many jobs came in."""
+    def _take(self, watch: _Watch, patience_s: float, *, anew: bool = False) -> int:
+        """Takes the new rows, or tries all `anew`. Returns how many jobs came in."""
         taken = 0
         with self._taking:
-            after, refused = (0, {}) if again else (watch.last_number, watch.refused)
-            while rows := read_rows(watch.database, after, patience_s):
+            refused = {} if anew else watch.refused
+            if anew:
+                watch.last_number, watch.retry_ms = 0, self._state.now() + RETRY_MS
+            while rows := read_rows(watch.database, watch.last_number, patience_s):
                 for row in rows:
                     try:
                         taken += self._take_row(watch.database, row)
                     except (StorageError, ManagerClosedError):
                         raise
                     except Exception as error:
-                        refused[row.number] = f"{row.id}: {error}"
-                after = rows[-1].number
-                if not again:
-                    watch.last_number = after
-            watch.last_number, watch.refused = after, refused
+                        refused[row.id] = str(error)
+                    watch.last_number = row.number
+                    if row.id == watch.written:
+                        watch.ended = row.id
+            watch.refused = refused
         return taken
 
     def _take_row(self, database: str, row: Row) -> int:
@@ -208,14 +232,15 @@ class Relay:
             raise BunqueueError(f"it is for the queue in {row.target!r}, and there is no such file")
         return 0
 
-    def _delete_taken(self, watch: _Watch) -> int:
-        """Returns the highest number of the rows that are left."""
+    def _receipts(self, watch: _Watch) -> set[str]:
+        return self._state.outboxes.receipts.get(watch.database, set())
+
+    def _delete_taken(self, watch: _Watch) -> None:
         state = self._state
         with self._taking:
-            row_ids = set(state.outboxes.receipts.get(watch.database, ()))
+            row_ids = set(self._receipts(watch))
         if row_ids and state.storage is not None:
             state.storage.flush(RETRY_MS)
-        highest = delete_rows(watch.database, row_ids)
+        lock_and_delete(watch.database, row_ids)
         with self._taking:
             drop_receipts(state, watch.database, row_ids)
-        return highest

@@ -7,20 +7,27 @@ import os
 import sqlite3
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import closing, contextmanager, nullcontext
 from typing import Any, NamedTuple
 
 from ..errors import StorageError, ValidationError
 from ..storage.sqlite.connection import BUSY, code_of, open_connection
 
-CREATE = """CREATE TABLE bunqueue_outbox (
-    number INTEGER PRIMARY KEY AUTOINCREMENT,
+# Without a rowid, an add leaves the application's last_insert_rowid() as it is.
+_CREATE = """CREATE TABLE IF NOT EXISTS bunqueue_outbox (
+    number INTEGER PRIMARY KEY,
     id TEXT NOT NULL UNIQUE,
     target TEXT NOT NULL,
     body TEXT NOT NULL
+) WITHOUT ROWID"""
+# The time in microseconds keeps the numbers rising after the table was emptied.
+_INSERT = """INSERT INTO bunqueue_outbox (number, id, target, body) VALUES (
+    max(
+        coalesce((SELECT max(number) FROM bunqueue_outbox), 0) + 1,
+        CAST(julianday('now') * 86400e6 AS INTEGER)
+    ), ?, ?, ?
 )"""
-_INSERT = "INSERT INTO bunqueue_outbox (id, target, body) VALUES (?, ?, ?)"
 _PAGE_BYTES = 2**20
 
 
@@ -53,27 +60,46 @@ def database_of(given: Any) -> str:
     return os.path.realpath(os.fsdecode(path))
 
 
+def begin_for_sqlalchemy(given: Any) -> None:
+    """SQLAlchemy leaves BEGIN to the driver, which sends none before a SAVEPOINT. The end of a
+    `begin_nested()` would then commit its jobs, whatever becomes of the outer transaction."""
+    if hasattr(given, "begin_nested"):
+        with _cursor_of(given) as cursor:
+            _begin(cursor)
+
+
+def _begin(cursor: sqlite3.Cursor) -> None:
+    if not cursor.connection.in_transaction:
+        cursor.execute("BEGIN IMMEDIATE")
+
+
 def insert_rows(given: Any, rows: Sequence[tuple[str, str, str]]) -> None:
     """Writes all rows of (id, target, body) or none, in the connection's transaction."""
     with _cursor_of(given) as cursor:
-        if not cursor.connection.in_transaction:
-            cursor.execute("BEGIN IMMEDIATE")  # sqlite3 begins before an INSERT, not a SAVEPOINT
-        cursor.execute("SAVEPOINT bunqueue_outbox")
-        try:
-            # No look for the table first: a transaction that has read does not wait for the lock.
+        _begin(cursor)
+        # no savepoint can begin while the application reads from an UPDATE ... RETURNING
+        with _savepoint(cursor) if len(rows) > 1 else nullcontext():
+            # no look for the table first: a transaction that has read does not wait for the lock
             try:
                 cursor.executemany(_INSERT, rows)
             except sqlite3.OperationalError as error:
                 if not str(error).startswith("no such table"):
                     raise
-                cursor.execute(CREATE.replace("TABLE", "TABLE IF NOT EXISTS"))
+                cursor.execute(_CREATE)
                 cursor.executemany(_INSERT, rows)
-        except BaseException:
-            if cursor.connection.in_transaction:  # a full disk may have ended it
-                cursor.execute("ROLLBACK TO bunqueue_outbox")
-                cursor.execute("RELEASE bunqueue_outbox")
-            raise
-        cursor.execute("RELEASE bunqueue_outbox")
+
+
+@contextmanager
+def _savepoint(cursor: sqlite3.Cursor) -> Iterator[None]:
+    cursor.execute("SAVEPOINT bunqueue_outbox")
+    try:
+        yield
+    except BaseException:
+        if cursor.connection.in_transaction:  # a full disk may have ended it
+            cursor.execute("ROLLBACK TO bunqueue_outbox")
+            cursor.execute("RELEASE bunqueue_outbox")
+        raise
+    cursor.execute("RELEASE bunqueue_outbox")
 
 
 @contextmanager
@@ -165,18 +191,14 @@ def read_rows(database: str, after: int, patience_s: float) -> list[Row]:
     return rows
 
 
-def delete_rows(database: str, row_ids: Iterable[str]) -> int:
-    """Deletes those rows, and returns the highest number that is left. Takes the write lock even
-    for no rows: getting it shows that every transaction that had written before has ended."""
+def lock_and_delete(database: str, row_ids: Collection[str]) -> None:
+    """Deletes those rows. Takes the write lock even for none: getting it shows that every
+    transaction that had written before has ended."""
     with _connect(database, 0) as connection:
         # a row that came back after a power cut would have no receipt any more
         connection.execute("PRAGMA synchronous = EXTRA")
         connection.execute("PRAGMA fullfsync = ON")
         connection.execute("BEGIN IMMEDIATE")
-        if not _has_table(connection):
-            return 0
-        connection.executemany("DELETE FROM bunqueue_outbox WHERE id = ?", zip(row_ids))
-        [(highest,)] = connection.execute("SELECT max(number) FROM bunqueue_outbox")
-        if connection.total_changes:
+        if row_ids and _has_table(connection):
+            connection.executemany("DELETE FROM bunqueue_outbox WHERE id = ?", zip(row_ids))
             connection.execute("COMMIT")
-        return int(highest or 0)

@@ -24,7 +24,7 @@ from ..ops.outbox import describe_jobs, register_outbox, watch_outbox
 from ..ops.push import draft, draft_batch, link_dependencies
 from ..state import State, build_state
 from ..types import JobState
-from .table import database_of, insert_rows
+from .table import begin_for_sqlalchemy, database_of, insert_rows
 
 _Drafted = tuple[JobRow, PerJobOptions]
 
@@ -48,6 +48,7 @@ class OutboxTransaction:
         self._state = drafting
         self._database = database_of(connection)
         self._target = manager._do(register_outbox, self._database)
+        begin_for_sqlalchemy(connection)
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
         record, own = draft(self._state, None, name, data, options)
@@ -91,11 +92,13 @@ class OutboxTransaction:
     def _write(self, units: Sequence[Sequence[_Drafted]], *, flow: bool) -> None:
         """Writes a row for each unit, with the id of its last job."""
         self._manager.backend.check_open()
+        if not units:
+            return
         rows = [(jobs[-1][0][ID], self._target, describe_jobs(jobs, flow=flow)) for jobs in units]
         insert_rows(self._connection, rows)
         # the rows are written: if nobody hears of them now, the next owner finds them
         with suppress(StorageError, ManagerClosedError):
-            self._manager._do(watch_outbox, self._database)
+            self._manager._do(watch_outbox, self._database, rows[-1][0])
 
     def _job_of(self, row: JobRow, *, flow: bool = False) -> Job:
         job = UncommittedJob.written(self._manager, row, in_flow=flow)

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 
+from sortedcontainers import SortedSet
+
+ALIAS_KIND = "alias"
 OUTBOX_KIND = "outbox"
 RECEIPT_KIND = "receipt"
 _REMEMBERED = 100_000
@@ -17,8 +20,8 @@ class Outboxes:
     def __init__(self) -> None:
         #: what rows for this engine have in the column `target`
         self.name = ""
-        #: has the relay watch that database until its current transaction has ended
-        self.watch: Callable[[str], None] = lambda database: None
+        #: tells the relay of a row that is not committed yet
+        self.watch: Callable[[str, str], None] = lambda database, row_id: None
         #: has the relay take the committed rows now, on the caller's thread
         self.take_committed: Callable[[], object] = lambda: None
         self.databases: set[str] = set()
@@ -26,6 +29,8 @@ class Outboxes:
         self.receipts: dict[str, set[str]] = {}
         #: for the latest jobs, the id in the queue by the id in the row; those of duplicates differ
         self.ids: OrderedDict[str, str] = OrderedDict()
+        #: the duplicates among them that the storage has, oldest first
+        self.stored_aliases: SortedSet[str] = SortedSet()
 
     def add_receipt(self, row_id: str, database: str, job_id: str) -> None:
         """Notes that the row was taken, and which job it has become."""

@@ -73,7 +73,7 @@ def rows(shop):
 
 
 @pytest.mark.parametrize("journal", ["delete", "wal"])
-def test_a_job_comes_with_the_commit_and_its_row_goes(manager, shop, journal):
+def test_a_job_comes_with_the_commit_and_its_row_goes(manager, shop, journal, clock):
     shop.execute(f"PRAGMA journal_mode = {journal}").fetchall()
     with shop:
         shop.execute("INSERT INTO orders VALUES (17)")
@@ -84,6 +84,8 @@ def test_a_job_comes_with_the_commit_and_its_row_goes(manager, shop, journal):
         assert arrived(manager) == []
     assert arrived(manager) == [17]
     assert manager.get_state(job_id) == "active"
+    clock.advance(seconds=1)
+    manager.run_pending()
     assert rows(shop) == 0
 
 
@@ -262,12 +264,15 @@ def test_health_tells_of_rows_that_are_refused_until_they_fit(manager, shop, clo
     assert manager.health().ok
 
 
-def test_health_tells_of_a_database_that_stays_locked(manager, shop, clock):
+def test_health_tells_of_a_database_that_stays_locked(manager, shop, clock, monkeypatch):
     with shop, manager.joining(shop):
         manager.push("q", 1)
     shop.execute("BEGIN EXCLUSIVE")
-    clock.advance(seconds=5)
+    clock.advance(seconds=6)
     assert arrived(manager) == []
+    monkeypatch.setattr("bunqueue_py.outbox.relay._PATIENCE_S", 0)
+    with pytest.raises(StorageError, match="locked"):
+        manager.flush()
     assert "locked" in manager.health().problems[0]
     shop.rollback()
     assert arrived(manager) == [1]
@@ -290,6 +295,35 @@ def test_the_next_start_takes_new_rows_and_none_twice(open_manager, shop):
     assert rows(shop) == 0
 
 
+def test_the_id_of_a_duplicate_is_known_after_a_restart(open_manager, shop):
+    with open_manager() as manager:
+        first = manager.push("q", custom_id="c")
+        with shop, manager.joining(shop):
+            second = manager.push("q", custom_id="c")
+    with open_manager() as manager:
+        assert manager.push("q", depends_on=[second]).depends_on == (first.id,)
+        check(manager)
+
+
+def test_the_application_can_go_on_reading_and_keeps_its_last_rowid(manager, shop):
+    shop.execute("PRAGMA journal_mode = wal").fetchall()
+    with shop:
+        shop.executemany("INSERT INTO orders (rowid) VALUES (?)", zip(range(70, 75)))
+    for (order,) in shop.execute("SELECT rowid FROM orders"):
+        with shop, manager.joining(shop):
+            manager.push("q", order)
+        assert arrived(manager) == [order]
+    assert shop.execute("SELECT last_insert_rowid()").fetchall() == [(74,)]
+
+
+@pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 35), reason="needs RETURNING")
+def test_jobs_can_be_added_while_a_statement_returns_rows(manager, shop):
+    with shop, manager.joining(shop):
+        for (order,) in shop.execute("INSERT INTO orders VALUES (1), (2), (3) RETURNING id"):
+            manager.push("q", order)
+    assert sorted(arrived(manager)) == [1, 2, 3]
+
+
 def test_two_queues_use_one_table_that_a_migration_has_made(open_manager, shop):
     page = (Path(__file__).parents[2] / "docs" / "transactions.md").read_text()
     shop.execute(re.search(r"```sql\n(.*?)```", page, re.DOTALL)[1])
@@ -297,7 +331,8 @@ def test_two_queues_use_one_table_that_a_migration_has_made(open_manager, shop):
         with shop, a.joining(shop), b.joining(shop):
             a.push("q", "a")
             b.push("q", "b")
-        assert (arrived(a), arrived(b), rows(shop)) == (["a"], ["b"], 0)
+        assert (arrived(a), arrived(b)) == (["a"], ["b"])
+    assert rows(shop) == 0
 
 
 def test_health_tells_of_rows_for_a_file_that_was_moved(open_manager, shop, tmp_path):
@@ -378,6 +413,10 @@ def test_sqlalchemy(manager, shop, tmp_path, kind):
             with given.begin_nested():
                 manager.push("q", 3)
             assert arrived(manager) == []
+        with suppress(Undo), given.begin(), manager.joining(given):
+            with given.begin_nested():
+                manager.push("q", "the first write")
+            raise Undo
         with manager.joining(given):
             manager.push("q", 4)
             given.rollback()

@@ -38,8 +38,7 @@ with shop:
         manager.push("q", "alone")
         child = FlowNode("q", "b", "child")
         FlowProducer(manager).add(FlowNode("q", "a", "parent", children=[child]))
-manager.run_pending()
-os._exit(0)
+manager.close()
 """
 
 WITH_DJANGO = """
