@@ -71,6 +71,7 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     "client": frozenset({"foundation", "model", "ops", "client-front", "default_manager"}),
     "tasks": BELOW_CLIENT | {"client"},
     "web": BELOW_CLIENT | {"client"},
+    "django": BELOW_CLIENT | {"client", "tasks"},
     "cli": BELOW_CLIENT | {"client", "tasks", "web"},
     "__main__": frozenset({"cli"}),
     "front door": BELOW_CLIENT | {"client", "tasks"},
@@ -86,6 +87,7 @@ EXTRAS: Mapping[str, str] = {
     "urllib3": "observe.http",
     "jinja2": "web.render",
     "cronsim": "model.cron",
+    "django": "django",  # the whole room: Django wants a file for an app, and for a command
 }
 
 # Where time and dice come from, and where a line may go round them if it says why, in the comment
@@ -213,7 +215,7 @@ def foreign_imports(source: Source) -> list[str]:
         top = imported.module.partition(".")[0]
         if top == PACKAGE or top in sys.stdlib_module_names or top in CORE:
             continue
-        if EXTRAS.get(top) == source.name:
+        if EXTRAS.get(top) in (source.name, source.room):
             continue
         where = f"only {EXTRAS[top]} may" if top in EXTRAS else "the core may not"
         complaints.append(f"{source.name or PACKAGE}:{imported.line}: imports {top}; {where}")
@@ -398,6 +400,7 @@ def test_a_third_party_import_in_the_wrong_place_is_found(importer: str, stateme
     [
         ("stores.results", "from cachetools import LRUCache\nimport sqlite3, zoneinfo"),
         ("testing.pytest_plugin", "import pytest"),
+        ("django.backend", "from django.db import connections"),
     ],
 )
 def test_a_third_party_import_in_its_place_is_accepted(importer: str, statement: str) -> None:

@@ -1,0 +1,205 @@
+# Django ships no types.
+# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
+"""`Backend`: adds the tasks of `django.tasks` as jobs, and runs them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+from django.tasks import Task, TaskContext, TaskResult
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued, task_finished, task_started
+from django.utils import timezone
+
+from ..client.job import Job
+from ..client.queue import Queue, check_defaults, merged_options
+from ..client.worker import Worker
+from ..default_manager import LazyManager
+from ..errors import ResultExpiredError, UnrecoverableError, ValidationError
+from ..manager import QueueManager
+from ..model.options import checked_queue_name
+from ..model.rows import CURRENT_JOB
+from ..tasks import TaskWorkers
+from .results import finished, import_task, result_of, through_json
+
+_OPTIONS = ("path", "share", "config", "manager", "job", "tasks", "worker")
+
+# Django knows no retries, so a task that was written for it may not be safe to repeat.
+_JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
+# A job that a killed process had fetched ahead would lose its only attempt.
+_WORKER_DEFAULTS = {"prefetch": 1}
+
+#: by file. Django makes a `Backend` for each thread and each asynchronous request
+_managers: dict[object, LazyManager] = {}
+
+
+class Backend(BaseTaskBackend):
+    """A backend for Django's setting `TASKS`. Its `OPTIONS`:
+
+    - `path`, `share`, `config`: the arguments of the `QueueManager`, which is opened at its first
+      use. Or `manager`: one that is open, such as that of a `Harness`.
+    - `job`: job options for all tasks. `tasks`: further ones, by the dotted path of a task.
+    - `worker`: options of `Worker`.
+    """
+
+    supports_async_task = supports_defer = supports_get_result = supports_priority = True
+
+    @property
+    def manager(self) -> QueueManager:
+        """The manager of the jobs. Opens it if this is its first use in the process."""
+        source = self._manager_source()
+        return source.get() if isinstance(source, LazyManager) else source
+
+    def _manager_source(self) -> LazyManager | QueueManager:
+        path, manager = self.options.get("path"), self.options.get("manager")
+        if path is None and isinstance(manager, QueueManager):
+            return manager
+        if path is None or manager is not None:
+            raise ImproperlyConfigured(
+                'bunqueue_py needs in OPTIONS either a "path", such as BASE_DIR / "jobs.db", '
+                'or a QueueManager as "manager"'
+            )
+        key = os.fspath(path) if isinstance(path, os.PathLike) else path
+        return _managers.get(key) or _managers.setdefault(
+            key, LazyManager(path, self.options.get("config"), self.options.get("share", True))
+        )
+
+    def _job_options(self, path: str | None) -> dict[str, Any]:
+        of_all = {**_JOB_DEFAULTS, **self.options.get("job", {})}
+        return merged_options(of_all, self.options.get("tasks", {}).get(path, {}))
+
+    def enqueue(self, task: Task, args: Sequence[Any], kwargs: dict[str, Any]) -> TaskResult:
+        """Adds a job that makes this call. Raises `InvalidTask`, `TypeError` or `ValueError` for
+        arguments that JSON cannot hold, and otherwise like `Queue.add`."""
+        self.validate_task(task)
+        path = task.module_path
+        import_task(path)  # refuses now what no worker would find
+        data = through_json({"args": args, "kwargs": kwargs})
+        own: dict[str, Any] = {"priority": int(task.priority)} if task.priority else {}
+        if (moment := task.run_after) is not None:
+            if timezone.is_naive(moment):  # Django allows it without USE_TZ
+                moment = timezone.make_aware(moment, timezone.get_default_timezone())
+            own["run_at"], data["run_after"] = moment, moment.isoformat()
+        options = merged_options(self._job_options(path), own)
+        job = self.manager.push(task.queue_name, data, name=path, **options)
+        result = result_of(job, self.alias)
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        """Returns the result that has this job id. Raises `TaskResultDoesNotExist`."""
+        try:
+            job = self.manager.get_job(str(result_id))
+            if job is not None:
+                return result_of(job, self.alias)
+        except (InvalidTask, ResultExpiredError, ValidationError) as error:
+            raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
+        raise TaskResultDoesNotExist(result_id)
+
+    def workers(self, *queues: str, **options: Any) -> TaskWorkers:
+        """Returns a worker for each of `QUEUES`, or for those named; not started yet. `options` are
+        those of `Worker`, and override the settings. Raises `ValidationError`."""
+        options = {**_WORKER_DEFAULTS, **self.options.get("worker", {}), **options}
+        if options.get("executor", "thread") != "thread" or options.get("batch"):
+            raise ValidationError(
+                "tasks of Django run on threads, without executor and batch: "
+                "for more cores, start `manage.py bunqueue` several times"
+            )
+        names = sorted(set(queues) or self.queues)
+        if not names:
+            raise ValidationError("QUEUES is empty, which allows any name: name the queues to run")
+        for name in names:
+            if self.queues and name not in self.queues:
+                raise ValidationError(f"queue {name!r} is not in QUEUES: {sorted(self.queues)}")
+        return TaskWorkers([_Runner(self, name, options).worker for name in names], lambda: None)
+
+    def check(self, **kwargs: Any) -> list[checks.Error]:
+        """Returns what is wrong with the settings, for `manage.py check`. Opens no file."""
+        problems = [
+            f"OPTIONS has {name!r}, which is none of {', '.join(_OPTIONS)}"
+            for name in self.options
+            if name not in _OPTIONS
+        ]
+        try:
+            self._manager_source()
+            for queue in self.queues:
+                checked_queue_name(queue)
+            check_defaults(self._job_options(None))
+            for path in self.options.get("tasks", {}):
+                import_task(path)
+                check_defaults(self._job_options(path))
+        except (ImproperlyConfigured, InvalidTask, TypeError, ValidationError) as error:
+            problems.append(str(error))
+        where = f"TASKS[{self.alias!r}]"
+        return [checks.Error(problem, obj=where, id="bunqueue.E001") for problem in problems]
+
+
+class _Runner:
+    """The worker of one queue, with its handler and the listeners that send `task_finished`."""
+
+    def __init__(self, backend: Backend, queue: str, options: dict[str, Any]) -> None:
+        self._alias, self._sender = backend.alias, type(backend)
+        self.worker = Worker(Queue(queue, backend.manager), self._run, **options)
+        # not in the handler, which cannot know whether its outcome will count
+        self.worker.on("completed", self._send_finished)
+        self.worker.on("failed", self._on_failed)
+
+    def _run(self, job: Job) -> Any:
+        CURRENT_JOB.set(job)  # for an `async def`, which runs in this context on another thread
+        with _like_a_request():
+            try:
+                result = result_of(job, self._alias, self.worker.name)
+            except InvalidTask as error:
+                raise UnrecoverableError(str(error)) from error
+            task_started.send_robust(self._sender, task_result=result)
+            context = [TaskContext(task_result=result)] if result.task.takes_context else []
+            # `call` brings the queries of an `async def` back to this thread and its connections
+            value = result.task.call(*context, *result.args, **result.kwargs)
+        try:
+            return through_json(value)
+        except (TypeError, ValueError, RecursionError) as error:
+            raise UnrecoverableError(f"the task has run, but returned no JSON: {error}") from error
+
+    def _on_failed(self, job: Job, error: BaseException, will_retry: bool) -> None:
+        if will_retry:
+            return
+        trace = error.__traceback__
+        try:
+            raise error  # receivers, Django's own too, look for it in `sys.exc_info()`
+        except BaseException:
+            self._send_finished(job, None, error.with_traceback(trace))
+
+    def _send_finished(self, job: Job, value: Any, error: BaseException | None = None) -> None:
+        try:
+            running = result_of(job, self._alias, self.worker.name)
+        except InvalidTask:
+            return  # it is no task, and its dead letter says so
+        with _like_a_request():
+            result = finished(running, job.now, value, error)
+            task_finished.send_robust(self._sender, task_result=result)
+
+
+@contextmanager
+def _like_a_request() -> Iterator[None]:
+    """Closes this thread's database connections before and after the block, if they are broken or
+    older than `CONN_MAX_AGE`."""
+    # under the Harness this is the test's thread, and closing would end a `TestCase`'s transaction
+    of_test = [each for each in connections.all(initialized_only=True) if each.in_atomic_block]
+
+    def close_old() -> None:
+        for connection in connections.all(initialized_only=True):
+            if connection not in of_test:
+                connection.close_if_unusable_or_obsolete()
+
+    close_old()
+    try:
+        yield
+    finally:
+        close_old()

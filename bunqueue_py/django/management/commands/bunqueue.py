@@ -1,0 +1,48 @@
+# Django ships no types.
+# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
+"""`manage.py bunqueue`: runs the workers."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+from functools import partial
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
+
+from ....errors import BunqueueError
+from ...backend import Backend
+
+RECEIVERS_S = 5
+"""How long the command waits at its end for a worker's last `task_finished`."""
+
+
+class Command(BaseCommand):
+    help = "Runs tasks until SIGTERM or Ctrl-C. A second signal does not wait for running tasks."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="a key of TASKS")
+        parser.add_argument("--queue", action="append", help="only this queue; may be repeated")
+        parser.add_argument("--concurrency", type=int, help="threads for each queue")
+
+    def handle(self, **given: Any) -> None:
+        alias = given["backend"]
+        if alias not in task_backends or not isinstance(task_backends[alias], Backend):
+            raise CommandError(f'TASKS[{alias!r}] needs the BACKEND "bunqueue_py.django.Backend"')
+        options = {} if given["concurrency"] is None else {"concurrency": given["concurrency"]}
+        try:
+            workers = task_backends[alias].workers(*given["queue"] or (), **options)
+        except (BunqueueError, TypeError) as error:
+            raise CommandError(str(error)) from error
+        if given["verbosity"]:
+            for worker in workers:
+                worker.on("ready", partial(self._say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
+        workers.run()
+        for worker in workers:
+            if not worker.unfinished:
+                worker.close(RECEIVERS_S)  # unlike `run`, this waits for the listeners
+
+    def _say(self, line: str) -> None:
+        self.stdout.write(line)
+        self.stdout.flush()

@@ -1,0 +1,120 @@
+# Django ships no types.
+# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
+"""A job in Django's terms: its `Task`, and its `TaskResult`."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import datetime
+from traceback import format_exception
+from typing import Any
+
+from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.base import TASK_MAX_PRIORITY, TASK_MIN_PRIORITY, TaskError
+from django.tasks.exceptions import InvalidTask
+from django.utils import timezone
+from django.utils.json import normalize_json
+from django.utils.module_loading import import_string
+
+from ..client.job import Job
+from ..model.failure import type_of_error
+from ..types import JobState
+
+_STATUS = {
+    JobState.ACTIVE: TaskResultStatus.RUNNING,
+    JobState.COMPLETED: TaskResultStatus.SUCCESSFUL,
+    JobState.FAILED: TaskResultStatus.FAILED,
+}
+
+
+def through_json(value: Any) -> Any:
+    """Returns the value as it comes back from JSON, which is what Django promises a task: tuples
+    are lists, and keys are text. Raises `TypeError` or `ValueError`."""
+    return json.loads(json.dumps(normalize_json(value), allow_nan=False))
+
+
+def import_task(path: str) -> Task:
+    """Returns the task at that path. Raises `InvalidTask`: a job can call nothing else."""
+    try:
+        found = import_string(path)
+    except ImportError as error:
+        raise InvalidTask(f"the task {path!r} cannot be imported: {error}") from error
+    if not isinstance(found, Task):
+        raise InvalidTask(f"{path!r} is no task: put @task above the function, as the topmost")
+    return found
+
+
+def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
+    """Returns the job as a result of that backend. `worker` has its current run; a job keeps only
+    the workers of failed runs. Raises `InvalidTask` if the job is no call of a task."""
+    data = {} if job.data is None else job.data
+    if not isinstance(data, dict) or not data.keys() <= {"args", "kwargs", "run_after"}:
+        raise InvalidTask(f'the data of job {job.id} must be {{"args": [...], "kwargs": {{...}}}}')
+    run_after = datetime.fromisoformat(data["run_after"]) if "run_after" in data else None
+    task = import_task(job.name).using(
+        # `change_priority` allows more than Django does
+        priority=max(TASK_MIN_PRIORITY, min(job.priority, TASK_MAX_PRIORITY)),
+        queue_name=job.queue,
+        run_after=_in_project_time(run_after),
+        backend=alias,
+    )
+    runs = [(run.started_at, run.worker or "") for run in job.failed_attempts if run.started_at]
+    forgotten = max(0, job.attempts_made - len(job.failed_attempts))
+    if job.started_at and job.state in (JobState.ACTIVE, JobState.COMPLETED):
+        runs.append((job.started_at, worker))
+    result = TaskResult(
+        task=task,
+        id=job.id,
+        status=_STATUS.get(job.state, TaskResultStatus.READY),
+        enqueued_at=_in_project_time(job.created_at),
+        started_at=_in_project_time(runs[0][0] if runs else None),
+        last_attempted_at=_in_project_time(runs[-1][0] if runs else None),
+        finished_at=_in_project_time(job.finished_at),
+        args=data.get("args", []),
+        kwargs=data.get("kwargs", {}),
+        backend=alias,
+        errors=_errors_of(job),
+        worker_ids=[""] * forgotten + [name for _, name in runs],  # Django counts attempts by it
+    )
+    return _with_value(result, job.return_value)
+
+
+def finished(
+    running: TaskResult, at: datetime, value: Any, error: BaseException | None
+) -> TaskResult:
+    """Returns the result after its last run, without reading the job, which may be deleted."""
+    status, errors = TaskResultStatus.SUCCESSFUL, running.errors
+    if error is not None:
+        status = TaskResultStatus.FAILED
+        errors = [*errors, _task_error(type_of_error(error), "".join(format_exception(error)))]
+    result = replace(running, status=status, errors=errors, finished_at=_in_project_time(at))
+    return _with_value(result, value)
+
+
+def _with_value(result: TaskResult, value: Any) -> TaskResult:
+    object.__setattr__(result, "_return_value", value)  # Django gives backends no other way
+    return result
+
+
+def _errors_of(job: Job) -> list[TaskError]:
+    errors = [_task_error(run.error_type, run.error) for run in job.failed_attempts]
+    if errors and job.stacktrace:
+        errors[-1] = replace(errors[-1], traceback="\n".join(job.stacktrace))
+    if not errors and job.error:  # it has failed without a run
+        errors.append(_task_error(None, job.error))
+    return errors
+
+
+def _task_error(error_type: str | None, traceback: str) -> TaskError:
+    path = error_type or "bunqueue_py.JobFailedError"  # a timeout or a lost run has no exception
+    return TaskError(
+        exception_class_path=path if "." in path else f"builtins.{path}", traceback=traceback
+    )
+
+
+def _in_project_time(moment: datetime | None) -> Any:
+    if moment is None or settings.USE_TZ:
+        return moment
+    return timezone.make_naive(moment, timezone.get_default_timezone())

@@ -1,0 +1,278 @@
+"""Tests of the backend, which `manage.py test` runs in the project of docs/with/django.md."""
+
+import asyncio
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+from asgiref.sync import sync_to_async
+from django.contrib.auth.models import User
+from django.core.management import CommandError, call_command
+from django.db import connections, transaction
+from django.tasks import default_task_backend as backend
+from django.tasks import task
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued, task_finished, task_started
+from django.test import TestCase, TransactionTestCase, override_settings
+from django.utils import timezone
+
+from bunqueue_py import Backoff, JobFailedError, ValidationError, current_job
+from bunqueue_py.testing import Harness
+
+seen = []
+
+
+@task
+def echo(*args, **kwargs):
+    seen.extend(args)
+    return args, kwargs
+
+
+@task(takes_context=True)
+def flaky(context, failures):
+    if context.attempt <= failures:
+        raise ConnectionError(f"run {context.attempt}")
+    return context.attempt
+
+
+@task
+def no_json():
+    return {1, 2}
+
+
+@task
+async def own_id():
+    return current_job().id
+
+
+@task
+def query(fail=False):
+    User.objects.count()
+    seen.append(connections["default"])
+    assert not fail
+
+
+@task
+async def async_query():
+    await sync_to_async(query.func)()
+
+
+@task
+def until_closing():
+    def slow_receiver(task_result, **rest):
+        threading.Event().wait(0.5)
+        print(f"finished with {task_result.return_value}")
+
+    task_finished.connect(slow_receiver, weak=False)
+    print("waiting for the end")
+    current_job().cancelled.wait()
+    return str(current_job().cancelled.reason)
+
+
+def plain():
+    seen.append("plain")
+
+
+def configured(queues=("default", "emails"), **options):
+    entry = {"BACKEND": "bunqueue_py.django.Backend", "QUEUES": queues, "OPTIONS": options}
+    return override_settings(TASKS={"default": entry})
+
+
+class OnTheHarness(TestCase):
+    def start(self, **options):
+        seen.clear()
+        harness = self.enterContext(Harness())
+        self.enterContext(configured(manager=harness.manager, **options))
+        self.enterContext(backend.workers(name="here"))
+        return harness
+
+    def listen(self, receiver, *signals):
+        for signal in signals:
+            signal.connect(receiver)
+            self.addCleanup(signal.disconnect, receiver)
+
+    def test_arguments_and_values_pass_through_json(self):
+        h = self.start()
+        result = echo.enqueue((1, 2), name={3: b"x"})
+        assert (result.status, result.attempts, result.started_at) == ("READY", 0, None)
+        h.run_until_idle()
+        result.refresh()
+        assert result.return_value == [[[1, 2]], {"name": {"3": "x"}}]
+        assert (result.attempts, result.errors) == (1, [])
+        assert result.enqueued_at == result.started_at == result.finished_at == h.now
+
+    def test_a_refused_call_adds_nothing(self):
+        h = self.start()
+        with pytest.raises(TypeError):
+            echo.enqueue(h.now)
+        with pytest.raises(InvalidTask, match="is no task"):
+            task(plain).enqueue()
+        assert h.added("default") == []
+
+    def test_priority_and_run_after(self):
+        h = self.start()
+        later = echo.using(run_after=h.now + timedelta(hours=1), queue_name="emails", priority=3)
+        assert echo.get_result(later.enqueue("later").id).task == later
+        echo.using(priority=-100).enqueue("low")
+        echo.using(priority=100).enqueue("high")
+        h.manager.change_priority(echo.enqueue("by hand").id, 1000)
+        h.advance(minutes=59)
+        assert seen == ["by hand", "high", "low"]
+        h.advance(minutes=1)
+        assert seen[-1] == "later"
+
+    def test_a_project_without_time_zones_has_local_times(self):
+        self.enterContext(override_settings(USE_TZ=False, TIME_ZONE="Asia/Tokyo"))
+        h = self.start()
+        moment = timezone.make_naive(h.now) + timedelta(hours=1)
+        result = echo.using(run_after=moment).enqueue()
+        h.advance(hours=1)
+        assert echo.get_result(result.id).finished_at == moment
+
+    def test_a_task_has_one_attempt(self):
+        h = self.start()
+        result = flaky.enqueue(1)
+        h.drain(raise_errors=False)
+        result.refresh()
+        assert (result.status, result.worker_ids) == ("FAILED", ["here"])
+        (error,) = result.errors
+        assert error.exception_class is ConnectionError
+        assert "in flaky" in error.traceback
+
+    def test_retries_are_counted_beyond_those_that_a_job_keeps(self):
+        backoff = Backoff.fixed(1, jitter=0)
+        h = self.start(job={"backoff": backoff}, tasks={flaky.module_path: {"attempts": 60}})
+        few, many = flaky.enqueue(2), flaky.enqueue(55)
+        h.run_until_idle()
+        few.refresh()
+        assert (few.status, few.attempts) == ("READY", 1)
+        h.drain()
+        few.refresh()
+        assert (few.return_value, few.attempts, len(few.errors)) == (3, 3, 2)
+        assert few.last_attempted_at - few.started_at == timedelta(seconds=2)
+        assert flaky.get_result(many.id).return_value == 56
+
+    def test_a_failure_without_a_run(self):
+        h = self.start(job={"ttl": 1})
+        h.queue("default").pause()
+        result = echo.enqueue()
+        h.advance(minutes=1)
+        result.refresh()
+        assert (result.status, result.attempts) == ("FAILED", 0)
+        assert [error.exception_class for error in result.errors] == [JobFailedError]
+
+    def test_a_value_that_is_no_json_does_not_repeat_the_work(self):
+        h = self.start(job={"attempts": 3})
+        result = no_json.enqueue()
+        h.drain(raise_errors=False)
+        h.assert_failed(result.id, "unrecoverable")
+
+    def test_a_job_that_is_no_task_is_a_dead_letter_and_has_no_result(self):
+        h = self.start()
+        jobs = h.queue("default").add_bulk(
+            [("django_cases.plain", None), ("gone.away", None), (echo.module_path, {"to": 1})]
+        )
+        h.drain(raise_errors=False)
+        assert seen == []
+        for job in jobs:
+            h.assert_failed(job, "unrecoverable")
+        for unknown in ("", "nothing", 7, *(job.id for job in jobs)):
+            with pytest.raises(TaskResultDoesNotExist):
+                backend.get_result(unknown)
+
+    def test_signals_also_for_jobs_that_are_deleted_at_once(self):
+        def note(task_result, **rest):
+            seen.append((task_result.status, task_result.attempts, len(task_result.errors)))
+            raised.append(sys.exc_info()[0])
+
+        h = self.start(job={"attempts": 2, "remove_on_complete": True, "remove_on_fail": True})
+        self.listen(note, task_enqueued, task_started, task_finished)
+        raised, before = [], [("READY", 0, 0), ("RUNNING", 1, 0), ("RUNNING", 2, 1)]
+        for failures in (1, 2):
+            flaky.enqueue(failures)
+            h.drain(raise_errors=False)
+        assert seen == [*before, ("SUCCESSFUL", 2, 1), *before, ("FAILED", 2, 2)]
+        assert raised[-1] is ConnectionError
+
+    def test_a_broken_receiver_does_not_fail_the_task(self):
+        h = self.start()
+        self.listen(lambda **given: 1 / 0, task_started, task_finished)
+        result = echo.enqueue()
+        with self.assertLogs("django.dispatch"):
+            h.drain()
+        h.assert_completed(result.id)
+        assert current_job() is None
+
+    def test_the_dashboard_is_for_staff(self):
+        self.start()
+        assert self.client.get("/admin/jobs/").status_code == 403
+        self.client.force_login(User.objects.create_user("ada", is_staff=True))
+        self.assertContains(self.client.get("/admin/jobs/"), "emails")
+
+    def test_bad_settings_are_named(self):
+        for options, words in [
+            ({"path": None}, 'either a "path"'),
+            ({"path": ":memory:"}, ":memory:"),
+            ({"jobs": {}}, "'jobs'"),
+            ({"queues": ["no blanks"]}, "no blanks"),
+            ({"job": {"retries": 3}}, "attempts"),
+            ({"tasks": {"shop.tasks.gone": {}}}, "cannot be imported"),
+            ({"tasks": {echo.module_path: {"attempts": 0}}}, "attempts"),
+        ]:
+            with self.subTest(words), configured(**{"path": "jobs.db", **options}):
+                (problem,) = backend.check()
+                assert words in problem.msg
+
+    def test_wrong_use_of_the_command(self):
+        h = self.start()
+        for argument, words in [
+            ("--backend=other", "needs the BACKEND"),
+            ("--queue=other", "not in QUEUES"),
+            ("--concurrency=0", "concurrency"),
+        ]:
+            with pytest.raises(CommandError, match=words):
+                call_command("bunqueue", argument)
+        with configured([], manager=h.manager), pytest.raises(CommandError, match="is empty"):
+            call_command("bunqueue")
+        with pytest.raises(ValidationError, match="run on threads"):
+            backend.workers(executor="process")
+
+
+class OnThreads(TransactionTestCase):
+    def setUp(self):
+        seen.clear()
+        self.enterContext(configured(path=f"{self._testMethodName}.db"))
+        self.addCleanup(backend.manager.close)
+
+    def test_all_threads_have_one_manager(self):
+        with ThreadPoolExecutor() as pool:
+            assert pool.submit(lambda: backend.manager).result() is backend.manager
+
+    def test_only_a_commit_adds_the_job(self):
+        for commits in (False, True):
+            with transaction.atomic():
+                self.client.post("/sign-up/", {"name": "ada"})
+                assert backend.manager.counts().total == 0
+                transaction.set_rollback(not commits)
+        assert backend.manager.counts().total == 1
+
+    def test_connections_are_closed_after_each_run(self):
+        with backend.workers():
+            for each in (query, async_query):
+                backend.manager.wait_for(each.enqueue().id)
+                assert seen.pop().connection is None
+            with pytest.raises(JobFailedError):
+                backend.manager.wait_for(query.enqueue(fail=True).id)
+            assert seen.pop().connection is None
+
+    def test_coroutines(self):
+        async def view():
+            result = await own_id.aenqueue()
+            await backend.manager.aio.wait_for(result.id)
+            await result.arefresh()
+            assert result.return_value == result.id
+
+        with backend.workers():
+            asyncio.run(view())

@@ -1,0 +1,46 @@
+"""Makes programs of the pages in docs/with/, and runs them."""
+
+import os
+import re
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.test_docs import ROOT, TIMEOUT, blocks_of
+
+
+def needs(*modules: str) -> pytest.MarkDecorator:
+    """Skips a test unless all are installed. Name a package before its modules."""
+    missing = next((name for name in modules if find_spec(name) is None), None)
+    return pytest.mark.skipif(missing is not None, reason=f"{missing} is not installed")
+
+
+def write_page(name: str, folder: Path) -> None:
+    """Writes each block to the file that its first line names; settings are added to theirs."""
+    for block in blocks_of((ROOT / "docs" / "with" / f"{name}.md").read_text(encoding="utf-8")):
+        if block.language == "python":
+            named = re.match(r"# ([\w/]+\.py)\n", block.code)
+            assert named, f"{name}.md: the block in line {block.line} names no file"
+            mode = "a" if named[1].endswith("settings.py") else "w"
+            with (folder / named[1]).open(mode, encoding="utf-8") as file:
+                file.write(block.code + "\n")
+
+
+def python(folder: Path, *arguments: str) -> str:
+    """Runs Python there, without the user's settings of Sentry and others. Returns its stdout."""
+    foreign = ("SENTRY_", "OTEL_", "DJANGO_")
+    environment = {key: value for key, value in os.environ.items() if not key.startswith(foreign)}
+    run = subprocess.run(
+        [sys.executable, *arguments],
+        cwd=folder,
+        env={**environment, "PYTHONPATH": str(ROOT)},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        encoding="utf-8",
+        timeout=TIMEOUT,
+    )
+    assert run.returncode == 0, run.stdout + run.stderr
+    return run.stdout
