@@ -69,7 +69,7 @@ EVENTS: tuple[str, ...] = get_args(WorkerEvent)
 
 
 LISTENERS_S = 1.0
-"""How long a coroutine that closes a worker waits for its listeners."""
+"""How long `run`, and a coroutine that closes a worker, wait for its listeners."""
 
 
 class Worker(Emitter[WorkerEvent]):
@@ -638,6 +638,10 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
                 signals += byte in SIGNALS
                 running -= byte == _ONE_ENDED
                 if byte == _ENDED or not running:
+                    # the program may end now, and with it the listeners' threads
+                    for worker in workers:
+                        if worker._ended.is_set():
+                            worker._listeners.close(LISTENERS_S)
                     return
                 if signals > 1:
                     close_together(workers, None, True)

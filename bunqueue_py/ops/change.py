@@ -25,7 +25,15 @@ from .effects import emit, mark, mark_data, mark_revived
 from .finish import fail_for_good, has_retention_age, notify_if_empty, remove_job
 from .push import ensure_queue
 from .run_end import NOT_ISSUED, judge_token, outcome_or_lock_error, wake_for_job
-from .sections import after_change, changing, check_open, commit_to_await, ttl_due, wait_for_writer
+from .sections import (
+    after_change,
+    after_lock,
+    changing,
+    check_open,
+    commit_to_await,
+    ttl_due,
+    wait_for_writer,
+)
 
 _BATCH = 250
 
@@ -131,7 +139,7 @@ def _remove_record(state: State, queue: QueueState, record: JobRecord, *, fetche
         remove_job(state, queue, record, now)
         if was_pending and not queue.active:
             notify_if_empty(state, queue, now)
-    shard.call_after()
+    after_lock(state, shard)
     request_cleanup(state)
     return True
 
@@ -160,7 +168,7 @@ def _retry_record(state: State, queue: QueueState, record: JobRecord, *, fetched
         if fetched:
             archive.return_to_memory(state, queue, record)
         revive(state, queue, record, now)
-    shard.call_after()
+    after_lock(state, shard)
     return True
 
 

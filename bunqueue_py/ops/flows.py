@@ -50,7 +50,14 @@ from .finish import notify_if_empty, remove_job
 from .push import completed_on_file, draft, ensure_queue
 from .query import decode
 from .run_end import NO_JOB, judge_token, outcome_or_lock_error
-from .sections import changing, check_gate, refuse_push, wait_for_commit, wait_for_writer
+from .sections import (
+    after_lock,
+    changing,
+    check_gate,
+    refuse_push,
+    wait_for_commit,
+    wait_for_writer,
+)
 
 
 class FlowDraft(NamedTuple):
@@ -548,7 +555,7 @@ def _remove_edges(
         if record.state == GATED:
             settle_gated(state, queue, record, None, state.now())
     if shard.after:
-        shard.call_after()
+        after_lock(state, shard)
     return dropped
 
 
@@ -628,7 +635,7 @@ def _remove_if_waiting(state: State, record: JobRecord) -> bool:
             if not queue.active:
                 notify_if_empty(state, queue, state.now())
     if shard.after:
-        shard.call_after()
+        after_lock(state, shard)
     if not waits:
         links = links_of(record)
         if links is not None and links.parent_id is not None:

@@ -147,9 +147,9 @@ def take_or_join_line(
             queue.waiters.join(waiter, first=first)
             until = _wake_at(state, queue, waiter, now, deadline)
         shard.gate = OPEN
-    if shard.after:
-        # an expired job may have dependents
-        shard.call_after()
+    if shard.after or state.alarm.needs_start:
+        # an expired job may have dependents, and this run may have the manager's first deadline
+        after_lock(state, shard)
     if done:
         return views, None
     return None, None if until is None else max(0, until - now)

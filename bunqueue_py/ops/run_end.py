@@ -255,7 +255,7 @@ def fail(
                 commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
     if refused is not None:
         return FailResult(outcome_or_lock_error(record, refused), False)
-    shard.call_after()
+    after_lock(state, shard)
     if commit >= 0:
         wait_for_commit(state, commit, job_id)
     return FailResult(APPLIED, decision.retry_at_ms is not None)
@@ -386,7 +386,7 @@ def give_back_unstarted(
                 continue
             if record.delivery.token == token:
                 give_back(state, queue, record, now, 0, started=False)
-    shard.call_after()
+    after_lock(state, shard)
 
 
 # -- after a crash ---------------------------------------------------------------------------------

@@ -22,6 +22,7 @@ from bunqueue_py import (
     Ack,
     ForkedManagerError,
     Job,
+    JobFailedError,
     ManagerClosedError,
     ManagerConfig,
     Queue,
@@ -796,3 +797,26 @@ else:
 def test_an_invalid_storage_is_refused(storage: Any) -> None:
     with pytest.raises(ValidationError, match="storage"):
         QueueManager(storage)
+
+
+def test_the_first_job_of_a_manager_times_out_also_if_a_pull_has_waited_for_it() -> None:
+    with QueueManager() as manager:
+        puller = threading.Thread(target=manager.pull, args=("q", TIMEOUT))
+        puller.start()
+        while not manager.backend.others_wait("q"):
+            time.sleep(0.001)
+        job = manager.push("q", attempts=1, timeout=0.01)
+        with pytest.raises(JobFailedError):
+            job.result(TIMEOUT)
+        puller.join()
+
+
+def test_run_returns_after_the_last_call_of_a_listener(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bunqueue_py.client.worker.LISTENERS_S", TIMEOUT)
+    heard = []
+    with QueueManager() as manager:
+        worker = Worker(Queue("q", manager), lambda job: worker.close())
+        worker.on("completed", lambda job, result: heard.append(time.sleep(0.1)))
+        manager.push("q")
+        worker.run()
+        assert heard

@@ -14,9 +14,6 @@ from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 from ....errors import BunqueueError
 from ...backend import Backend
 
-RECEIVERS_S = 5
-"""How long the command waits at its end for a worker's last `task_finished`."""
-
 
 class Command(BaseCommand):
     help = "Runs tasks until SIGTERM or Ctrl-C. A second signal does not wait for running tasks."
@@ -39,9 +36,6 @@ class Command(BaseCommand):
             for worker in workers:
                 worker.on("ready", partial(self._say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
         workers.run()
-        for worker in workers:
-            if not worker.unfinished:
-                worker.close(RECEIVERS_S)  # unlike `run`, this waits for the listeners
 
     def _say(self, line: str) -> None:
         self.stdout.write(line)
