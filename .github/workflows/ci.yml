@@ -1,0 +1,53 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          # .ci/run finds all of them; the last one is `python3`.
+          python-version: |
+            3.14t
+            3.14
+            3.13
+            3.12
+            3.10
+            3.11
+      - run: bash .ci/run
+
+  # .ci/run needs bash 4 and GNU timeout, and parts of the suite need /proc, fork or Unix sockets.
+  other-systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+        python: ["3.10", "3.14"]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    defaults:
+      run:
+        shell: bash
+    env:
+      PYTHONUTF8: "1"
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: pip install -e . && python examples/quickstart.py
+      - run: pip install -e '.[test]' build twine
+      - run: pytest tests/acceptance/test_readme.py tests/unit/test_{push_pull,restart,retries,serializers,flows}.py
+      - if: runner.os == 'macOS'
+        run: pytest tests/threads/test_worker.py tests/released
+      - run: python tests/check_release.py
