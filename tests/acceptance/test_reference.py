@@ -6,7 +6,7 @@ import ast
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import fields, is_dataclass
-from inspect import Parameter, get_annotations, signature
+from inspect import Parameter, get_annotations, getmembers, signature
 from pathlib import Path
 from typing import Any, get_type_hints
 
@@ -41,7 +41,7 @@ DOCS = ROOT / "docs"
 PAGES = [
     ROOT / "README.md",
     ROOT / "CHANGELOG.md",
-    ROOT / ".github" / "CONTRIBUTING.md",
+    *sorted((ROOT / ".github").glob("*.md")),
     *sorted(DOCS.rglob("*.md")),
 ]
 MANUAL = sorted(DOCS.glob("*.md"))
@@ -99,8 +99,16 @@ def test_the_links_of_a_page_lead_somewhere(page: Path) -> None:
 
 
 def test_readme_lists_every_page_of_the_manual() -> None:
-    linked = re.findall(r"\(docs/(\w+\.md)\)", text_of(ROOT / "README.md"))
-    assert set(linked) == {page.name for page in MANUAL}
+    linked = re.findall(r"\(docs/(?!internals/)([\w/]+\.md)\)", text_of(ROOT / "README.md"))
+    pages = {*MANUAL, *DOCS.glob("with/*.md"), *DOCS.glob("coming_from/*.md")}
+    assert {DOCS / link for link in linked} == pages
+
+
+def test_the_api_reference_has_every_public_name() -> None:
+    text = "".join(text_of(page) for page in DOCS.glob("reference/*.md"))
+    testing = {f"testing.{name}" for name, _ in getmembers(bunqueue_py.testing, callable)}
+    public = {*bunqueue_py.__all__, *testing, "web.Dashboard"}
+    assert public - set(re.findall(r"^::: bunqueue_py\.(.+)$", text, flags=re.M)) == set()
 
 
 def test_every_public_name_is_listed_once() -> None:

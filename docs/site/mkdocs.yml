@@ -1,0 +1,139 @@
+# Read by build.py beside it, which gives Zensical a copy of the pages.
+site_name: bunqueue_py
+site_description: A job queue that runs inside your Python program.
+extra_css: [style.css]
+
+theme:
+  font: false # the fonts would come from another host
+  logo: icon.svg
+  favicon: icon.svg
+  features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: lucide/sun, name: Use the dark theme }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: lucide/moon, name: Use the light theme }
+
+markdown_extensions:
+  - attr_list
+  - tables
+  - toc: { permalink: true }
+  - pymdownx.highlight
+  - pymdownx.superfences
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          options:
+            extensions: [docstrings.py]
+            docstring_style: null
+            filters: ["!^_"]
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_if_no_docstring: true
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+            signature_crossrefs: true
+            line_length: 88
+
+nav:
+  - Start:
+      - What it is: index.md
+      - quickstart.md
+      - which_queue.md
+      - comparison.md
+      - limits.md
+      - install.md
+  - Use:
+      - tasks.md
+      - jobs.md
+      - queues.md
+      - workers.md
+      - pulling.md
+      - transactions.md
+      - schedules.md
+      - flows.md
+      - groups_and_limits.md
+      - deduplication.md
+      - dead_letters.md
+      - events.md
+      - webhooks.md
+      - testing.md
+  - Run in production:
+      - production.md
+      - where_to_start_workers.md
+      - several_processes.md
+      - durability.md
+      - reliability.md
+      - stalls.md
+      - observability.md
+      - dashboard.md
+      - command_line.md
+  - With your framework:
+      - Django: with/django.md
+      - Flask: with/flask.md
+      - FastAPI: with/fastapi.md
+      - Sentry: with/sentry.md
+      - structlog: with/structlog.md
+      - OpenTelemetry: with/opentelemetry.md
+  - Coming from:
+      - huey: coming_from/huey.md
+      - rq: coming_from/rq.md
+      - Celery: coming_from/celery.md
+      - APScheduler: coming_from/apscheduler.md
+      - BullMQ: coming_from/bullmq.md
+  - Look up:
+      - api.md
+      - API reference:
+          - reference/tasks.md
+          - reference/queue.md
+          - reference/job.md
+          - reference/worker.md
+          - reference/manager.md
+          - reference/flows.md
+          - reference/schedules.md
+          - reference/storage.md
+          - reference/observing.md
+          - reference/dashboard.md
+          - reference/testing.md
+          - reference/errors.md
+      - settings.md
+      - errors.md
+      - figures.md
+      - repository/CHANGELOG.md
+  - Inside:
+      - internals/README.md
+      - internals/state_machine.md
+      - internals/locking.md
+      - internals/storage.md
+      - internals/verbs.md
+      - internals/recipes.md
+      - Decisions:
+          - internals/decisions/README.md
+          - internals/decisions/background-pauses.md
+          - internals/decisions/clock.md
+          - internals/decisions/coroutines-and-processes.md
+          - internals/decisions/crash-safe-steps.md
+          - internals/decisions/empty-queues.md
+          - internals/decisions/job-order.md
+          - internals/decisions/json-format.md
+          - internals/decisions/memory-first.md
+          - internals/decisions/observing.md
+          - internals/decisions/one-engine-one-path.md
+          - internals/decisions/one-lock-per-shard.md
+          - internals/decisions/packages.md
+          - internals/decisions/repair-after-exceptions.md
+          - internals/decisions/shared-files.md
+          - internals/decisions/sqlite-file-access.md
+          - internals/decisions/virtual-time.md
+          - internals/decisions/worker-batches.md
+      - repository/github/CONTRIBUTING.md
+      - repository/github/SECURITY.md
