@@ -80,7 +80,8 @@ def main() -> None:
         run(sys.executable, "-m", "pip", "wheel", "--wheel-dir", wheels, f"{wheel}[web]")
         check_install(work / "offline", "--no-index", "--find-links", wheels, "bunqueue-py[web]")
         check_install(work / "folder", ".[web]")
-        check_install(work / "git", f"bunqueue-py[web] @ git+{ROOT.as_uri()}")
+        url = ROOT.as_uri().replace("///", "//localhost/")  # older pips refuse a URL without a host
+        check_install(work / "git", f"bunqueue-py[web] @ git+{url}")
 
 
 if __name__ == "__main__":
