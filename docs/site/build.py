@@ -29,6 +29,7 @@ SITE = ROOT / "build" / "site"
 PICTURES = {".png", ".svg"}
 # Code is matched too, so that what looks like a link in there stays as it is.
 CODE_OR_LINK = re.compile(r"^```.*?^```$|`[^`]+`|\]\((?P<path>[^)#:\s]+)(?=[)#])", re.M | re.S)
+NUMBERED_ITEM = re.compile(r"^\d\. .*\n(?:\n?   .*\n)*", re.M)
 DIAGRAM = re.compile(r"^```mermaid\n(.*?)^```$", re.M | re.S)
 
 
@@ -65,9 +66,15 @@ def copy_with_links(source: Path, folder: Path) -> None:
     text = source.read_text(encoding="utf-8")
     if source.suffix == ".md":
         text = DIAGRAM.sub(draw, CODE_OR_LINK.sub(relink, text))
+        text = NUMBERED_ITEM.sub(indent, text)
     else:
         text = f"# `{source.relative_to(ROOT).as_posix()}`\n\n````{source.suffix[1:]}\n{text}````\n"
     copy.write_text(text, encoding="utf-8")
+
+
+def indent(item: re.Match[str]) -> str:
+    """GitHub nests by three spaces. Zensical needs four, and an empty line before the next item."""
+    return item[0].replace("\n   ", "\n    ") + "\n"
 
 
 def draw(diagram: re.Match[str]) -> str:

@@ -18,6 +18,7 @@ theme:
 
 markdown_extensions:
   - attr_list
+  - sane_lists
   - tables
   - toc: { permalink: true }
   - pymdownx.highlight
@@ -31,7 +32,7 @@ plugins:
           options:
             extensions: [docstrings.py]
             docstring_style: null
-            filters: ["!^_"]
+            filters: ["!^_", "!_ms$", "!^(backend|of|origin|periods|shard_count)$"] # for the library itself
             inherited_members: true
             members_order: source
             merge_init_into_class: true
