@@ -2,11 +2,11 @@
 
 `python tests/check_release.py` needs the extra `dev`, git and a package index. Each way gets an
 empty environment, in which a job runs, the command answers and the dashboard shows a page.
-The way by git installs the last commit; the others install the working tree.
 """
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -65,6 +65,21 @@ def check_install(folder: Path, *arguments: str | Path) -> None:
     print(f"installed and used: {folder.name}", flush=True)
 
 
+def repository_at(folder: Path) -> str:
+    """Commits the tracked files to a new repository, and returns its URL.
+
+    The checkout itself may be shallow, and pip's partial clone of such a one can make git start
+    processes without end.
+    """
+    for name in run("git", "ls-files").splitlines():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, folder / name)
+    run("git", "init", cwd=folder)
+    run("git", "add", ".", cwd=folder)
+    run("git", "-c", "user.name=check", "-c", "user.email=", "commit", "-m", "Check", cwd=folder)
+    return folder.as_uri().replace("///", "//localhost/")  # older pips refuse a URL without a host
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as scratch:
         work = Path(scratch).resolve()
@@ -80,7 +95,7 @@ def main() -> None:
         run(sys.executable, "-m", "pip", "wheel", "--wheel-dir", wheels, f"{wheel}[web]")
         check_install(work / "offline", "--no-index", "--find-links", wheels, "bunqueue-py[web]")
         check_install(work / "folder", ".[web]")
-        url = ROOT.as_uri().replace("///", "//localhost/")  # older pips refuse a URL without a host
+        url = repository_at(work / "repository")
         check_install(work / "git", f"bunqueue-py[web] @ git+{url}")
 
 
