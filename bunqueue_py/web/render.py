@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from hashlib import sha256
 from importlib.resources import files
+from operator import add
 from math import ceil
 from typing import Any
 from urllib.parse import urlencode
@@ -65,8 +66,8 @@ def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tup
     if not any(completed) and not any(failed):
         return "", "", 0
     starts = range(0, CHART_MINUTES, step)
-    lower, upper = ([sum(counts[x : x + step]) for x in starts] for counts in (completed, failed))
-    top = max(map(int.__add__, lower, upper))
+    lower, upper = _sums(completed, step), _sums(failed, step)
+    top = max(map(add, lower, upper))
     room = CHART_HEIGHT - LEAST_FAILED_HEIGHT
     good = bad = ""
     for x, below, above in zip(starts, lower, upper, strict=True):
@@ -77,6 +78,12 @@ def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tup
             failed_height = max(LEAST_FAILED_HEIGHT, ceil(above * room / top))
             bad += f"M{x} {CHART_HEIGHT - height}v-{failed_height}"
     return good, bad, top
+
+
+def _sums(counts: Sequence[int], step: int) -> list[int]:
+    if not any(counts):
+        return [0] * (len(counts) // step)
+    return list(map(sum, zip(*[iter(counts)] * step, strict=True)))
 
 
 def time_range(
