@@ -4,7 +4,6 @@ connection, read and emptied through connections of the relay."""
 from __future__ import annotations
 
 import os
-import sqlite3
 import sys
 import threading
 from collections.abc import Collection, Iterator, Sequence
@@ -12,7 +11,7 @@ from contextlib import closing, contextmanager, nullcontext
 from typing import Any, NamedTuple
 
 from ..errors import StorageError, ValidationError
-from ..storage.sqlite.connection import BUSY, code_of, open_connection
+from ..storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
 
 # Without a rowid, an add leaves the application's last_insert_rowid() as it is.
 _CREATE = """CREATE TABLE IF NOT EXISTS bunqueue_outbox (

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from hashlib import sha256
 from importlib.resources import files
-from operator import add
 from math import ceil
+from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
