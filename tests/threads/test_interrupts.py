@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Any
 
 import pytest
@@ -564,11 +565,10 @@ IGNORED = pytest.mark.filterwarnings(
 
 
 @pytest.fixture
-def quiet() -> Iterator[None]:
+def quiet(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing is logged: an exception in the middle of `logging` would leave its locks taken."""
-    logging.disable(logging.CRITICAL)
-    yield
-    logging.disable(logging.NOTSET)
+    # not `logging.disable`, after which `isEnabledFor` itself takes a lock
+    monkeypatch.setattr(logging.Logger, "isEnabledFor", lambda self, level: False)
 
 
 @pytest.fixture
@@ -685,11 +685,11 @@ def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
     try:
         for _ in range(slow_rounds(100, 500)):
             with QueueManager(background=False, config=ManagerConfig(shards=1)) as manager:
-                line = threading.Semaphore(0)
+                line = SimpleQueue()  # written in C, so a signal cannot leave it locked
                 pause = dice.uniform(1e-4, 2e-3)
 
                 def pusher(manager: QueueManager = manager, pause: float = pause) -> None:
-                    line.acquire(timeout=TIMEOUT)  # noqa: B023
+                    line.get(timeout=TIMEOUT)  # noqa: B023
                     threading.Event().wait(pause)
                     manager.push("q", 1)
 
@@ -699,11 +699,11 @@ def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
                 try:
                     armed = True
                     signal.setitimer(signal.ITIMER_REAL, dice.uniform(1e-4, 2e-3))
-                    line.release()
+                    line.put(None)
                     job = manager.pull("q", timeout=TIMEOUT)
                     armed = False
                 except KeyboardInterrupt:
-                    pass
+                    line.put(None)  # the signal may have come before the first one
                 signal.setitimer(signal.ITIMER_REAL, 0)
                 pushing.join(TIMEOUT)
                 if job is None and manager.counts("q").active == 0:
