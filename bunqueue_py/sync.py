@@ -26,7 +26,7 @@ import threading
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from functools import partial
 from itertools import repeat
 from queue import SimpleQueue
@@ -196,7 +196,8 @@ def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
     def run() -> None:
         gate.acquire()
         if wanted:
-            target()
+            # a free-threaded Python would pass on the caller's context, and so its transaction
+            Context().run(target)
 
     thread = threading.Thread(target=run, name=f"bunqueue-{name}", daemon=True)
     try:

@@ -201,6 +201,7 @@ def test_a_block_holds_for_its_manager_and_thread_and_the_innermost_counts(
         open_manager(None) as second,
         ThreadPoolExecutor(1) as pool,
     ):
+        pool.submit(int).result()  # on some builds, a new thread inherits the context
         with manager.joining(shop):
             pool.submit(manager.push, "q", "thread").result()
             second.push("q", "second")
@@ -236,7 +237,7 @@ def test_connections_without_a_transaction_to_join_are_refused(open_manager, sho
             join("shop.db")
         shop.execute("BEGIN IMMEDIATE")
         with (
-            closing(sqlite3.connect(path, 0)) as hasty,
+            closing(sqlite3.connect(path, timeout=0)) as hasty,
             pytest.raises(StorageError, match="locked"),
         ):
             join(hasty)
@@ -381,6 +382,14 @@ def test_tasks_of_a_process_that_has_joined_and_no_thread_stays(shop, tmp_path):
                 thread.join(30)
                 assert not thread.is_alive()
         assert rows(shop) == 0
+
+
+def test_handlers_of_a_worker_that_starts_in_the_block_do_not_join(shop):
+    with QueueManager() as manager:
+        job = manager.push("q")
+        worker = Worker(Queue("q", manager), lambda job: manager.push("next").id)
+        with shop, manager.joining(shop), worker:
+            assert manager.get_state(job.result(30)) == "waiting"
 
 
 def test_coroutines_join_too_and_a_task_that_outlives_the_block_does_not(shop, tmp_path):
