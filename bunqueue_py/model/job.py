@@ -66,27 +66,27 @@ class Delivery:
     begun: bool
     timeout_ms: int | None
 
-    # There is no `__init__`, because calling it costs more than a call of `of`.
+    # There is no `__init__`, because calling it costs more than a call of `new_delivery`.
 
-    @staticmethod
-    def of(
-        record: JobRecord,
-        token: str,
-        owner: str | None,
-        lease_ms: int | None,
-        expires_ms: int | None,
-        begun: bool,
-    ) -> Delivery:
-        """Creates a delivery without a timeout."""
-        delivery = Delivery()
-        delivery.record = record
-        delivery.token = token
-        delivery.owner = owner
-        delivery.lease_ms = lease_ms
-        delivery.expires_ms = delivery.deadline_ms = expires_ms
-        delivery.begun = begun
-        delivery.timeout_ms = None
-        return delivery
+
+def new_delivery(
+    record: JobRecord,
+    token: str,
+    owner: str | None,
+    lease_ms: int | None,
+    expires_ms: int | None,
+    begun: bool,
+) -> Delivery:
+    """Creates a delivery without a timeout."""
+    delivery = Delivery()
+    delivery.record = record
+    delivery.token = token
+    delivery.owner = owner
+    delivery.lease_ms = lease_ms
+    delivery.expires_ms = delivery.deadline_ms = expires_ms
+    delivery.begun = begun
+    delivery.timeout_ms = None
+    return delivery
 
 
 @dataclass(slots=True, init=False, repr=False, eq=False)

@@ -16,7 +16,7 @@ from ..errors import StorageError, ValidationError
 from ..model.checks import checked_int, checked_name, checked_queue_name
 from ..model.events import STORAGE_FAILING, STORAGE_RECOVERED
 from ..model.failure import Failure, bounded
-from ..model.job import ACTIVE, COMPLETED, FAILED, PENDING, Delivery, JobRecord
+from ..model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord, new_delivery
 from ..model.limits import RateWindow
 from ..model.links import put_edges, read_chunk
 from ..model.options import REPLACE, SKIP, KeyTerms, is_held
@@ -567,7 +567,7 @@ def _remember_starts(state: State, parts: dict[str, RestoredQueue], now: int) ->
 
 def _give_delivery(state: State, record: JobRecord, now: int) -> None:
     """Gives an active record a delivery without an owner, for `fail_run` to end."""
-    delivery = Delivery.of(record, state.new_token(), None, None, None, True)
+    delivery = new_delivery(record, state.new_token(), None, None, None, True)
     delivery.beat_ms, delivery.suspected_ms = now, None
     record.delivery, record.last_token = delivery, delivery.token
 

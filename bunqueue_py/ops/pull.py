@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-from ..model.job import Delivery, JobRecord
+from ..model.job import Delivery, JobRecord, new_delivery
 from ..model.rows import JobSnapshot
 from ..shard.deadlines import LEASE, TIMEOUT, watch_for_stall
 from ..shard.queue_state import QueueState
@@ -207,7 +207,7 @@ def _take_jobs(
         return []
     groups = queue.groups
     # these jobs become ready by time alone
-    timed = bool(queue.delayed.members or queue.anchored.members)
+    timed = len(queue.delayed.members or queue.anchored.members)
     moved = queue.promote_due(now, state.wall()) if timed else 0
     opened = 0
     if queue.limits is not None or groups is not None:
@@ -297,7 +297,7 @@ def start_run(
     `begun`: its handler starts now."""
     shard = queue.shard
     expires_ms = None if lease_ms is None else now + lease_ms
-    delivery = Delivery.of(record, state.new_token(), owner, lease_ms, expires_ms, begun)
+    delivery = new_delivery(record, state.new_token(), owner, lease_ms, expires_ms, begun)
     unstarted = record.started_ms is None
     if record.started_ms is not None:
         # if it is given back before its handler starts, this moment counts again

@@ -11,7 +11,7 @@ import pytest
 
 from bunqueue_py import sync
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import STATE_NAMES, Delivery, IllegalTransition, JobRecord
+from bunqueue_py.model.job import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.types import FailureReason
 
@@ -105,7 +105,7 @@ def test_the_table_of_transitions_is_what_a_record_allows() -> None:
     failure = Failure(FailureReason.UNKNOWN, "no")
     methods: dict[str, Callable[[JobRecord], Any]] = {
         "start": lambda record: record.start(
-            Delivery.of(record, "token", None, None, None, True), 1
+            new_delivery(record, "token", None, None, None, True), 1
         ),
         "complete": lambda record: record.complete(1, -1),
         "fail": lambda record: record.fail(failure, 1),

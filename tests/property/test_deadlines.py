@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from bunqueue_py import FailureReason, KeepJobs, QueueManager
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import Delivery, JobRecord
+from bunqueue_py.model.job import JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.shard import deadlines as module
 from bunqueue_py.shard.deadlines import LEASE, RETENTION, TIMEOUT, TTL, Deadlines, is_stale
@@ -81,7 +81,7 @@ class DeadlinesMachine(RuleBasedStateMachine):
         for _ in range(min(n, len(self.waiting))):
             subject = self.waiting.pop(0)
             record = subject.record
-            delivery = Delivery.of(record, f"t{self.now}", None, lease, self.now + lease, True)
+            delivery = new_delivery(record, f"t{self.now}", None, lease, self.now + lease, True)
             record.start(delivery, self.now)
             self.disarm(record)
             self.running.append(subject)
@@ -213,7 +213,7 @@ def test_each_removal_of_stale_deadlines_is_bounded() -> None:
     deadlines, deliveries = Deadlines(), []
     for n in range(6_000):
         record = Subject(n, n).record
-        deliveries.append(Delivery.of(record, "t", None, 30_000, n + 30_000, True))
+        deliveries.append(new_delivery(record, "t", None, 30_000, n + 30_000, True))
         record.start(deliveries[-1], n)
         deadlines.push(n + 30_000, LEASE, deliveries[-1])
     most = sweeps = 0
@@ -240,7 +240,7 @@ def test_ten_thousand_deliveries_that_end_leave_no_memory_behind() -> None:
     deadlines = Deadlines()
     for n in range(10_000):
         record = Subject(n, n).record
-        delivery = Delivery.of(record, "t", None, 30_000, n + 30_000, True)
+        delivery = new_delivery(record, "t", None, 30_000, n + 30_000, True)
         record.start(delivery, n)
         deadlines.push(n + 30_000, LEASE, delivery)
         deadlines.push(n + 60_000, TIMEOUT, delivery)

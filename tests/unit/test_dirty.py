@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, Delivery, JobRecord
+from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import (
     ID,
@@ -119,7 +119,7 @@ def test_a_large_cut_has_the_latest_values_of_each_job(dirty: Dirty) -> None:
 def test_a_claimed_job_that_has_not_started_is_stored_as_pending(dirty: Dirty) -> None:
     for begun, state in ((False, PENDING), (True, ACTIVE)):
         made = record()
-        made.start(Delivery.of(made, "token", None, None, None, begun), 5)
+        made.start(new_delivery(made, "token", None, None, None, begun), 5)
         dirty.mark(made)
         found = taken(dirty).jobs["a"]
         assert found is not None

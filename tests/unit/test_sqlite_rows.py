@@ -20,8 +20,8 @@ from bunqueue_py.model.job import (
     PENDING,
     AttemptRow,
     DeadLetterInfo,
-    Delivery,
     JobRecord,
+    new_delivery,
 )
 from bunqueue_py.model.links import MET, Links
 from bunqueue_py.model.options import EXTEND, Keep, KeyTerms, Options
@@ -177,7 +177,7 @@ def test_the_row_of_a_formerly_delayed_job_has_the_same_size_in_every_state(
                 links.settle("id-0", MET)
                 record.unblock(now + 1)
             elif step == "active":
-                record.start(Delivery.of(record, "t", None, None, None, True), now + 2)
+                record.start(new_delivery(record, "t", None, None, None, True), now + 2)
             elif step == "completed":
                 record.complete(now + 3, -1)
             row = row_of(record, 3)
