@@ -30,6 +30,8 @@ def test_jobs_of_a_chain_run_in_turn_with_the_result_of_the_one_before(concurren
             assert links[-1].result(timeout=TIMEOUT) == 590
         assert seen == [(0,), *((i, (i - 1) * 10) for i in range(1, 60))]
         until(lambda: len(reported) == 60, "every job was reported as ended")
+        if concurrency > 1:
+            reported.sort()  # a thread reports after its ack, which has freed the next job
         assert reported == [(i, i * 10) for i in range(60)]
         assert worker._crew.status.processed == 60
         check(manager)

@@ -1,5 +1,6 @@
 """The outcome of each call for each kind of token."""
 
+import gc
 import tracemalloc
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
@@ -586,7 +587,9 @@ def test_extending_a_lock_repeatedly_takes_no_memory(
             clock.advance(seconds=1)
             manager.run_pending()
             if n == 70:  # by now old deadlines pass as fast as new ones come
+                gc.collect()
                 before = tracemalloc.get_traced_memory()[0]
+        gc.collect()  # each commit to a file leaves a few objects that refer to each other
         assert tracemalloc.get_traced_memory()[0] - before < 60_000
     finally:
         tracemalloc.stop()
