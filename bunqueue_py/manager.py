@@ -106,7 +106,7 @@ class QueueManager(ManagerCalls):
         share: bool | Literal["join"] = False,
         _ids: Ids | None = None,
     ) -> None:
-        # a worker's process imports modules that open managers; only a handler there means it
+        # In a worker's process, a manager that an import opens does nothing. A handler may join.
         inert = in_child_of_worker() and not (share == "join" and child_is_ready.is_set())
         kept = None if inert else checked_storage(storage)
         if config is not None and not isinstance(config, ManagerConfig):

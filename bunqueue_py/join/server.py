@@ -129,17 +129,17 @@ class RemoteWorker:
         return self._runs
 
 
-class _Relay(DirectMailbox):
-    """Hands the events of one listener to the outbox of its process."""
+class _Forwarder(DirectMailbox):
+    """Hands the events of one listener to the mailbox of its process."""
 
-    def __init__(self, outbox: Mailbox, take: Callable[[Any], None]) -> None:
+    def __init__(self, outgoing: Mailbox, take: Callable[[Any], None]) -> None:
         super().__init__(take)
-        self._outbox = outbox
+        self._outgoing = outgoing
 
     @property
     def buffer(self) -> Mailbox:
         """See `Inbox.buffer`."""
-        return self._outbox
+        return self._outgoing
 
 
 class Peer:
@@ -190,7 +190,7 @@ class Peer:
         self._notices = notices
         self._numbers = count(1)
         #: notices are put there under the locks of shards, and sent by its thread
-        self._outbox = Mailbox(f"peer-{number}", self._send, engine.clock.timeline_ms)
+        self._outgoing = Mailbox(f"peer-{number}", self._send, engine.clock.timeline_ms)
 
     def welcome(self) -> dict[str, Any]:
         """What the process is told of the owner when it joins."""
@@ -209,7 +209,7 @@ class Peer:
     def start(self) -> None:
         """Begins to send notices."""
         if self._engine.runs_threads:
-            self._outbox.start()
+            self._outgoing.start()
         if self._writer is not None:
             self._writer.commit_listeners.append(self._committed)
 
@@ -220,11 +220,11 @@ class Peer:
 
     def post(self, *notice: Any) -> None:
         """Has the process told. Never blocks."""
-        self._outbox.offer(notice)
+        self._outgoing.offer(notice)
 
     def step(self) -> int:
         """Delivers the notices on the calling thread; returns how many."""
-        return self._outbox.drain()
+        return self._outgoing.drain()
 
     def _send(self, notice: tuple[Any, ...]) -> None:
         values, blobs = self.codec.pack(notice)
@@ -234,7 +234,7 @@ class Peer:
             try:
                 self._notices.send(values, blobs)
             except Disconnected:
-                self._outbox.end()
+                self._outgoing.end()
 
     # -- calls -------------------------------------------------------------------------------
 
@@ -588,8 +588,8 @@ class Peer:
     def listen(self, number: int, queue: str | None, types: frozenset[str] | None) -> None:
         # the process may ask again if an owner ends meanwhile
         self.unlisten(number)
-        relay = _Relay(self._outbox, partial(self.post, "event", number))
-        self._subscriptions[number] = self._engine.listen(relay, queue, types)
+        forwarder = _Forwarder(self._outgoing, partial(self.post, "event", number))
+        self._subscriptions[number] = self._engine.listen(forwarder, queue, types)
 
     def set_types(self, number: int, types: frozenset[str] | None) -> None:
         self._subscriptions[number].set_types(types)
@@ -623,13 +623,13 @@ class Peer:
         """Tells the process what is on disk, and waits until that is sent."""
         if self._writer is not None:
             self.post("committed", self._prefix, self._writer.last_committed)
-        self._outbox.close(FAREWELL_S)
+        self._outgoing.close(FAREWELL_S)
 
     def cut(self) -> None:
         """Ends the connections, since the owner closes. The runs of the process go on: it reports
         them to the next owner."""
         self._is_cut = True
-        self._outbox.end()
+        self._outgoing.end()
         if self._writer is not None:
             with suppress(ValueError):  # it was never started, or is cut for the second time
                 self._writer.commit_listeners.remove(self._committed)

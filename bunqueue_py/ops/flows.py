@@ -554,8 +554,7 @@ def _remove_edges(
             _edges_removed(state, queue, record, links, dropped, before)
         if record.state == GATED:
             settle_gated(state, queue, record, None, state.now())
-    if shard.after:
-        after_lock(state, shard)
+    after_lock(state, shard)
     return dropped
 
 
@@ -634,8 +633,7 @@ def _remove_if_waiting(state: State, record: JobRecord) -> bool:
             remove_job(state, queue, record, state.now())
             if not queue.active:
                 notify_if_empty(state, queue, state.now())
-    if shard.after:
-        after_lock(state, shard)
+    after_lock(state, shard)
     if not waits:
         links = links_of(record)
         if links is not None and links.parent_id is not None:

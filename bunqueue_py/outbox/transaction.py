@@ -1,4 +1,4 @@
-"""`OutboxTransaction`: where jobs go that are added inside `manager.joining()`."""
+"""`OutboxTransaction`: writes the jobs that are added inside `manager.joining()`."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ class Outboxes:
         self.databases: set[str] = set()
         #: by database, the ids of rows whose jobs are in the queue, and that may not be deleted yet
         self.receipts: dict[str, set[str]] = {}
-        #: for the latest jobs, the id in the queue by the id in the row; those of duplicates differ
+        #: row id -> job id, for the latest rows. The two differ only for a duplicate
         self.ids: OrderedDict[str, str] = OrderedDict()
         #: the duplicates among them that the storage has, oldest first
         self.stored_aliases: SortedSet[str] = SortedSet()

@@ -26,6 +26,7 @@ from bunqueue_py import (
     StorageError,
     Tasks,
     ValidationError,
+    WaitTimeoutError,
     Worker,
 )
 from bunqueue_py.testing import Harness, VirtualClock
@@ -149,6 +150,13 @@ def test_a_job_can_be_depended_on_right_after_the_commit(manager, shop):
     with shop, manager.joining(shop):
         first = manager.push("q", 1)
     assert manager.push("q", 2, depends_on=[first]).state == "waiting-children"
+
+
+def test_a_queue_is_not_empty_while_a_committed_job_is_in_the_outbox(manager, shop):
+    with shop, manager.joining(shop):
+        manager.push("q")
+    with pytest.raises(WaitTimeoutError):
+        Queue("q", manager).wait_until_empty(timeout=0)
 
 
 def test_jobs_of_a_batch_depend_on_each_other(manager, shop):
