@@ -129,8 +129,10 @@ def collector_paused() -> Iterator[None]:
     examine all of them again and again, which takes longer than creating them."""
     ran = gc.isenabled()
     try:
-        # in here, so that Ctrl-C cannot leave it stopped
-        gc.disable()
+        # In here, so that Ctrl-C cannot leave it stopped. Only if it ran: the thread that had
+        # stopped it may have started it again by now, and this one would not.
+        if ran:
+            gc.disable()
         yield
     finally:
         if ran:

@@ -820,3 +820,19 @@ def test_run_returns_after_the_last_call_of_a_listener(monkeypatch: pytest.Monke
         manager.push("q")
         worker.run()
         assert heard
+
+
+def test_two_batches_at_once_leave_the_garbage_collector_running(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def stopped_by_a_batch_that_ends_now() -> bool:
+        gc.enable()
+        return False
+
+    try:
+        with QueueManager() as manager, monkeypatch.context() as patch:
+            patch.setattr(gc, "isenabled", stopped_by_a_batch_that_ends_now)
+            manager.push_batch("q", [("job", 1)])
+        assert gc.isenabled()
+    finally:
+        gc.enable()
