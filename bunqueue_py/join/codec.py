@@ -15,7 +15,7 @@ An array in the JSON begins with a letter that says what it stands for:
 | `["j", blob, state, token, duplicate, part, ...]` | a job |
 | `["T", column, ...]` | a list of tuples of one length |
 | `["R", count, outcome]` | a list of equal outcomes |
-| `["J", count, column, ...]` | a list of jobs; a column of equal values has only one |
+| `["J", [job, ids, tokens], ...]` | a list of jobs: each with the following ones that are like it |
 | `["e", class, name]` | a member of an enum |
 | `["n", class, ...]`, `["o", class, name, value, ...]` | a named tuple, another object |
 | `["r", number]` | one of the specs and nodes at the end, which may refer to each other |
@@ -37,7 +37,7 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from functools import cache
 from importlib import import_module
-from itertools import chain
+from itertools import chain, groupby, repeat
 from typing import Any
 
 from .._json_tags import _BUILDERS, _LEAVES
@@ -49,7 +49,7 @@ from ..model.failure import HandlerError
 from ..model.flow_node import FlowNode
 from ..model.import_path import ByPath, import_path
 from ..model.options import JobSpec, Options
-from ..model.rows import DATA, JobSnapshot
+from ..model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobSnapshot
 from ..model.timing import Timing, timing_from
 from ..types import ANY, JobState, Outcome
 
@@ -213,9 +213,15 @@ class Codec:
         return self._pack_other(value, kind, parts)
 
     def _pack_jobs(self, jobs: list[Job], parts: _Parts) -> list[Any]:
-        """Jobs that a worker claims together differ in little but their ids."""
-        columns = zip(*[_job_values(job, parts) for job in jobs], strict=True)
-        return ["J", len(jobs), *(c[:1] if c.count(c[0]) == len(c) else c for c in columns)]
+        """Jobs that a worker claims together mostly differ in nothing but id, token and data."""
+        packed: list[Any] = ["J"]
+        for _, alike in groupby(jobs, _common_values):
+            first, *others = alike
+            values = _job_values(first, parts)
+            if first._row[DATA] is not None:
+                parts.blobs += [job._row[DATA] or b"" for job in others]
+            packed.append([values, [job._id for job in others], [job.token for job in others]])
+        return packed
 
     def _pack_data(self, value: Any, parts: _Parts) -> list[Any] | None:
         """A value of the application."""
@@ -298,8 +304,7 @@ class Codec:
                 items = list(zip(items[::2], items[1::2], strict=True))
             return _MAKERS[tag](items)
         if tag == "J":
-            columns = [column * rest[0] if len(column) == 1 else column for column in rest[1:]]
-            return [self._unpack_job(values, parts) for values in zip(*columns, strict=True)]
+            return [job for alike in rest for job in self._unpack_alike(alike, parts)]
         if tag == "T":
             return list(zip(*(self._unpack_all(column, parts) for column in rest), strict=True))
         if tag == "R":
@@ -329,6 +334,17 @@ class Codec:
         data = None if blob is None else parts.blobs[blob]
         found = row_from_parts(row, data, self.max_timeline)
         return Job.of(self._manager, found, _STATES[state], token, duplicate)
+
+    def _unpack_alike(self, packed: list[Any], parts: _Parts) -> list[Job]:
+        values, ids, tokens = packed
+        first = self._unpack_job(values, parts)
+        blob = values[0]
+        blobs = [None] * len(ids) if blob is None else parts.blobs[blob + 1 : blob + 1 + len(ids)]
+        columns: list[Any] = list(map(repeat, first._row))
+        columns[ID], columns[DATA] = ids, blobs
+        rows = zip(*columns, strict=False)
+        same = repeat(first._state), tokens, repeat(first.duplicate)
+        return [first, *map(Job.of, repeat(self._manager), rows, *same)]
 
     def _unpack_data(self, packed: list[Any], parts: _Parts) -> Any:
         data = parts.blobs[packed[0]]
@@ -375,6 +391,11 @@ def _job_values(job: JobSnapshot, parts: _Parts) -> list[Any]:
     data = job._row[DATA]
     blob = None if data is None else parts.add(data)
     return [blob, job._state, job.token, job.duplicate, *row_parts(job._row)]
+
+
+def _common_values(job: JobSnapshot) -> tuple[Any, ...]:
+    row = job._row
+    return row[QUEUE:DATA], row[DATA] is None, row[RESULT_SIZE], job._state, job.duplicate
 
 
 def _error_text(error: BaseException) -> str:

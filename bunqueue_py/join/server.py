@@ -42,7 +42,7 @@ from .takeover import Run, Step, Takeover
 
 _log = logging.getLogger("bunqueue_py.share")
 
-PROTOCOL = 2
+PROTOCOL = 3
 """Raised whenever a message changes its meaning, or a verb or a class that crosses its shape."""
 
 PAGE = 100

@@ -110,7 +110,7 @@ _options_text = lru_cache(1024)(options_text)
 
 
 def row_parts(row: JobRow) -> list[Any]:
-    """Returns the row without payload and result, as data for JSON. For worker processes."""
+    """Returns the row without payload and result, as data for JSON. For other processes."""
     extras = row[EXTRAS]
     return [
         *row[:OPTIONS],
