@@ -34,7 +34,10 @@ def complete(
         record_minute(state, queue, now)
     if shard.times is not None and record.delivery is not None:
         note_run(shard.times, record, now)
-    remove_from_place(queue, record, now)
+    if record.state == ACTIVE:
+        queue.leave_active(record, now)
+    else:
+        remove_from_place(queue, record, now)
     record.complete(now, size)
     queue.completed_total += 1
     shard.completions += 1

@@ -215,7 +215,7 @@ def _admit_batch(
     drafts, batch = draft_batch(state, state.queues.get(queue_name), specs)
     storage, durable = state.storage, False
     if storage is not None:
-        durable = any(record.options.durable for record, _ in drafts)
+        durable = True in [record.options.durable for record, _ in drafts]
         if durable or storage.troubled:
             refuse_push(state, durable=durable)
     queue = ensure_queue(state, queue_name)

@@ -80,7 +80,9 @@ class Deadlines:
         """
         if delivery is None:
             return
-        entries = (delivery.deadline_ms is not None) + (delivery.timeout_ms is not None)
+        entries = 0 if delivery.deadline_ms is None else 1
+        if delivery.timeout_ms is not None:
+            entries += 1
         heap = self.heap
         if heap and heap[0][3] is delivery:
             heappop(heap)

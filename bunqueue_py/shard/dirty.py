@@ -11,8 +11,6 @@ from ..model.rows import (
     DATA,
     ID,
     INLINE_BYTES,
-    RESULT,
-    RESULT_SIZE,
     JobRow,
     Marks,
     no_marks,
@@ -97,9 +95,12 @@ class Dirty:
 
     def make_rows(self) -> None:
         """Makes the rows of all changed jobs."""
-        inline = self.inline
+        jobs, inline = self.jobs, self.inline
         for job_id, record in self.changed.items():
-            self.put_row(stored_row(record, seq_of(record) or 0, inline.get(job_id)))
+            row = stored_row(record, seq_of(record) or 0, inline.get(job_id))
+            if record.result_size >= 0:
+                row = with_older_result(row, jobs.get(job_id))
+            jobs[job_id] = row
         # only now, so that an exception above loses no changes
         self.changed = {}
         self.inline = {}
@@ -108,9 +109,7 @@ class Dirty:
         """Marks a row that the caller has made."""
         if not self.touched:
             self.touch()
-        if row[RESULT_SIZE] >= 0 and row[RESULT] is None:
-            row = with_older_result(row, self.jobs.get(row[ID]))
-        self.jobs[row[ID]] = row
+        self.jobs[row[ID]] = with_older_result(row, self.jobs.get(row[ID]))
 
     def rewrite(self, row: JobRow, result: bytes | None) -> None:
         """Marks everything of a job, whatever is on disk. Used after a rebuild.

@@ -47,12 +47,25 @@ from ...model.codec import (
 from ...model.job import FAILED, STILL_GATED, ExtrasRow
 from ...model.options import MAX_PRIORITY, Options
 from ...model.rows import (
+    ATTEMPTS_MADE,
     CREATED,
+    CUSTOM_ID,
     DATA,
     ENTERED,
+    EXTRAS,
+    ID,
     INLINE_BYTES,
     NAME,
+    OPTIONS,
+    PRIORITY,
+    QUEUE,
+    RESULT,
     RESULT_SIZE,
+    RUN_AT,
+    SEQ,
+    STARTED,
+    STATE,
+    TERMS,
     JobRow,
     TermsRow,
     keeps_result,
@@ -124,16 +137,22 @@ class RowEncoder:
         last_name = last_options = None
         head = ""
         for row in rows:
-            name, options, _, _, _, data, result, result_size = row[NAME:]
+            name, options, data, result = row[NAME], row[OPTIONS], row[DATA], row[RESULT]
             if options is not last_options or name != last_name:
                 head = self._head(name, options)
                 last_name, last_options = name, options
             if result is not None and len(result) <= INLINE_BYTES:
                 kept: Any = bytearray(result)
             else:
-                kept = KEEP if result_size >= 0 and keeps_result(row) else ABSENT
-            into += row[:CREATED]
+                kept = KEEP if row[RESULT_SIZE] >= 0 and keeps_result(row) else ABSENT
             into += (
+                row[ID],
+                row[QUEUE],
+                row[SEQ],
+                row[STATE],
+                row[PRIORITY],
+                row[RUN_AT],
+                row[ENTERED],
                 _meta(head, row),
                 ABSENT if data is None or len(data) > INLINE_BYTES else bytearray(data),
                 kept,
@@ -152,7 +171,8 @@ class RowEncoder:
 
 
 def _meta(head: str, row: JobRow) -> str | bytearray:
-    created, started, attempts, _, _, custom_id, terms, extras = row[CREATED:DATA]
+    created, started, attempts = row[CREATED], row[STARTED], row[ATTEMPTS_MADE]
+    custom_id, terms, extras = row[CUSTOM_ID], row[TERMS], row[EXTRAS]
     result_size = row[RESULT_SIZE]
     plain = custom_id is None and terms is None and extras is None
     if plain and started is None and not attempts and result_size < 0 and created == row[ENTERED]:
