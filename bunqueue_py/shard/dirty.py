@@ -14,6 +14,7 @@ from ..model.rows import (
     JobRow,
     Marks,
     no_marks,
+    row_of,
     stored_row,
     with_older_result,
 )
@@ -97,7 +98,9 @@ class Dirty:
         """Makes the rows of all changed jobs."""
         jobs, inline = self.jobs, self.inline
         for job_id, record in self.changed.items():
-            row = stored_row(record, seq_of(record) or 0, inline.get(job_id))
+            # the two differ only for a running job
+            make = row_of if record.delivery is None else stored_row
+            row = make(record, seq_of(record) or 0, inline.get(job_id) if inline else None)
             if record.result_size >= 0:
                 row = with_older_result(row, jobs.get(job_id))
             jobs[job_id] = row

@@ -34,6 +34,8 @@ def seq_of(record: JobRecord) -> int | None:
     key = record.key
     if key < 0:
         return None
+    if key < LIMIT:
+        return key
     if key < HEAPED:
         return key & (LIMIT - 1)
     seq = (key >> SEQ_BITS) & (LIMIT - 1)

@@ -53,18 +53,12 @@ from ...model.rows import (
     DATA,
     ENTERED,
     EXTRAS,
-    ID,
     INLINE_BYTES,
     NAME,
     OPTIONS,
-    PRIORITY,
-    QUEUE,
     RESULT,
     RESULT_SIZE,
-    RUN_AT,
-    SEQ,
     STARTED,
-    STATE,
     TERMS,
     JobRow,
     TermsRow,
@@ -79,6 +73,9 @@ KEEP = 1
 """Value for the column `result` that leaves the stored result as it is."""
 
 _CACHE_SIZE = 1024
+
+_META_FIELDS = slice(ENTERED, DATA)
+"""The fields that the meta depends on, beside the size of the result."""
 
 # Rows are padded with spaces to the length that they will have later. SQLite writes a row of the
 # same length over the old one. If all rows of a full page grow, it must split the page, which costs
@@ -134,29 +131,25 @@ class RowEncoder:
 
     def add(self, rows: Iterable[JobRow], into: list[Any]) -> None:
         """Appends the values of `COLUMNS` for each row."""
-        last_name = last_options = None
+        last_name = last_options = last_fields = last_size = meta = None
         head = ""
         for row in rows:
             name, options, data, result = row[NAME], row[OPTIONS], row[DATA], row[RESULT]
             if options is not last_options or name != last_name:
                 head = self._head(name, options)
-                last_name, last_options = name, options
+                last_name, last_options, last_fields = name, options, None
+            # Jobs of one batch or millisecond mostly have the same meta. Extras are not compared:
+            # 1 and 1.0 are equal, but their texts are not.
+            fields, size = row[_META_FIELDS], row[RESULT_SIZE]
+            if row[EXTRAS] is not None or fields != last_fields or size != last_size:
+                meta, last_fields, last_size = _meta(head, row), fields, size
             if result is not None and len(result) <= INLINE_BYTES:
                 kept: Any = bytearray(result)
             else:
-                kept = KEEP if row[RESULT_SIZE] >= 0 and keeps_result(row) else ABSENT
-            into += (
-                row[ID],
-                row[QUEUE],
-                row[SEQ],
-                row[STATE],
-                row[PRIORITY],
-                row[RUN_AT],
-                row[ENTERED],
-                _meta(head, row),
-                ABSENT if data is None or len(data) > INLINE_BYTES else bytearray(data),
-                kept,
-            )
+                kept = KEEP if size >= 0 and keeps_result(row) else ABSENT
+            payload = ABSENT if data is None or len(data) > INLINE_BYTES else bytearray(data)
+            into += row[:CREATED]  # the columns from `id` to `entered`
+            into += meta, payload, kept
 
     def _head(self, name: str, options: Options) -> str:
         """Returns the beginning of the meta, which is the same for most jobs."""
