@@ -267,7 +267,8 @@ class OwnerCalls:
                 with self._lock:
                     if self._link is not link:
                         continue  # the next owner has not heard of them, and hands them out
-                    self._runs.update((run.token, run) for run in started)
+                    for run in started:
+                        self._runs[run.token] = run
                     for run in runs[len(started) :]:
                         self._unstarted[run.token] = run, link if is_heard else None
                 if not depend or self._await_dependencies(link, started):
@@ -376,7 +377,8 @@ class OwnerCalls:
         call = KeptCall(self.codec.pack(["keep", list(ids), kind, list(values)]), adds=bool(ids))
         try:
             with self._lock:
-                call.runs += filter(None, map(self._forget, ends))
+                if ends:
+                    call.runs += filter(None, map(self._forget, ends))
                 self._kept[call] = None
             reply = self._deliver(call)
         except OwnerSilent as error:

@@ -92,9 +92,10 @@ class Connection:
                 f"a message between processes may have {MAX_BYTES:,} bytes, not "
                 f"{len(text) + size:,}: make several calls of it"
             )
-        left = memoryview(b"".join((_HEAD.pack(_MARK, len(text), size), text, *blobs)))
-        while left:
-            left = left[self._transfer(self._socket.send, left) :]
+        message = b"".join((_HEAD.pack(_MARK, len(text), size), text, *blobs))
+        sent = self._transfer(self._socket.send, message)
+        while sent < len(message):
+            sent += self._transfer(self._socket.send, memoryview(message)[sent:])
 
     def receive(self) -> Message:
         """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be

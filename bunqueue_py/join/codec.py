@@ -171,13 +171,20 @@ class Codec:
                 self._fill(made, attributes, parts)
         return self._unpack_all(values, parts)
 
-    # most values are plain, so these two save most of the calls
+    # most values are plain, so these two save most of the calls. A comprehension would be one
+    # more call before Python 3.12
 
     def _pack_all(self, values: Iterable[Any], parts: _Parts) -> list[Any]:
-        return [v if v.__class__ in _PLAIN else self._pack(v, parts) for v in values]
+        packed = []
+        for value in values:
+            packed.append(value if value.__class__ in _PLAIN else self._pack(value, parts))
+        return packed
 
     def _unpack_all(self, values: Iterable[Any], parts: _Parts) -> list[Any]:
-        return [self._unpack(v, parts) if v.__class__ is list else v for v in values]
+        found = []
+        for value in values:
+            found.append(self._unpack(value, parts) if value.__class__ is list else value)
+        return found
 
     def _pack(self, value: Any, parts: _Parts) -> Any:
         kind = value.__class__
@@ -199,6 +206,8 @@ class Codec:
         if kind in _SEQUENCES:
             return [_SEQUENCES[kind], *self._pack_all(value, parts)]
         if kind in _MAPPINGS:
+            if not value:
+                return [_MAPPINGS[kind]]
             return [_MAPPINGS[kind], *self._pack_all(chain.from_iterable(value.items()), parts)]
         if kind is bytes:
             return ["b", parts.add(value)]

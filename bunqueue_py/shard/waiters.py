@@ -28,9 +28,11 @@ class Waiter:
         """Ends the current wait, or the next one if the thread is not waiting yet."""
         if not self.woken:
             # In this order, so that an exception in between cannot leave it asleep but marked as
-            # woken. It can leave the lock released but not marked, hence the `suppress`.
-            with contextlib.suppress(RuntimeError):
+            # woken. It can leave the lock released but not marked, hence the `except`.
+            try:  # `suppress` would delay every wake-up by three calls
                 self.lock.release()
+            except RuntimeError:
+                pass
             self.woken = True
 
     def rearm(self) -> None:
