@@ -146,14 +146,14 @@ class SystemIds:
 
     def __init__(self) -> None:
         uuid7 = uuid_utils.uuid7
-        prefix = secrets.token_hex(8)
+        prefix = secrets.token_hex(8) + "-"
         numbers = count(1)
 
         def job_id() -> str:
-            return str(uuid7())
+            return f"{uuid7()!s}"  # faster than calling `str`
 
         def token() -> str:
-            return f"{prefix}-{next(numbers)}"
+            return f"{prefix}{next(numbers)!r}"
 
         self.job_id: Callable[[], str] = job_id
         self.token: Callable[[], str] = token

@@ -42,7 +42,8 @@ class State(_WeaklyReferable):
     clock: Clock
     ids: Ids
 
-    # functions of `clock`, `ids` and the serializer, looked up once for speed
+    # functions of `clock`, `ids` and the serializer, looked up once for speed. Hot code puts them
+    # into a local first: Python takes `state.now()` for a method, and searches the class each time
     now: Callable[[], int]
     wall: Callable[[], int]
     new_id: Callable[[], str]

@@ -152,7 +152,8 @@ class ManagerCalls(PartCalls):
         if deduplication is not None:
             options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
         taker = (_JOINED.get() and self._transaction()) or self._engine
-        return taker.push(
+        add = taker.push
+        return add(
             queue if queue.__class__ is str else name_of_queue(queue),
             data,
             name,
@@ -182,7 +183,8 @@ class ManagerCalls(PartCalls):
         `ack` and `fail` need. `owner`: a name for the caller, shown if the lock expires. `group`:
         takes only jobs of that group, with `None` only jobs without one.
         """
-        found = self._engine.pull(
+        take = self._engine.pull
+        found = take(
             queue if queue.__class__ is str else name_of_queue(queue),
             1,
             0 if timeout is _AT_ONCE else timeout_to_ms(timeout),
@@ -231,7 +233,8 @@ class ManagerCalls(PartCalls):
                 data = self._engine.encode(result)
             except Exception as error:  # the application's own serializer may raise anything
                 return self._unserializable(job_id, token, error)
-        return self._engine.ack(job_id, token, data)
+        ack = self._engine.ack
+        return ack(job_id, token, data)
 
     def ack_batch(self, items: Iterable[Ack]) -> list[Outcome]:
         """Completes up to 100,000 jobs, and returns their outcomes in order. One bad item does not

@@ -50,8 +50,9 @@ def complete(
     if keep is True:
         delete_record(state, queue, record, remember=True)
     else:
-        queue.completed.add(record)
-        if queue.completed.size == 1:
+        completed = queue.completed
+        completed.add(record)
+        if completed.size == 1:
             shard.oldest_completed.push(queue)
         shard.finished += 1
         shard.finished_bytes += len(record.data) + (size if size > 0 else 0)
@@ -68,7 +69,7 @@ def complete(
         tell(queue, job_id, now, None if data is None else {"result": data})
     if queue.waiters.line and (queue.limits is not None or queue.groups is not None):
         queue.freed(now)
-    if not queue.active and (queue.empty_waiters or state.events.empty is not None):
+    if (queue.empty_waiters or state.events.empty is not None) and not queue.active:
         notify_if_empty(state, queue, now)
     if freed is not None:
         settle_met(state, job_id, freed, now)

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
+from heapq import heappush
 from typing import Any
 
 from ..model.job import Delivery, JobRecord, new_delivery
@@ -50,20 +51,20 @@ def pull(
     timings, began_ns = state.timings, 0
     if timings is not None and not (queue.completed_total + len(queue.active)) & SAMPLED:
         began_ns = timings.now_ns()
-    shard = queue.shard
+    shard, clock = queue.shard, state.now
     with queue.lock:
-        if shard.gate:
+        if shard.gate != OPEN:
             check_gate(state, shard)
         if waiter is not None and waiter.cancelled:
             return []
         shard.gate = BROKEN
-        views = _take_jobs(state, queue, limit, state.now(), lease_ms, owner, group, prefetch)
+        views = _take_jobs(state, queue, limit, clock(), lease_ms, owner, group, prefetch)
         shard.gate = OPEN
-    if began_ns and timings is not None and views:
+    if timings is not None and began_ns and views:
         timings.pull.end(began_ns)
     if shard.after or state.alarm.needs_start:
         after_lock(state, shard)
-    if not views and timeout_ms != 0:
+    if timeout_ms != 0 and not views:
         views = _wait_for_job(
             state,
             queue,
@@ -74,7 +75,7 @@ def pull(
             waiter or Waiter(group),
             prefetch=prefetch,
         )
-    if views and state.storage is not None:
+    if state.storage is not None and views:
         hand_over(state, queue, views)
     return views
 
@@ -206,10 +207,10 @@ def _take_jobs(
     if queue.paused:
         return []
     groups = queue.groups
-    # these jobs become ready by time alone
-    timed = len(queue.delayed.members or queue.anchored.members)
-    moved = queue.promote_due(now, state.wall()) if timed else 0
-    opened = 0
+    timed, moved, opened = False, 0, 0
+    if queue.delayed.members or queue.anchored.members:
+        # these jobs become ready by time alone
+        timed, moved = True, queue.promote_due(now, state.wall())
     if queue.limits is not None or groups is not None:
         if groups is not None:
             opened = groups.open_due(now)
@@ -218,10 +219,10 @@ def _take_jobs(
             # jobs that a thread holds and has not started would count as running
             limit = min(limit, 1)
     views: list[JobSnapshot] = []
-    take_next = queue.ready.pop if group is ANY and groups is None else None
+    ungrouped = group is ANY and groups is None
     guard_ms = queue.shard.guard_until_ms
-    while len(views) < limit:
-        record = queue.next_record(group) if take_next is None else take_next()
+    while limit > 0:
+        record = queue.ready.pop() if ungrouped else queue.next_record(group)
         if record is not None and record.options.ttl_ms is not None:
             record = _next_unexpired(state, queue, record, group, now)
         if record is None:
@@ -238,9 +239,10 @@ def _take_jobs(
                 views.append(start_run(state, queue, record, now, lease_ms, owner, True))
             break
         views.append(
-            start_run(state, queue, record, now, lease_ms, owner, not views or not prefetch)
+            start_run(state, queue, record, now, lease_ms, owner, not prefetch or not views)
         )
-        if timed and len(views) < limit:
+        limit -= 1
+        if timed and limit > 0:
             # moves more due jobs after each one, so that they come by priority
             moved += queue.promote_due(now, state.wall())
     if queue.waiters.line:
@@ -295,9 +297,9 @@ def start_run(
 ) -> JobSnapshot:
     """Makes the record active, with a new delivery. The caller has taken it out of the ready jobs.
     `begun`: its handler starts now."""
-    shard = queue.shard
+    shard, new_token, snapshot = queue.shard, state.new_token, state.snapshot
     expires_ms = None if lease_ms is None else now + lease_ms
-    delivery = new_delivery(record, state.new_token(), owner, lease_ms, expires_ms, begun)
+    delivery = new_delivery(record, new_token(), owner, lease_ms, expires_ms, begun)
     unstarted = record.started_ms is None
     if record.started_ms is not None:
         # if it is given back before its handler starts, this moment counts again
@@ -309,21 +311,21 @@ def start_run(
     # first, so that an exception in between cannot leave a run that the rate limit does not count
     if queue.limits is not None:
         queue.limits.started(now)
-    extras = record.extras
-    if queue.groups is not None and extras is not None and extras.group is not None:
-        queue.groups.start(extras.group, now)
+    if queue.groups is not None and record.extras is not None and record.extras.group is not None:
+        queue.groups.start(record.extras.group, now)
     record.start(delivery, now)
     queue.started_ms = now
     queue.active[record.id] = record
     if expires_ms is not None:
         due: int | None = expires_ms
-        shard.deadlines.push(expires_ms, LEASE, delivery)
+        deadlines = shard.deadlines  # its `push`, without the call
+        heappush(deadlines.heap, (expires_ms, next(deadlines.numbers), LEASE, delivery))
     else:
         due = watch_for_stall(shard.deadlines, delivery, queue.stalls)
     if due is not None and due < state.alarm.due_ms:
         state.alarm.set(due)
     options = record.options
-    if unstarted and options.ttl_ms is not None:
+    if options.ttl_ms is not None and unstarted:
         # only now, see `drop_ttl`
         shard.deadlines.count_stale()
     if begun:
@@ -334,7 +336,7 @@ def start_run(
             tell(queue, record.id, now, None)
         if shard.dirty is not None:
             shard.dirty.mark(record)
-    return state.snapshot(record, _ACTIVE)
+    return snapshot(record, _ACTIVE, False)
 
 
 def arm_timeout(state: State, queue: QueueState, delivery: Delivery, now: int) -> None:

@@ -104,8 +104,13 @@ def draft(
         name = cache.names[name]
     except (KeyError, TypeError):
         name = cache.name(name)
-    encoded = encode(state, data, "data")
-    record = JobRecord(state.new_id(), queue, name, shared, priority, encoded)
+    dumps, new_id = state.dumps, state.new_id
+    encoded = dumps(data)
+    if encoded.__class__ is not bytes:
+        raise _not_bytes_error(state, encoded)
+    if len(encoded) > state.max_data_bytes:
+        raise too_large_error("data", len(encoded), state.max_data_bytes)
+    record = JobRecord(new_id(), queue, name, shared, priority, encoded)
     if own is not None:
         record.custom_id, record.unique_key, record.key_terms = custom_id, key, terms
         if own.depends_on and state.outboxes.databases:
@@ -155,24 +160,24 @@ def push(
     if queue is None:
         # only now: a refused push creates no queue
         queue = record.queue = ensure_queue(state, queue_name)
-    shard = queue.shard
+    shard, clock, snapshot = queue.shard, state.now, state.snapshot
     with queue.lock:
-        if shard.gate:
+        if shard.gate != OPEN:
             check_gate(state, shard)
-        now = state.now()
+        now = clock()
         if own is not None:
             refused = admission_error(state, queue, record, own, now, done_on_file)
             if refused is not None:
                 raise refused
         shard.gate = BROKEN
         found, job_state = admit(state, queue, record, own, now, done_on_file)
-        job = state.snapshot(found, job_state, found is not record)
+        job = snapshot(found, job_state, found is not record)
         shard.gate = OPEN
         if durable and storage is not None:
             commit = storage.next_commit
-    if shard.after or commit or storage is not None or state.alarm.needs_start:
+    if storage is not None or shard.after or state.alarm.needs_start:
         after_change(state, shard, commit, job._id)
-    if began_ns and timings is not None:
+    if timings is not None and began_ns:
         timings.push.end(began_ns)
     return job
 

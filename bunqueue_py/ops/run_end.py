@@ -26,7 +26,7 @@ from .cleanup import trim_completed
 from .dependencies import review, settle_gated
 from .dependents import links_of, mark_edges
 from .effects import cancel_reason, emit, interrupt, mark
-from .finish import fail_for_good, log_failure
+from .finish import complete, fail_for_good, log_failure
 from .sections import (
     after_change,
     after_lock,
@@ -57,9 +57,9 @@ def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Out
     timings, began_ns = state.timings, 0
     if timings is not None and not queue.completed_total & SAMPLED:
         began_ns = timings.now_ns()
-    shard = queue.shard
+    shard, clock = queue.shard, state.now
     with queue.lock:
-        if shard.gate:
+        if shard.gate != OPEN:
             check_gate(state, shard)
         delivery = record.delivery
         if delivery is None or delivery.token != token:
@@ -67,14 +67,15 @@ def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Out
             if refused is not None:
                 return outcome_or_lock_error(record, refused)
         shard.gate = BROKEN
-        complete_and_repeat(state, queue, record, data, state.now())
+        finish = complete if record.options.repeat is None else complete_and_repeat
+        finish(state, queue, record, data, clock())
         shard.gate = OPEN
         commit = commit_to_await(state, record) if record.options.durable else 0
-    if not shard.completions & state.trim_mask or shard.finished_bytes > state.trim_bytes:
+    if shard.completions & state.trim_mask == 0 or shard.finished_bytes > state.trim_bytes:
         trim_completed(state)
     if shard.after or state.storage is not None or state.alarm.needs_start:
         after_change(state, shard, commit, job_id)
-    if began_ns and timings is not None:
+    if timings is not None and began_ns:
         timings.ack.end(began_ns)
     return APPLIED
 

@@ -447,7 +447,8 @@ def after_lock(state: State, shard: Shard) -> None:
 
 def after_change(state: State, shard: Shard, commit: int = 0, job_id: str | None = None) -> None:
     """`after_lock` and `wait_for_commit`, for verbs that have changed something."""
-    after_lock(state, shard)
+    if shard.after or state.alarm.needs_start:
+        after_lock(state, shard)
     wait_for_commit(state, commit, job_id)
 
 

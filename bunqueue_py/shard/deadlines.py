@@ -87,7 +87,7 @@ class Deadlines:
         if heap and heap[0][3] is delivery:
             heappop(heap)
             entries -= 1
-        if entries:
+        if entries != 0:
             self.count_stale(entries)
 
     def sweep(self) -> None:

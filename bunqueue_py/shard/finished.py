@@ -40,9 +40,10 @@ class Finished:
 
     def add(self, record: JobRecord) -> None:
         """Adds a record that completed no earlier than all others."""
-        self.newest[record.id] = record
+        newest = self.newest
+        newest[record.id] = record
         self.size += 1
-        if len(self.newest) >= CHUNK:
+        if len(newest) >= CHUNK:
             self.turn()
 
     def turn(self) -> None:
