@@ -10,13 +10,16 @@ from __future__ import annotations
 
 import importlib
 import json
+import socket
 import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from queue import SimpleQueue
 from time import monotonic, perf_counter, process_time, sleep
 from typing import Any
 
@@ -93,7 +96,62 @@ def idle(path: str, seconds: int, share: bool) -> Callable[[], float]:
     return work
 
 
-WORK = {work.__name__: work for work in (add, add_to_huey, run, answer, idle)}
+def bare_owner(path: str, jobs: int, share: bool) -> Callable[[], float]:
+    """Passes that many messages from an adder to a worker, with a thread for each of the two."""
+    listening = socket.socket(socket.AF_UNIX)
+    listening.bind(path)
+    listening.listen()
+    waiting: SimpleQueue[Any] = SimpleQueue()
+    results: SimpleQueue[Any] = SimpleQueue()
+
+    def serve_adder() -> None:
+        with listening, listening.accept()[0] as adder:
+            for _ in range(jobs):
+                job = receive(adder)
+                waiting.put(job)
+                send(adder, job)
+                receive(adder)
+                send(adder, results.get())
+
+    def serve_worker() -> None:
+        with listening.accept()[0] as worker:  # it connects first
+            threading.Thread(target=serve_adder, daemon=True).start()
+            for _ in range(jobs):
+                send(worker, waiting.get())
+                results.put(receive(worker))
+
+    threading.Thread(target=serve_worker, daemon=True).start()
+    return lambda: 0.0
+
+
+def bare_answer(path: str, jobs: int, share: bool) -> Callable[[], float]:
+    """Answers that many messages of `bare_owner` with the moments at which they came."""
+    owner = socket.socket(socket.AF_UNIX)
+    owner.connect(path)
+
+    def loop() -> None:
+        with owner:
+            for _ in range(jobs):
+                receive(owner)
+                send(owner, monotonic())
+
+    threading.Thread(target=loop, daemon=True).start()
+    return lambda: 0.0
+
+
+def send(connection: socket.socket, value: Any) -> None:
+    """Sends a short message. The two sides take turns, so it needs no frame."""
+    connection.sendall(json.dumps(value).encode())
+
+
+def receive(connection: socket.socket) -> Any:
+    """Waits for what `send` has sent."""
+    return json.loads(connection.recv(4096))
+
+
+WORK = {
+    work.__name__: work for work in (add, add_to_huey, run, answer, idle, bare_owner, bare_answer)
+}
 
 
 # -- what this process does --------------------------------------------------------------------
@@ -174,6 +232,28 @@ def latency() -> float:
         return statistics.median(found) * 1000
 
 
+def bare_latency() -> float:
+    """The machine's share of `latency`: the same hops and pauses with nothing but Unix sockets,
+    JSON and the wake-up of a thread."""
+    with new_file() as path:
+        owner = Child(bare_owner, path, LATENCIES, False)
+        other = Child(bare_answer, path, LATENCIES, False)
+        found: list[float] = []
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(path)
+            for _ in range(LATENCIES):
+                sleep(PAUSE_S)
+                begun = monotonic()
+                send(connection, PAYLOAD)
+                receive(connection)
+                send(connection, "result")
+                found.append(receive(connection) - begun)
+        for child in (other, owner):
+            child.begin()
+            child.end()
+        return statistics.median(found) * 1000
+
+
 def idle_cpu(window: int) -> dict[str, float]:
     """Of the owner and of a joined process."""
     with new_file() as path:
@@ -221,6 +301,7 @@ def measure(settings: Settings) -> list[Row]:
             "run by one": rate_of(run, jobs * 3, 1) / ran_alone,
             "run by four": rate_of(run, jobs, 4) / ran_alone,
             "latency": latency(),
+            "bare": bare_latency(),
             **idle_cpu(settings.size(quick=2, full=5)),
             **takeover(waiting),
         }
@@ -237,6 +318,7 @@ def measure(settings: Settings) -> list[Row]:
         row("workers in 1 joined", "x in-process", "run by one", 0.5, 0.8),
         row("workers in 4 joined", "x in-process", "run by four", 0.3, 0.65),
         row("add to handler", "ms", "latency", 0.6, 0.3),
+        Row("shared, bare sockets", "ms", found["bare"], note="the machine's share"),
         row("idle owner, CPU", "ms/s", "owner", 1.0),
         row("idle joined, CPU", "ms/s", "joined", 1.0),
         Row(
