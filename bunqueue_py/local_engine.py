@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-import socket
 import weakref
 from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
@@ -15,22 +14,22 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from .background import duties
 from .background.duties import Cleanup, LatePasses
-from .background.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
-from .client.engine import ManagedWorker, WaitHandle
+from .background.loop import BackgroundTask, PassResult, RetryPolicy
+from .client.engine import WaitHandle
 from .client.job import Job
 from .clock import Clock, Ids
 from .config import ManagerConfig
+from .engine_base import EngineBase
 from .errors import ManagerClosedError, StorageError, ValidationError
 from .model.cancel import Cancellation
-from .model.events import Inbox, Mailbox, log
+from .model.events import Inbox, log
 from .model.figures import HealthReport
 from .model.job import JobRecord
 from .observe.health import Checks, health_report
-from .observe.webhooks import Webhooks
+from .observe.webhooks import LocalWebhooks
 from .ops import dependencies, persist, pull, push, run_end, sections, workers
 from .ops.cleanup import clean_up_soon
 from .outbox.relay import Relay
-from .serializers import Serializer
 from .shard.shard import FORKED, INERT
 from .shard.waiters import LoopWaiter, Waiter
 from .state import State, build_state
@@ -39,9 +38,9 @@ from .storage.sqlite.paths import PathInput
 from .storage.sqlite.storage import SqliteStorage
 from .stores.subscriptions import Subscription
 from .stores.tasks import DueTime
-from .stores.workers import WorkerEntry, WorkerStatus
-from .sync import LEAF, ThreadPool, contention, make_lock
-from .types import ANY, GroupChoice, Outcome
+from .stores.workers import WorkerEntry
+from .sync import contention
+from .types import Outcome
 from .types import Report as FileReport
 
 _log = logging.getLogger("bunqueue_py.manager")
@@ -52,13 +51,11 @@ LAST_FLUSH_MS = 1_000
 P = ParamSpec("P")
 _T = TypeVar("_T")
 
-HOST = socket.gethostname()
 
-
-class LocalEngine:
+class LocalEngine(EngineBase):
     """The `Engine` whose jobs are in the memory of this process."""
 
-    crew_class: type[Any] | None = None
+    is_remote = False
     batch_ms = 5
     return_after_ms = 10
 
@@ -73,26 +70,14 @@ class LocalEngine:
         threaded: bool = True,
         before_judging: Callable[[LocalEngine, list[JobRecord]], None] | None = None,
     ) -> None:
-        self.state = state = build_state(config, clock, ids, Job, manager, storage)
-        self.loop = TaskLoop("scheduler", clock, state.alarm, threaded=threaded)
-        self.beats = TaskLoop("beat", clock, state.beat, threaded=threaded)
+        state = build_state(config, clock, ids, Job, manager, storage)
+        super().__init__(state, threaded=threaded)
         self.checks = Checks(state, DueTime(state.alarm))
         state.dependencies.apply_effects = partial(dependencies.apply_effects, state)
-        self._attached: dict[int, tuple[ManagedWorker, BackgroundTask, WorkerEntry]] = {}
         self._worker_numbers = count(1)
-        self._worker_ids = count(1)
-        #: the thread that wakes event loops, since a thread that holds a lock may not do that
-        self._courier = Mailbox("courier", lambda call: call(), clock.timeline_ms)
-        self._courier_runs = False
-        self._courier_lock = make_lock("courier's start", LEAF)
-        #: makes blocking calls for coroutines
-        self._threads = ThreadPool()
-        self.clock: Clock = clock
         #: the processes that have joined this one
         self.joined: Callable[[], tuple[int, ...]] = lambda: ()
-        self.runs_threads = threaded
-        #: how a background task or heartbeat that has failed is tried again
-        self._retry = self._add_tasks()
+        self.retry = self._add_tasks()
         # bound like methods, which Python calls faster than a `partial`
         self.begin: Callable[[str, str | None], bool] = MethodType(pull.begin_handler, state)
         self.push: Callable[..., Any] = MethodType(push.push, state)
@@ -100,7 +85,6 @@ class LocalEngine:
         self.ack: Callable[[str, str | None, bytes | None], Outcome] = MethodType(
             run_end.ack, state
         )
-        self.decode: Callable[[bytes], Any] = state.loads
         #: False once the storage is closed, or if there is none
         self.storage_is_open = storage is not None
         self._writes = False
@@ -178,7 +162,7 @@ class LocalEngine:
             if state.alarm.needs_start:
                 state.alarm.start()
         # after the webhooks that the file has are loaded
-        self.webhooks = Webhooks(state, threaded=self.runs_threads)
+        self.webhooks = LocalWebhooks(state, threaded=self.runs_threads)
         _disown_after_fork(self)
         self.relay.start()
 
@@ -265,24 +249,6 @@ class LocalEngine:
         self.storage_is_open = False
         return None
 
-    def _seconds_left(self, deadline: int | None) -> float | None:
-        return None if deadline is None else max(0, deadline - self.clock.timeline_ms()) / 1000
-
-    def _close_listeners(self, timeout: float | None) -> bool:
-        """Delivers the buffered events, then ends the listeners' threads."""
-        self.state.events.close()
-        mailboxes = self.state.events.mailboxes()
-        if not self.runs_threads:
-            for mailbox in mailboxes:
-                mailbox.close(0)
-            self.deliver_events()
-            return True
-        deadline = None if timeout is None else self.clock.timeline_ms() + round(timeout * 1000)
-        ended = True
-        for mailbox in mailboxes:
-            ended = mailbox.close(self._seconds_left(deadline)) and ended
-        return ended
-
     def _warn_of_lost_jobs(self) -> None:
         """Logs how many unfinished jobs are lost with a manager in memory."""
         if self.state.storage is not None and self.state.storage.persistent:
@@ -300,17 +266,14 @@ class LocalEngine:
 
     # -- without threads ---------------------------------------------------------------------
 
-    def run_pending(self) -> int:
-        self.check_open()
+    def _run_tasks(self) -> int:
         done = self.relay.step() + self.loop.run_pass()
         if self.state.storage is not None:
             self.state.storage.step()
-        return done + self.deliver_events() + self.webhooks.step()
+        return done
 
-    def deliver_events(self) -> int:
-        if self.runs_threads:
-            return 0
-        return sum(mailbox.drain() for mailbox in self.state.events.mailboxes())
+    def _send_webhooks(self) -> int:
+        return self.webhooks.step()
 
     def next_due(self) -> int | None:
         self.check_open()
@@ -370,9 +333,6 @@ class LocalEngine:
     def new_worker_name(self) -> str:
         return f"worker-{next(self._worker_numbers)}"
 
-    def wait_handle(self) -> WaitHandle:
-        return Waiter()
-
     def claim(
         self,
         queue: str,
@@ -391,16 +351,6 @@ class LocalEngine:
             prefetch=not begun,
         )
 
-    def async_handle(self, group: GroupChoice = ANY) -> LoopWaiter:
-        self.start_courier()
-        return LoopWaiter(self.post, group)
-
-    def start_courier(self) -> None:
-        with self._courier_lock:
-            if not self._courier_runs and self.runs_threads:
-                self._courier_runs = True
-                self._courier.start()
-
     async def claim_async(
         self,
         queue: str,
@@ -418,9 +368,6 @@ class LocalEngine:
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         for job_id, token in items:
             pull.mark_begun(self.state, job_id, token)
-
-    def encode(self, result: Any) -> bytes:
-        return push.encode(self.state, result, "the result")
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
         return workers.cancellation_of(self.state, job_id, token)
@@ -445,94 +392,33 @@ class LocalEngine:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
         return subscription
 
-    def post(self, fn: Callable[[], None]) -> None:
-        self._courier.offer(fn)
-
     @property
     def may_block(self) -> bool:
         return self.state.storage is not None and self.runs_threads
-
-    async def off_loop(self, fn: Callable[[], _T]) -> _T:
-        return await self._threads(fn)
 
     @property
     def is_forked(self) -> bool:
         return self.state.shards.shards[0].gate == FORKED
 
     @property
-    def worker_id_prefix(self) -> str:
-        return f"{HOST}:{os.getpid()}"
-
-    @property
     def is_inert(self) -> bool:
         return self.state.shards.shards[0].gate == INERT
 
-    @property
-    def serializer(self) -> Serializer:
-        return self.state.config.serializer
+    def _worker_joined(self, entry: WorkerEntry) -> None:
+        workers.worker_joined(self.state, entry)
 
-    @property
-    def max_data_bytes(self) -> int:
-        return self.state.max_data_bytes
+    def _worker_left(self, entry: WorkerEntry) -> None:
+        workers.worker_left(self.state, entry, "closed")
+        workers.release_lost(self.state, entry)
 
-    def worker_created(self, worker: ManagedWorker, queue: str) -> None:
-        self.state.workers.created(worker, queue)
-
-    def attach(
-        self,
-        worker: ManagedWorker,
-        tick: Callable[[], tuple[int, int | None]],
-        queue: str,
-        status: WorkerStatus,
-    ) -> None:
-        state = self.state
-        entry = WorkerEntry(
-            f"{self.worker_id_prefix}:{next(self._worker_ids)}",
-            queue,
-            status,
-            HOST,
-            os.getpid(),
-            state.now(),
-        )
-        task = BackgroundTask(
-            f"beat of {entry.id}",
-            lambda: PassResult(*tick()),
-            registry=state.tasks,
-            retry=self._retry,
-        )
-        self._attached[id(worker)] = (worker, task, entry)
-        state.workers.started_or_closed(worker)
-        self.beats.add(task)
-        workers.worker_joined(state, entry)
-        self.beats.start()
-
-    def detach(self, worker: ManagedWorker) -> None:
-        self.state.workers.started_or_closed(worker)
-        attached = self._attached.pop(id(worker), None)
-        if attached is not None:
-            _, task, entry = attached
-            self.beats.remove(task)
-            workers.worker_left(self.state, entry, "closed")
-            workers.release_lost(self.state, entry)
-
-    def died(self, status: WorkerStatus) -> None:
-        for _, _, entry in list(self._attached.values()):
-            if entry.status is status:
-                duties.worker_died(self.state, entry)
-                workers.release_lost(self.state, entry)
-
-    def beat_at(self, due_ms: int) -> None:
-        if due_ms < self.state.beat.due_ms:
-            self.state.beat.set(due_ms)
+    def _worker_died(self, entry: WorkerEntry) -> None:
+        duties.worker_died(self.state, entry)
+        workers.release_lost(self.state, entry)
 
     def has_worker(self, queue: str) -> bool:
         """Whether a worker of the queue runs, or some caller waits in a pull."""
         entries = self.state.workers.entries()
         return any(entry.queue == queue for entry in entries) or self.others_wait(queue)
-
-    def attached(self) -> list[ManagedWorker]:
-        """The workers that run, which the manager closes before itself."""
-        return [worker for worker, _, _ in list(self._attached.values())]
 
 
 def _disown_after_fork(engine: LocalEngine) -> None:

@@ -519,7 +519,7 @@ class AsyncCrew(CrewBase):
                 return
         if not self._take_over(call, token):
             return
-        if job._options.durable and self._engine.may_block:
+        if self._end_may_block(job):
             await self._off_loop(lambda: self._ack([(job, data)]))
             return
         self._held.append((job, data))
@@ -543,10 +543,13 @@ class AsyncCrew(CrewBase):
             except BaseException as problem:  # the worker goes on
                 self._report(problem)
 
-        if job._options.durable and self._engine.may_block:
+        if self._end_may_block(job):
             await self._off_loop(end)
         else:
             end()
+
+    def _end_may_block(self, job: Job) -> bool:
+        return self._engine.may_block and (job._options.durable or self._engine.is_remote)
 
     def _take_over(self, call: HandlerCall, token: str) -> bool:
         """Returns whether the caller must report how the job with that token ended: True exactly

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -133,6 +134,9 @@ class Crew(CrewBase):
         fixed = 1 if options.rate is not None or options.batch is not None else options.prefetch
         self._pace = Pace(fixed, engine.batch_ms)
         self._turn = Turn()
+        #: the slots that wait for the turn, and the jobs that the slot before has claimed for them
+        self._idle: set[Slot] = set()
+        self._for_idle: deque[Job] = deque()
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
         self._lock = make_lock(f"crew {self._name}", LEAF)
@@ -346,17 +350,15 @@ class Crew(CrewBase):
             paused.wait()
             return
         if not slot.has_turn:
+            self._idle.add(slot)
             self._turn.take()
+            self._idle.discard(slot)
             slot.has_turn = True
-            if self.stopping:
+            if self.stopping and not self._for_idle:
                 return
         if self._window is not None and not self._await_window(self._window):
             return
-        wanted = pace.jobs_at_once
-        if self._contended():
-            self._give_way()
-        engine, handle = slot.source
-        jobs = engine.claim(self._queue, wanted, self._options.lease_ms, self._holder, handle)
+        jobs = [self._for_idle.popleft()] if self._for_idle else self._claim_jobs(slot)
         alone = pace.learns and pace.keeps_turn(len(jobs))
         slot.has_turn = False
         self._count_starts(jobs)
@@ -368,13 +370,25 @@ class Crew(CrewBase):
             if jobs:
                 self._run_all(slot, jobs)
         elif jobs:
-            effort = engine.clock.effort
+            effort = self._engine.clock.effort
             wall, cpu = effort()
             ran = self._run_all(slot, jobs)
             wall_after, cpu_after = effort()
             pace.learn(ran, wall_after - wall, cpu_after - cpu, alone=alone)
         if alone:
             slot.has_turn = self._turn.resume(slot)
+
+    def _claim_jobs(self, slot: Slot) -> list[Job]:
+        wanted, lease_ms = self._pace.jobs_at_once, self._options.lease_ms
+        if self._contended():
+            self._give_way()
+        engine, handle = slot.source
+        if wanted > 1 or not engine.is_remote or self._window is not None:
+            return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
+        wanted += len(self._idle)
+        jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle, begun=True)
+        self._for_idle.extend(jobs[1:])
+        return jobs[:1]
 
     def _give_way(self) -> None:
         """Sleeps a moment, so that the thread that has the queue's lock gets the GIL and goes on.

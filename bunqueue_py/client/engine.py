@@ -117,6 +117,10 @@ class Engine(Protocol):
     def may_block(self) -> bool:
         """Whether a call may have to wait for a disk, or for another process."""
 
+    is_remote: bool
+    """Whether every call goes over a network. Then no event loop may make one, and a thread claims
+    for all idle threads of its worker."""
+
     async def off_loop(self, fn: Callable[[], _T]) -> _T:
         """Calls `fn` on another thread and returns its result."""
 

@@ -4,7 +4,8 @@ events.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, NamedTuple
 
 from ..durations import ms_to_moment, optional_moment
@@ -14,7 +15,7 @@ from ..ops.sections import check_gate
 from ..ops.workers import held_by
 from ..state import State
 from ..stores.tasks import DueTime, TaskStats
-from ..stores.workers import WorkerEntry
+from ..stores.workers import HandlerStatus, WorkerEntry
 
 
 class OverdueRun(NamedTuple):
@@ -26,19 +27,22 @@ class OverdueRun(NamedTuple):
     timeout_ms: int | None
 
 
-def overdue_runs(state: State, now: int) -> list[OverdueRun]:
+def _lasts(state: State, run: HandlerStatus) -> bool:
+    record = state.index.get(run.job_id)
+    if record is None:
+        return state.proofs.get(run.job_id) is not None
+    delivery = record.delivery
+    return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
+
+
+def overdue_runs(
+    state: State, now: int, lasts: Callable[[HandlerStatus], bool]
+) -> list[OverdueRun]:
     """The handlers that still run although their deliveries have ended. Holds no lock."""
     found = []
     for entry in state.workers.entries():
         for run in entry.status.running():
-            record = state.index.get(run.job_id)
-            if record is not None:
-                delivery = record.delivery
-                if record.state == COMPLETED or (
-                    delivery is not None and delivery.token == run.token
-                ):
-                    continue
-            elif state.proofs.get(run.job_id) is not None:
+            if lasts(run):
                 continue
             # a handler that is just about to report its end has not run for that long
             ran = now - (run.started_ms or entry.started_ms)
@@ -77,10 +81,22 @@ def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
 def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthReport:
     """What `health()` returns. `behind_ms`: how late the scheduler's next pass is; `known`: the
     problems that the checks have found and that still exist."""
-    now = state.now()
+    overdue = overdue_runs(state, state.now(), partial(_lasts, state))
+    return report_from(
+        state, _storage_status(state), worker_infos(state), overdue, behind_ms, known
+    )
+
+
+def report_from(
+    state: State,
+    storage: StorageStatus,
+    workers: list[WorkerInfo],
+    overdue: list[OverdueRun],
+    behind_ms: int,
+    known: Iterable[str],
+) -> HealthReport:
+    """Puts the problems of what an engine has found into words."""
     tasks = tuple(map(_task_health, state.tasks.all()))
-    storage = _storage_status(state)
-    workers = tuple(worker_infos(state))
     late = tuple(
         OverdueHandler(
             found.job_id,
@@ -89,7 +105,7 @@ def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthR
             optional_moment(found.started_ms),
             None if found.timeout_ms is None else found.timeout_ms / 1000,
         )
-        for found in overdue_runs(state, now)
+        for found in overdue
     )
     problems = [
         f"background task {task.name!r} fails: {task.error}"
@@ -125,7 +141,7 @@ def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthR
     # the checks may have found the same problem
     problems += [text for text in known if text not in problems]
     return HealthReport(
-        not problems, tuple(problems), tasks, storage, workers, late, behind_ms / 1000
+        not problems, tuple(problems), tasks, storage, tuple(workers), late, behind_ms / 1000
     )
 
 
@@ -178,7 +194,7 @@ NORMAL_SHARE = 0.8
 events would alternate while it stays near the bound."""
 
 
-class _QueueFigures(NamedTuple):
+class QueueFigures(NamedTuple):
     """What the checks need to know of a queue, read under its lock."""
 
     pending: int
@@ -273,21 +289,9 @@ class Checks:
             return 0, None
         state, now = self._state, self._state.now()
         soon = now + state.periods.check_interval
-        # before the queues are read: an event from now on is either seen here or causes a new round
-        state.events.touch_at_next_event()
-        for shard in state.shards.shards:
-            with shard.lock:
-                pass  # waits for a thread that publishes an event and has not seen that
-        again_here, self._again = self._again, {}
-        seen, self._seen = self._seen, {}
-        for name, queue in list(state.queues.items()):
-            self._seen[name] = number = queue.event_seq
-            if seen.pop(name, None) != number:
-                again_here[name] = None
-        # what is left in `seen` are queues that were deleted
-        names = list(again_here | dict.fromkeys(seen))
+        names = self._queues_to_check()
         moments: list[int | None] = []
-        queues: dict[str, _QueueFigures] = {}
+        queues: dict[str, QueueFigures] = {}
         for name in names:
             figures = self._read_queue(name)
             if figures is None:
@@ -307,7 +311,26 @@ class Checks:
         moments.append(self._check_handlers(now, soon))
         return len(names), min((m for m in moments if m is not None), default=None)
 
-    def _read_queue(self, name: str) -> _QueueFigures | None:
+    def overdue(self, now: int) -> list[OverdueRun]:
+        return overdue_runs(self._state, now, partial(_lasts, self._state))
+
+    def _queues_to_check(self) -> list[str]:
+        state = self._state
+        # before the queues are read: an event from now on is either seen here or causes a new round
+        state.events.touch_at_next_event()
+        for shard in state.shards.shards:
+            with shard.lock:
+                pass  # waits for a thread that publishes an event and has not seen that
+        again_here, self._again = self._again, {}
+        seen, self._seen = self._seen, {}
+        for name, queue in list(state.queues.items()):
+            self._seen[name] = number = queue.event_seq
+            if seen.pop(name, None) != number:
+                again_here[name] = None
+        # what is left in `seen` are queues that were deleted
+        return list(again_here | dict.fromkeys(seen))
+
+    def _read_queue(self, name: str) -> QueueFigures | None:
         state = self._state
         queue = state.queues.get(name)
         if queue is None:
@@ -316,7 +339,7 @@ class Checks:
             check_gate(state, queue.shard)
             now, wall = state.now(), state.wall()
             counts = queue.counts(now, wall)
-            return _QueueFigures(
+            return QueueFigures(
                 pending=queue.pending,
                 ready=counts.waiting + counts.prioritized,
                 active=len(queue.active),
@@ -330,7 +353,7 @@ class Checks:
             self._since.pop((reason, name), None)
             self._end(reason, name)
 
-    def _check_size(self, name: str, queue: _QueueFigures) -> None:
+    def _check_size(self, name: str, queue: QueueFigures) -> None:
         """Too many jobs are pending. Needs no next round: the number changes only with an event."""
         bound = self._state.config.queue_size_alarm
         if queue.pending > bound:
@@ -339,7 +362,7 @@ class Checks:
         elif queue.pending <= bound * NORMAL_SHARE:
             self._end("queue_large", name, count=queue.pending)
 
-    def _check_idle(self, name: str, queue: _QueueFigures, now: int) -> int | None:
+    def _check_idle(self, name: str, queue: QueueFigures, now: int) -> int | None:
         """Jobs are ready and may start, but none has started for `queue_idle_after`. Returns when
         to look again."""
         problem = ("queue_idle", name)
@@ -356,7 +379,7 @@ class Checks:
         # its end comes with an event
         return None
 
-    def _check_workers(self, queues: dict[str, _QueueFigures], now: int, soon: int) -> int | None:
+    def _check_workers(self, queues: dict[str, QueueFigures], now: int, soon: int) -> int | None:
         """Every slot of a worker is busy while jobs are ready. Returns when to look again."""
         due: int | None = None
         here = set()
@@ -401,7 +424,7 @@ class Checks:
 
     def _check_handlers(self, now: int, soon: int) -> int | None:
         """A handler still runs long after its run has ended. Returns when to look again."""
-        found = {run.job_id: run for run in overdue_runs(self._state, now)}
+        found = {run.job_id: run for run in self.overdue(now)}
         after = self._state.periods.handler_overdue_after
         for job_id, run in found.items():
             since = self._since.setdefault(("handler_overdue", job_id), now)

@@ -386,7 +386,7 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     queues = list(stats.queues.items())
     labelled = queues[:MAX_LABELLED]
     if len(queues) > MAX_LABELLED:
-        rest = _summed([q for _, q in queues[MAX_LABELLED:]])
+        rest = summed([q for _, q in queues[MAX_LABELLED:]])
         labelled.append((OTHERS, rest._replace(totals=others)))
     jobs, ended, added, rates, paused = [], [], [], [], []
     for name, queue in labelled:
@@ -408,7 +408,7 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     yield Family("bunqueue_queue_paused", "gauge", "Whether the queue is paused.", paused)
 
 
-def _summed(queues: list[QueueStats]) -> QueueStats:
+def summed(queues: list[QueueStats]) -> QueueStats:
     first = queues[0]
     counts = type(first.counts)(
         **{name: sum(getattr(q.counts, name) for q in queues) for name in COUNTED}

@@ -9,10 +9,12 @@ import json
 import logging
 import socket
 import threading
+from abc import ABC, abstractmethod
 from base64 import b64decode, b64encode
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from heapq import heappop, heappush
 from itertools import count
 from typing import Any, NamedTuple
@@ -24,6 +26,7 @@ from ..model.options import checked_queue_name
 from ..model.webhooks import (
     WEBHOOK_EVENTS,
     Webhook,
+    WebhookSpec,
     WebhookTest,
     checked_target,
     checked_webhook,
@@ -59,7 +62,7 @@ QueuedTry = tuple[int, int, int, WebhookDelivery]
 """When it is due, a running number, which try of the delivery it is, and the delivery."""
 
 
-class Outbox:
+class DeliveryQueue:
     """At most 1,000 deliveries that wait to be sent. Further ones are dropped, counted and logged.
 
     `wanted(hook_id)` is asked before each try: deliveries to a webhook that was disabled or removed
@@ -247,7 +250,7 @@ _log = logging.getLogger("bunqueue_py.webhooks")
 _NAMES = {kind: name for name, kind in WEBHOOK_EVENTS.items()}
 
 
-class Webhooks:
+class Webhooks(ABC):
     """The webhooks of a manager. They need the extra `webhooks`.
 
     Each event is posted as JSON, `{event, timestamp, jobId, queue, data?, error?, progress?}`, by
@@ -259,25 +262,13 @@ class Webhooks:
     `webhook-id`, `webhook-timestamp` and `webhook-signature`, which covers the id as well.
     """
 
-    def __init__(self, state: State, *, threaded: bool) -> None:
+    def __init__(self, state: State, check_open: Callable[[], None]) -> None:
         self._state = state
-        self._threaded = threaded
+        self._check_open = check_open
         self._resolve: Callable[..., list[Any]] = socket.getaddrinfo
-        self._outbox = Outbox(
-            state.clock, state.webhooks.is_enabled, self._send, self._ended, threaded=threaded
-        )
-        state.webhooks.waiting = self._outbox.__len__
-        self._shared = Mailbox("webhook-events", self._deliver, state.clock.timeline_ms)
-        self._listening = False
-        # held during each change, so that registry, storage and subscriptions agree
-        self._order = make_lock("webhook changes", MANAGER)
-        self._subscriptions: dict[str, Callable[[], None]] = {}
-        for hook in state.webhooks.views():
-            if hook.enabled:
-                self._listen(hook)
 
     def __len__(self) -> int:
-        return len(self._state.webhooks)
+        return len(self._views())
 
     def add(
         self,
@@ -297,7 +288,7 @@ class Webhooks:
         """
         from . import http
 
-        check_open(self._state)
+        self._check_open()
         name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
         spec = checked_webhook(url, events, name, secret, headers)
         if not self._state.config.allow_private_webhooks:
@@ -309,26 +300,19 @@ class Webhooks:
                 if refused is not None:
                     raise ValidationError(f"url is refused: {refused}")
         hook_id = self._state.new_id()
-        with self._order:
-            self._state.webhooks.add(hook_id, spec)
-            self._changed(hook_id)
+        self._add(hook_id, spec)
         return hook_id
 
     def list(self) -> list[Webhook]:
         """All webhooks, in the order in which they were added."""
-        check_open(self._state)
-        return self._state.webhooks.views()
+        self._check_open()
+        return [*self._views()]
 
     def remove(self, hook_id: str | Webhook) -> bool:
         """Removes a webhook; returns whether there was one. Deliveries that wait for it are
         deleted; a try that is running may still arrive."""
-        check_open(self._state)
-        hook_id = checked_webhook_id(hook_id)
-        with self._order:
-            removed = self._state.webhooks.remove(hook_id)
-            if removed:
-                self._changed(hook_id)
-        return removed
+        self._check_open()
+        return self._remove(checked_webhook_id(hook_id))
 
     def enable(self, hook_id: str | Webhook) -> bool:
         """Sends events to the webhook again, with its failures counted anew; returns whether it was
@@ -341,12 +325,9 @@ class Webhooks:
         return self._set(hook_id, False)
 
     def _set(self, given: str | Webhook, enabled: bool) -> bool:
-        check_open(self._state)
+        self._check_open()
         hook_id = checked_webhook_id(given)
-        with self._order:
-            changed = self._state.webhooks.set_enabled(hook_id, enabled)
-            if changed:
-                self._changed(hook_id)
+        changed = self._set_enabled(hook_id, enabled)
         if changed is None:
             raise ValidationError(f"there is no webhook {hook_id!r}")
         return changed
@@ -355,9 +336,9 @@ class Webhooks:
         """Posts an event `webhook.test` to the webhook now, once, whether enabled or not, and
         returns the result. Blocks for up to 10 seconds. Raises `ValidationError` for an unknown
         id."""
-        check_open(self._state)
+        self._check_open()
         found = checked_webhook_id(hook_id)
-        if self._state.webhooks.spec(found) is None:
+        if self._spec(found) is None:
             raise ValidationError(f"there is no webhook {found!r}")
         body = _body("webhook.test", self._state.now(), None, None, {})
         check_no_lock_held()
@@ -366,56 +347,19 @@ class Webhooks:
         )
         return WebhookTest(error is None, status, error)
 
-    # -- listening ---------------------------------------------------------------------------
-
-    def _changed(self, hook_id: str) -> None:
-        """Subscribes or unsubscribes the webhook as its state now demands, and stores that state.
-        Called under `_order`."""
-        end = self._subscriptions.pop(hook_id, None)
-        if end is not None:
-            end()
-        for hook in self._state.webhooks.views():
-            if hook.id == hook_id and hook.enabled:
-                self._listen(hook)
-        with suppress(ManagerClosedError):
-            self._store(hook_id)
-
-    def _store(self, hook_id: str) -> None:
-        """Has the file store the webhook as it is now, or delete it."""
-        shard = self._state.shards.shards[0]
-        with shard.lock, changing(self._state, shard):
-            # read under the lock, so that the last mark is the last change
-            if shard.dirty is not None:
-                shard.dirty.mark_rest(WEBHOOK_KIND, hook_id, self._state.webhooks.body(hook_id))
-        wait_for_writer(self._state)
-
-    def _listen(self, hook: Webhook) -> None:
-        kinds = frozenset(WEBHOOK_EVENTS[name] for name in hook.events)
-        end = self._state.events.add(_WebhookInbox(hook.id, self._shared), hook.queue, kinds)
-        if end is not None:
-            self._subscriptions[hook.id] = end
-            if self._threaded and not self._listening:
-                self._listening = True
-                self._shared.start()
-
-    def _deliver(self, item: tuple[str, RawEvent]) -> None:
-        """Turns an event into a delivery. Runs on the mailbox's thread."""
-        hook_id, (kind, queue, job_id, at_ms, _, carried) = item
+    def _delivery(self, delivery_id: str, hook_id: str, event: RawEvent) -> WebhookDelivery:
+        kind, queue, job_id, at_ms, _, carried = event
         name = _NAMES[kind]
         payload = _payload(kind, carried or {}, self._state.loads)
-        body = _body(name, at_ms, job_id, queue, payload)
-        self._outbox.put(WebhookDelivery(self._state.new_id(), hook_id, name, body))
-
-    # -- sending -----------------------------------------------------------------------------
-
-    def _send(self, delivery: WebhookDelivery) -> str | None:
-        return self._post(delivery)[1]
+        return WebhookDelivery(
+            delivery_id, hook_id, name, _body(name, at_ms, job_id, queue, payload)
+        )
 
     def _post(self, delivery: WebhookDelivery) -> tuple[int | None, str | None]:
         """Makes one try. Returns the status of the answer, and an error unless it succeeded."""
         from . import http
 
-        spec = self._state.webhooks.spec(delivery.hook_id)
+        spec = self._spec(delivery.hook_id)
         if spec is None:
             return None, "the webhook was removed"
         now = self._state.wall()
@@ -452,6 +396,108 @@ class Webhooks:
         if 200 <= status < 300:
             return status, None
         return status, f"the answer was {status}"
+
+    @abstractmethod
+    def _views(self) -> Sequence[Webhook]: ...
+
+    @abstractmethod
+    def _spec(self, hook_id: str) -> WebhookSpec | None: ...
+
+    @abstractmethod
+    def _add(self, hook_id: str, spec: WebhookSpec) -> None: ...
+
+    @abstractmethod
+    def _remove(self, hook_id: str) -> bool: ...
+
+    @abstractmethod
+    def _set_enabled(self, hook_id: str, enabled: bool) -> bool | None:
+        """Returns whether that changed it; `None` if there is no such webhook."""
+
+
+class LocalWebhooks(Webhooks):
+    """Webhooks whose registry and deliveries are in the memory of this process."""
+
+    def __init__(self, state: State, *, threaded: bool) -> None:
+        super().__init__(state, partial(check_open, state))
+        self._threaded = threaded
+        self._outbox = DeliveryQueue(
+            state.clock, state.webhooks.is_enabled, self._send, self._ended, threaded=threaded
+        )
+        state.webhooks.waiting = self._outbox.__len__
+        self._shared = Mailbox("webhook-events", self._deliver, state.clock.timeline_ms)
+        self._listening = False
+        # held during each change, so that registry, storage and subscriptions agree
+        self._order = make_lock("webhook changes", MANAGER)
+        self._subscriptions: dict[str, Callable[[], None]] = {}
+        for hook in state.webhooks.views():
+            if hook.enabled:
+                self._listen(hook)
+
+    def _views(self) -> Sequence[Webhook]:
+        return self._state.webhooks.views()
+
+    def _spec(self, hook_id: str) -> WebhookSpec | None:
+        return self._state.webhooks.spec(hook_id)
+
+    def _add(self, hook_id: str, spec: WebhookSpec) -> None:
+        with self._order:
+            self._state.webhooks.add(hook_id, spec)
+            self._changed(hook_id)
+
+    def _remove(self, hook_id: str) -> bool:
+        with self._order:
+            removed = self._state.webhooks.remove(hook_id)
+            if removed:
+                self._changed(hook_id)
+        return removed
+
+    def _set_enabled(self, hook_id: str, enabled: bool) -> bool | None:
+        with self._order:
+            changed = self._state.webhooks.set_enabled(hook_id, enabled)
+            if changed:
+                self._changed(hook_id)
+        return changed
+
+    # -- listening ---------------------------------------------------------------------------
+
+    def _changed(self, hook_id: str) -> None:
+        """Subscribes or unsubscribes the webhook as its state now demands, and stores that state.
+        Called under `_order`."""
+        end = self._subscriptions.pop(hook_id, None)
+        if end is not None:
+            end()
+        for hook in self._state.webhooks.views():
+            if hook.id == hook_id and hook.enabled:
+                self._listen(hook)
+        with suppress(ManagerClosedError):
+            self._store(hook_id)
+
+    def _store(self, hook_id: str) -> None:
+        """Has the file store the webhook as it is now, or delete it."""
+        shard = self._state.shards.shards[0]
+        with shard.lock, changing(self._state, shard):
+            # read under the lock, so that the last mark is the last change
+            if shard.dirty is not None:
+                shard.dirty.mark_rest(WEBHOOK_KIND, hook_id, self._state.webhooks.body(hook_id))
+        wait_for_writer(self._state)
+
+    def _listen(self, hook: Webhook) -> None:
+        kinds = frozenset(WEBHOOK_EVENTS[name] for name in hook.events)
+        end = self._state.events.add(_WebhookInbox(hook.id, self._shared), hook.queue, kinds)
+        if end is not None:
+            self._subscriptions[hook.id] = end
+            if self._threaded and not self._listening:
+                self._listening = True
+                self._shared.start()
+
+    def _deliver(self, item: tuple[str, RawEvent]) -> None:
+        """Turns an event into a delivery. Runs on the mailbox's thread."""
+        self._outbox.put(self._delivery(self._state.new_id(), *item))
+
+    # -- sending -----------------------------------------------------------------------------
+
+    def _send(self, delivery: WebhookDelivery) -> str | None:
+        return self._post(delivery)[1]
 
     def _ended(self, delivery: WebhookDelivery, error: str | None) -> None:
         hook_id = delivery.hook_id

@@ -5,7 +5,7 @@ deduplication key, and the next run of a job that repeats.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from ..errors import (
@@ -302,16 +302,17 @@ def complete_and_repeat(
         complete(state, queue, record, data, now)
         return
     # first, because a job that completes may be deleted at once, with its payload
-    found = _successor(state, queue, record, now)
+    found = next_run(state, record, now, queue.shard.after.append)
     complete(state, queue, record, data, now)
     if found is not None:
         successor, own = found
         admit(state, queue, successor, own, now)
 
 
-def _successor(
-    state: State, queue: QueueState, record: JobRecord, now: int
+def next_run(
+    state: State, record: JobRecord, now: int, later: Callable[[Callable[[], None]], object]
 ) -> tuple[JobRecord, PerJobOptions] | None:
+    """The job that follows one with `repeat`, if any. `later` makes a call when no lock is held."""
     plan = record.options.repeat
     assert plan is not None
     if plan.limit is not None and plan.run >= plan.limit:
@@ -321,7 +322,7 @@ def _successor(
         moment = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
     except (CronError, ValidationError) as error:
         text = f"job {record.id} repeats no more: {error}"
-        queue.shard.after.append(lambda: _log.error("%s", text))
+        later(lambda: _log.error("%s", text))
         return None
     if moment is None:
         return None
@@ -329,7 +330,9 @@ def _successor(
     if plan.end_ms is not None and (moment if by_wall else wall + moment - now) > plan.end_ms:
         return None
     options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=moment))
-    successor = JobRecord(state.new_id(), queue, record.name, options, record.priority, record.data)
+    successor = JobRecord(
+        state.new_id(), record.queue, record.name, options, record.priority, record.data
+    )
     successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
     terms = record.key_terms
     successor.key_terms = (

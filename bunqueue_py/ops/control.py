@@ -102,10 +102,7 @@ def obliterate(state: State, queue_name: str, *, force: bool) -> int:
     shard = queue.shard
     with queue.lock, changing(state, shard):
         if queue.active and not force:
-            raise JobStateError(
-                f"queue {queue_name!r} has {len(queue.active)} active jobs; wait for them, "
-                "close its workers, or obliterate(force=True)"
-            )
+            raise active_jobs_error(queue_name, len(queue.active))
         records = list(queue.records())
         for record in records:
             delete_record(state, queue, record, remember=False)
@@ -116,6 +113,13 @@ def obliterate(state: State, queue_name: str, *, force: bool) -> int:
     after_change(state, shard)
     request_cleanup(state)
     return len(records) + len(purge_from_file(state, queue, state.now(), sys.maxsize))
+
+
+def active_jobs_error(queue_name: str, active: int) -> JobStateError:
+    return JobStateError(
+        f"queue {queue_name!r} has {active} active jobs; wait for them, "
+        "close its workers, or obliterate(force=True)"
+    )
 
 
 # -- cleaning --------------------------------------------------------------------------------------

@@ -512,7 +512,11 @@ def _dependency_result(state: State, job_id: str, other: str) -> Any:
         data = archive.read_kept_result(state, other)
     if data is not None:
         return decode(state, data, f"the result of job {other}")
-    raise ResultExpiredError(
+    raise expired_dependency_error(job_id, other)
+
+
+def expired_dependency_error(job_id: str, other: str) -> ResultExpiredError:
+    return ResultExpiredError(
         f"job {job_id} waited for job {other}, whose result was evicted (keep_results) before it "
         "began to wait, or since it has ended itself; or which was retried, and then removed"
     )

@@ -177,12 +177,16 @@ def judge_token(record: JobRecord, token: str | None, *, late_ack: bool) -> Outc
 def outcome_or_lock_error(record: JobRecord, refused: Outcome) -> Outcome:
     """Returns the outcome, but raises `LockError` for a token that was never issued."""
     if refused is NOT_ISSUED:
-        raise LockError(
-            f"job {record.id} is not held by this token: it is missing or was never issued for "
-            "it. Use the Job that pull() returned, or give its token",
-            job_id=record.id,
-        )
+        raise not_issued_error(record.id)
     return refused
+
+
+def not_issued_error(job_id: str) -> LockError:
+    return LockError(
+        f"job {job_id} is not held by this token: it is missing or was never issued for it. Use "
+        "the Job that pull() returned, or give its token",
+        job_id=job_id,
+    )
 
 
 # -- failed runs -----------------------------------------------------------------------------------
@@ -438,7 +442,7 @@ def runs_alone(record: JobRecord, guard_until_ms: int) -> bool:
 # -- waiting for children --------------------------------------------------------------------------
 
 
-_CHILDLESS = Failure(
+CHILDLESS = Failure(
     FailureReason.UNRECOVERABLE,
     "WaitForChildren: the job has no children and depends on nothing, so it would wait for ever "
     "or run for ever; add_child() first",
@@ -461,7 +465,7 @@ def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
             now = state.now()
             links = links_of(record)
             if links is None or not links.edges:
-                fail_run(state, queue, record, _CHILDLESS, 0, now)
+                fail_run(state, queue, record, CHILDLESS, 0, now)
             else:
                 queue.leave_active(record, now)
                 record.park(now)

@@ -92,6 +92,12 @@ def define_schedule(
     return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *given)
 
 
+def template_of(state: State, definition: Definition) -> Template:
+    """The template of a stored definition."""
+    given = _resolve_options(state, options_of(definition.options))
+    return Template(state.options.name(definition.name), definition.data, *given)
+
+
 def _resolve_options(
     state: State, options: dict[str, Any]
 ) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyTerms]:
@@ -127,14 +133,20 @@ def upsert_schedule(
 
 def _next_progress(state: State, schedule: Schedule | None, definition: Definition) -> Progress:
     """The progress of a scheduler that is new or has changed, with its next planned run."""
-    timing = definition.timing
-    now = state.wall() if timing.by_wall else state.now()
+    now = state.wall() if definition.timing.by_wall else state.now()
     if schedule is None:
-        return _first_progress(definition, now)
-    progress = schedule.progress
-    if timing != schedule.definition.timing:
-        first = _first_progress(definition, now)
-        last, before = progress.last_ms, schedule.definition.timing
+        return first_progress(definition, now)
+    return changed_progress(schedule.definition, schedule.progress, definition, now)
+
+
+def changed_progress(
+    old: Definition, progress: Progress, definition: Definition, now: int
+) -> Progress:
+    """The progress of a scheduler that gets another definition."""
+    timing = definition.timing
+    if timing != old.timing:
+        first = first_progress(definition, now)
+        last, before = progress.last_ms, old.timing
         planned = first.planned_ms
         by_wall = timing.by_wall or before.by_wall
         if last is not None and last <= now and not (definition.immediately or by_wall):
@@ -147,6 +159,12 @@ def _next_progress(state: State, schedule: Schedule | None, definition: Definiti
     return _unless_stopped(definition, progress)
 
 
+def paused_progress(definition: Definition, progress: Progress, paused: bool, now: int) -> Progress:
+    """The progress of a scheduler that is paused, or goes on from now."""
+    planned = None if paused else definition.timing.next_ms(now)
+    return _unless_stopped(definition, progress._replace(paused=paused, planned_ms=planned))
+
+
 def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
     """The progress, without a next run if the scheduler is paused or has reached its limit."""
     if progress.paused or (definition.limit is not None and progress.runs >= definition.limit):
@@ -154,7 +172,7 @@ def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
     return progress
 
 
-def _first_progress(definition: Definition, now: int) -> Progress:
+def first_progress(definition: Definition, now: int) -> Progress:
     timing = definition.timing
     first = timing.next_ms(now)
     if not definition.immediately:
@@ -198,11 +216,8 @@ def set_schedule_paused(
             return None
         if schedule.progress.paused is paused:
             return False
-        timing, planned = schedule.definition.timing, None
-        if not paused:
-            planned = timing.next_ms(state.wall() if timing.by_wall else state.now())
-        progress = schedule.progress._replace(paused=paused, planned_ms=planned)
-        schedule.progress = _unless_stopped(schedule.definition, progress)
+        now = state.wall() if schedule.definition.timing.by_wall else state.now()
+        schedule.progress = paused_progress(schedule.definition, schedule.progress, paused, now)
         mark_progress(state, queue, schedule)
         arm_schedule(state, schedule, schedule.progress.planned_ms)
     after_change(state, queue.shard)
@@ -223,7 +238,7 @@ def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> JobSnap
         if schedule.gone:
             return None
         now = state.now()
-        record, own = _scheduled_record(state.new_id(), schedule)
+        record, own = scheduled_record(state.new_id(), queue, schedule.template)
         refused = None if own is None else admission_error(state, queue, record, own, now, NOTHING)
         if refused is not None:
             raise refused
@@ -308,15 +323,13 @@ def restore_schedule(
     """Restores a scheduler from its stored definition and progress. `shift`: by how much all
     moments of the timeline move back. Raises `ValueError` and the like."""
     definition = definition_from(body)
-    given = _resolve_options(state, options_of(definition.options))
-    template = Template(state.options.name(definition.name), definition.data, *given)
-    schedule = Schedule(queue, schedule_id, definition, template)
+    schedule = Schedule(queue, schedule_id, definition, template_of(state, definition))
     timing, changed = definition.timing, come is None or bool(shift)
     problem = timing.problem()
     if problem is not None:
         _log.warning("scheduler %r of queue %r does not run: %s", schedule_id, queue.name, problem)
     if come is None:
-        progress = _first_progress(definition, state.wall() if timing.by_wall else state.now())
+        progress = first_progress(definition, state.wall() if timing.by_wall else state.now())
     else:
         progress, _, wall = progress_from(come)
         if progress.fired_ms is not None:
@@ -356,7 +369,7 @@ POSTPONED_MS = 60_000
 _tuple = tuple.__new__
 
 
-class _Firing(NamedTuple):
+class Firing(NamedTuple):
     """What a scheduler does at its time. `missed`: the number of planned times without a job, from
     `planned_ms` on. `fires`: whether a job comes in. `next_ms`: the next planned time."""
 
@@ -427,8 +440,12 @@ def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -
     definition, progress = schedule.definition, schedule.progress
     # without the lock, since cron expressions take time
     clock = state.wall() if definition.timing.by_wall else state.now()
+    schedules = state.schedules
+    until = schedules.missed_by_wall if definition.timing.by_wall else schedules.missed_by_time
     try:
-        verdict = _plan_firing(state, definition, progress, clock)
+        verdict = plan_firing(
+            definition, progress, clock, until, MAX_COUNTED if state.events.any else 1
+        )
     except (CronError, ValidationError):
         # this machine lacks the time zone or the extra, as `health()` reports; it may be installed
         # later
@@ -465,25 +482,23 @@ def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -
         after_lock(state, shard)
 
 
-def _plan_firing(
-    state: State, definition: Definition, progress: Progress, clock: int
-) -> _Firing | None:
+def plan_firing(
+    definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
+) -> Firing | None:
     """What the scheduler does at that moment of its clock; `None` if its time has not come."""
     timing, planned, resume = definition.timing, progress.planned_ms, progress.resume_ms
     if planned is None or planned > clock:
         return None
-    schedules = state.schedules
-    until = schedules.missed_by_wall if timing.by_wall else schedules.missed_by_time
-    missed = resume is None and planned < until
+    missed = resume is None and planned < missed_until
     begin = planned if resume is None else resume
     first = planned if missed else timing.next_ms(begin)
     if not missed and (first is None or first > clock):
         # in time, which is the usual case: `first` is the next planned time
-        return _tuple(_Firing, (planned, 0, True, first))
+        return _tuple(Firing, (planned, 0, True, first))
     assert first is not None
-    count = timing.count(first, clock, MAX_COUNTED if state.events.any else 1)
+    count = timing.count(first, clock, max_counted)
     next_ms = timing.following(begin, clock)
-    return _Firing(planned, count, not missed or definition.catch_up, next_ms)
+    return Firing(planned, count, not missed or definition.catch_up, next_ms)
 
 
 def _storage_problem(state: State) -> str | None:
@@ -510,7 +525,7 @@ def _add_job(
     _, _, runs, skipped, _, _, last_id, _ = schedule.progress
     if reason is None and definition.prevent_overlap and _would_overlap(state, schedule, last_id):
         reason = "overlap"
-    record, own = _scheduled_record(state.new_id(), schedule)
+    record, own = scheduled_record(state.new_id(), queue, schedule.template)
     if reason is None and own is not None:
         reason = _reason_to_skip(queue, record, own, now)
     if reason is not None:
@@ -536,9 +551,11 @@ def _add_job(
     return next_ms
 
 
-def _scheduled_record(job_id: str, schedule: Schedule) -> tuple[JobRecord, PerJobOptions | None]:
-    name, data, options, priority, own, custom_id, key, terms = schedule.template
-    record = JobRecord(job_id, schedule.queue, name, options, priority, data)
+def scheduled_record(
+    job_id: str, queue: QueueState | None, template: Template
+) -> tuple[JobRecord, PerJobOptions | None]:
+    name, data, options, priority, own, custom_id, key, terms = template
+    record = JobRecord(job_id, queue, name, options, priority, data)
     if own is None:
         return record, None
     record.custom_id, record.unique_key = custom_id, key

@@ -7,32 +7,26 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from ..errors import JobFailedError, JobNotFoundError, ManagerClosedError, WaitTimeoutError
-from ..model.failure import Failure, one_line
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from ..model.failure import Failure
+from ..model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord
 from ..model.limits import Limits
-from ..model.rows import RESULT_SIZE, current_snapshot
+from ..model.rows import RESULT_SIZE
 from ..shard.queue_state import QueueState
 from ..shard.shard import Watcher
 from ..shard.waiters import Waiter
 from ..state import State
 from ..stores.tasks import NEVER
-from ..stores.workers import WorkerStatus
 from ..types import JobState
-from . import archive
-from .dependents import links_of
+from . import archive, explain
 from .push import ensure_queue
 from .query import decode, decode_result
 from .sections import check_gate
 
 if TYPE_CHECKING:
     import asyncio
-
-
-_JOBS_NAMED = 3
 
 
 def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
@@ -46,7 +40,9 @@ def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
     caller = held_up_by_caller(state, queue, record, blocking=blocking)
     with queue.lock:
         check_gate(state, queue.shard)
-        parts = [_describe_state(state, queue, record)]
+        now, wall = state.now(), state.wall()
+        job_state = queue.state_of(record, now, wall)
+        parts = [explain.describe_job(record, job_state, now, wall, partial(_place_of, state))]
         if caller is not None:
             parts.append(caller)
         elif record.state == PENDING:
@@ -54,161 +50,74 @@ def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
     return "; ".join(parts)
 
 
-def unfinished_queue(state: State, queue: QueueState) -> str:
-    """What is left in a queue that was not empty in time, and the cause."""
+def _not_empty(state: State, queue: QueueState) -> WaitTimeoutError:
     workers = _living_workers(state, queue)
     caller = held_up_by_caller(state, queue, None, blocking=True)
+    causes, due = [] if caller is None else [caller], None
     with queue.lock:
         check_gate(state, queue.shard)
         now = state.now()
-        left = vars(queue.counts(now, state.wall()))
-        parts = [
-            ", ".join(
-                f"{left[kind]:,} {kind.replace('_', '-')}"
-                for kind in left
-                if left[kind] and kind not in (JobState.COMPLETED, JobState.FAILED)
-            )
-        ]
-        if caller is not None:
-            parts.append(caller)
-        elif queue.pending:
-            parts += _obstacles(state, queue, None, workers)
-            due = queue.next_due(now, state.wall())
-            if due is not None and due > now and not queue.ready_count:
-                parts.append(f"the next is due in {_in_seconds(due - now)}")
-    return "; ".join(parts)
+        left = queue.counts(now, state.wall())
+        if caller is None and queue.pending:
+            causes = _obstacles(state, queue, None, workers)
+            due = None if queue.ready_count else queue.next_due(now, state.wall())
+    return explain.not_empty_error(queue.name, left, causes, None if due is None else due - now)
 
 
 def held_up_by_caller(
     state: State, queue: QueueState, record: JobRecord | None, *, blocking: bool
 ) -> str | None:
-    """How the caller itself keeps the job (`None`: the queue) from being finished; `None` if it
-    does not."""
-    import asyncio
-
-    workers = _living_workers(state, queue)
-    if blocking and workers and all(worker.loop is not None for worker in workers):
-        try:
-            loop = asyncio.get_running_loop()
-        except RuntimeError:  # no loop runs on this thread
-            loop = None
-        if all(worker.loop is loop for worker in workers):
-            return (
-                f"the caller blocks the event loop that the worker of queue {queue.name!r} runs "
-                "on: await the job, or hand the call to asyncio.to_thread()"
-            )
-    job = current_snapshot()
-    if job is None or job._manager is not state.manager:
+    """See `Caller.holds_up`."""
+    caller = explain.Caller.here(state, blocking=blocking)
+    if not any(caller):
         return None
-    own = state.index.get(job._id)
-    if own is None or own.queue is not queue or own.state != ACTIVE:
-        return None
-    if record is None or record is own:
-        return (
-            f"the caller is a handler of queue {queue.name!r} that waits for its own job, which "
-            "ends only when the handler returns"
-        )
-    if len(workers) != 1 or workers[0].concurrency != 1:
-        return None
-    delivery = record.delivery
-    if delivery is not None and delivery.owner != workers[0].name:
-        return None  # pulled by hand
-    return (
-        f"the caller is a handler in the only slot of the worker of queue {queue.name!r}: give "
-        "that a higher concurrency"
-    )
+    own = None if caller.job is None else state.index.get(caller.job._id)
+    job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
+    owners = [] if delivery is None else [delivery.owner]
+    runs = own is not None and own.state == ACTIVE
+    return caller.holds_up(queue.name, _living_workers(state, queue), job_id, owners, runs=runs)
 
 
-def _living_workers(state: State, queue: QueueState) -> list[WorkerStatus]:
-    """The workers of the queue that are alive."""
-    return [entry.status for entry in state.workers.of_queue(queue.name) if entry.status.alive]
+def _living_workers(state: State, queue: QueueState) -> list[explain.WorkerLoad]:
+    return [
+        explain.WorkerLoad(w.name, w.concurrency, w.busy, w.paused, w.opens_ms(state.now()), w.loop)
+        for entry in state.workers.of_queue(queue.name)
+        if (w := entry.status).alive
+    ]
 
 
-def _describe_state(state: State, queue: QueueState, record: JobRecord) -> str:
-    now, wall = state.now(), state.wall()
-    if record.state == GATED:
-        links = links_of(record)
-        ids = [] if links is None else links.waited_for()
-        more = f" and {len(ids) - _JOBS_NAMED:,} more" if len(ids) > _JOBS_NAMED else ""
-        named = ", ".join(_name_and_state(state, job_id) for job_id in islice(ids, _JOBS_NAMED))
-        return f"it waits for {named}{more}"
-    if record.state == ACTIVE:
-        started = record.started_ms
-        since = "" if started is None else f" for {_in_seconds(now - started)}"
-        attempt = record.attempts_made + 1
-        return f"it has been active{since}, attempt {attempt} of {record.options.attempts}"
-    job_state = queue.state_of(record, now, wall)
-    text = f"it is {job_state}"
-    if job_state is JobState.DELAYED:
-        anchored = record.extras is not None and record.extras.anchored
-        text += f", due in {_in_seconds(record.run_at_ms - (wall if anchored else now))}"
-    if record.extras is not None and record.extras.attempts:
-        last = record.extras.attempts[-1]
-        text += f", after attempt {last.attempt} of {record.options.attempts} failed with "
-        text += one_line(last.failure.error)
-    return text
-
-
-def _name_and_state(state: State, job_id: str) -> str:
+def _place_of(state: State, job_id: str) -> tuple[JobState, str] | None:
     # the job may be in another shard, whose lock is not held: this is its state of a moment ago
     record = state.index.get(job_id)
     if record is None:
-        return f"job {job_id}"
-    job_state = record.queue.state_of(record, state.now(), state.wall())
-    return f"job {job_id} ({job_state} in queue {record.queue.name!r})"
+        return None
+    return record.queue.state_of(record, state.now(), state.wall()), record.queue.name
 
 
 def _obstacles(
-    state: State, queue: QueueState, record: JobRecord | None, workers: list[WorkerStatus]
+    state: State, queue: QueueState, record: JobRecord | None, workers: list[explain.WorkerLoad]
 ) -> list[str]:
     """What keeps a pending job (`None`: any job of the queue) from being started. The shard's lock
     is held."""
-    found = []
-    if not workers and not queue.waiters.line:
-        text = f"no worker runs for queue {queue.name!r}"
-        if state.workers.waits_for_start(queue.name):
-            text += ", though one was made: start() it, or use it in a `with` block"
-        found.append(text)
-    if queue.paused:
-        found.append(f"queue {queue.name!r} is paused")
-    elif workers and all(worker.paused for worker in workers):
-        found.append("its worker is paused" if len(workers) == 1 else "its workers are paused")
-    now = state.now()
-    if queue.limits is not None:
-        found += _describe_limits("the queue", queue.limits, len(queue.active), now)
+    now, groups = state.now(), queue.groups
+
+    def limit(limits: Limits | None, active: int, default: int | None = None) -> explain.Limit:
+        limits = limits or Limits()
+        return explain.Limit(limits.room(active, now, default) <= 0, limits.opens_ms(now))
+
     name = None if record is None or record.extras is None else record.extras.group
-    group = None if name is None or queue.groups is None else queue.groups.by_name.get(name)
-    if group is not None:
-        if group.paused:
-            found.append(f"its group {name!r} is paused")
-        # the bound of a worker's `group_concurrency` holds for groups without a limit too
-        bound = None if queue.groups is None else queue.groups.default_concurrency
-        group_limits = group.limits or Limits()
-        found += _describe_limits(f"its group {name!r}", group_limits, group.active, now, bound)
-    opens = [worker.opens_ms(now) for worker in workers]
-    if opens and None not in opens:
-        subject = "its worker is" if len(workers) == 1 else "its workers are"
-        wait = min(ms for ms in opens if ms is not None) - now
-        found.append(f"{subject} limited, and nothing starts for {_in_seconds(wait)}")
-    if workers and not found and all(worker.busy >= worker.concurrency for worker in workers):
-        slots = sum(worker.concurrency for worker in workers)
-        found.append(f"every slot of the queue's workers is taken ({slots:,})")
-    return found
-
-
-def _describe_limits(
-    what: str, limits: Limits, active: int, now: int, default: int | None = None
-) -> list[str]:
-    if limits.room(active, now, default) > 0:
-        return []
-    opens = limits.opens_ms(now)
-    if opens is None:
-        return [f"{what} runs as many jobs as its limit allows"]
-    return [f"{what} is limited and starts nothing for {_in_seconds(opens - now)}"]
-
-
-def _in_seconds(ms: int) -> str:
-    return f"{max(0, ms) / 1000:g} s"
+    of_group = None
+    if name is not None and groups is not None and (group := groups.by_name.get(name)):
+        of_group = name, group.paused, limit(group.limits, group.active, groups.default_concurrency)
+    return explain.describe_obstacles(
+        state,
+        queue.name,
+        workers,
+        pulled=bool(queue.waiters.line),
+        paused=queue.paused,
+        limit=limit(queue.limits, len(queue.active)),
+        group=of_group,
+    )
 
 
 def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
@@ -320,10 +229,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
                 _warn_of_endless_wait(state, queue, None, blocking=True)
             now = state.now()
             if deadline is not None and now >= deadline:
-                raise WaitTimeoutError(
-                    f"queue {queue_name!r} was not empty within the time given: "
-                    f"{unfinished_queue(state, queue)}"
-                )
+                raise _not_empty(state, queue)
             state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
     finally:
         with queue.lock:
@@ -389,7 +295,7 @@ def _sleep_until_resolved(
 
 def _unfinished(state: State, job_id: str, *, blocking: bool) -> WaitTimeoutError:
     why = unfinished_job(state, job_id, blocking=blocking)
-    return WaitTimeoutError(f"job {job_id} did not finish within the time given: {why}")
+    return explain.unfinished_error(job_id, why)
 
 
 def _warn_of_endless_wait(
@@ -417,7 +323,7 @@ def _read_outcome(state: State, job_id: str, watcher: Watcher) -> Any:
         raise ManagerClosedError(f"the manager was closed while job {job_id} was awaited")
     if kind == "evicted":
         return decode_result(state, job_id)
-    raise JobNotFoundError(f"job {job_id} was removed while it was awaited", job_id=job_id)
+    raise explain.removed_error(job_id)
 
 
 def _past_outcome(state: State, job_id: str) -> Any:

@@ -288,7 +288,7 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
     False if it has finished. Raises `JobNotFoundError`, `JobStateError` for a job that waits."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
-    text = "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
+    text = cancel_text(why)
     with queue.lock, changing(state, shard):
         require_present(state, record)
         if record.state in (COMPLETED, FAILED):
@@ -310,15 +310,15 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
     return True
 
 
+def cancel_text(why: str | None) -> str:
+    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
+
+
 def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellation:
     """The `Cancellation` of the run with that token, already set if the run has ended. Raises
     `LockError` for a token that is missing or was never issued."""
     if token is None:
-        raise LockError(
-            f"this Job {job_id} was looked up: only one that a handler was given, or pull() "
-            "returned, has a run that can be cancelled",
-            job_id=job_id,
-        )
+        raise looked_up_error(job_id)
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -335,6 +335,14 @@ def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellatio
                 f"job {job_id} is not held by this token: it was never issued for it", job_id=job_id
             )
         return Cancellation(state.clock, _reason_of_past_run(record, token))
+
+
+def looked_up_error(job_id: str) -> LockError:
+    return LockError(
+        f"this Job {job_id} was looked up: only one that a handler was given, or pull() "
+        "returned, has a run that can be cancelled",
+        job_id=job_id,
+    )
 
 
 def announce_closing(state: State, job_id: str, token: str | None) -> None:

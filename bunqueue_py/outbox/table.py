@@ -103,7 +103,7 @@ def _savepoint(cursor: sqlite3.Cursor) -> Iterator[None]:
 
 @contextmanager
 def _cursor_of(given: Any) -> Iterator[sqlite3.Cursor]:
-    connection = _driver_connection(given)
+    connection = _sqlite_connection(given)
     try:
         with closing(connection.cursor()) as cursor:
             cursor.row_factory = None
@@ -120,8 +120,9 @@ def _cursor_of(given: Any) -> Iterator[sqlite3.Cursor]:
         raise StorageError(f"jobs cannot be written through the connection: {error}") from error
 
 
-def _driver_connection(given: Any) -> sqlite3.Connection:
-    """Asked anew for each write, since a session takes another connection after a commit."""
+def driver_connection(given: Any) -> Any:
+    """The connection behind that of SQLAlchemy or Django. Asked anew for each write, since a
+    session takes another one after a commit."""
     found = given
     try:
         if _is_instance(found, "sqlalchemy.orm", "Session", "scoped_session"):
@@ -136,6 +137,11 @@ def _driver_connection(given: Any) -> sqlite3.Connection:
             found = found.connection
     except Exception as error:
         raise ValidationError(f"the connection cannot be used: {error}") from error
+    return found
+
+
+def _sqlite_connection(given: Any) -> sqlite3.Connection:
+    found = driver_connection(given)
     if not isinstance(found, sqlite3.Connection):
         raise ValidationError(
             "connection must be an sqlite3.Connection, an SQLAlchemy Session or Connection, or "

@@ -158,9 +158,12 @@ class Subscriptions:
 
     def publish_health(self, at_ms: int, carried: dict[str, Any]) -> None:
         """Publishes a `health` event. It belongs to no queue, and has a number of its own."""
-        event: RawEvent = ("health", "", None, at_ms, next(self._health_numbers), carried)
-        for queue, offer in self._receivers.get("health", ()):
-            if queue is None and offer(event):
+        self.pass_on(("health", "", None, at_ms, next(self._health_numbers), carried))
+
+    def pass_on(self, event: RawEvent) -> None:
+        """Publishes an event that has its number already."""
+        for queue, offer in self._receivers.get(event[0], ()):
+            if queue in (None, event[1]) and offer(event):
                 self._has_losses = True
 
     def report(self) -> None:

@@ -38,7 +38,9 @@ BELOW_FRONT = BELOW_STATE | {"state", "ops", "background", "observe"}
 BELOW_CLIENT = BELOW_FRONT | {
     "client-front",
     "outbox",
+    "engine_base",
     "local_engine",
+    "postgres",
     "readonly",
     "join",
     "manager",
@@ -58,14 +60,18 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     "client-front": BELOW_FRONT,
     # jobs that are added in a transaction of the application
     "outbox": BELOW_FRONT | {"client-front"},
+    "engine_base": BELOW_FRONT | {"client-front"},
     # the engine whose jobs are in the memory of this process
-    "local_engine": BELOW_FRONT | {"client-front", "outbox"},
+    "local_engine": BELOW_FRONT | {"client-front", "engine_base", "outbox"},
+    # the one whose jobs are in a database
+    "postgres": BELOW_FRONT | {"client-front", "engine_base", "outbox"},
     # the one that reads the file of another process
     "readonly": BELOW_FRONT | {"client-front"},
     # owners of a file serve other processes, which reach them through an engine of their own
     "join": BELOW_FRONT | {"client-front", "local_engine"},
-    "manager": BELOW_FRONT | {"client-front", "local_engine", "readonly", "join", "outbox"},
-    "default_manager": BELOW_FRONT | {"client-front", "manager"},
+    "manager": BELOW_FRONT
+    | {"client-front", "local_engine", "readonly", "join", "outbox", "engine_base", "postgres"},
+    "default_manager": BELOW_FRONT | {"client-front", "manager", "postgres"},
     # default_manager is used by `Queue("emails")` without a manager; all others follow the rule.
     # The verbs of ops are what workers have their engine do.
     "client": frozenset({"foundation", "model", "ops", "client-front", "default_manager"}),
@@ -85,6 +91,8 @@ EXTRAS: Mapping[str, str] = {
     "prometheus_client": "observe.collector",
     "pytest": "testing.pytest_plugin",
     "urllib3": "observe.http",
+    "psycopg": "postgres.connection",
+    "psycopg_pool": "postgres.connection",
     "jinja2": "web.render",
     "cronsim": "model.cron",
     "django": "django",  # the whole room: Django wants a file for an app, and for a command
