@@ -75,6 +75,7 @@ from .model.options import JobOptions, JobSpec
 from .model.schedule import ScheduledJob, Scheduler
 from .model.timing import Backoff
 from .model.webhooks import Webhook, WebhookTest
+from .postgres.storage import PostgresStorage
 from .serializers import JsonSerializer, PickleSerializer, Serializer
 from .storage.base import MemoryStorage
 from .storage.sqlite.storage import SqliteStorage
@@ -157,6 +158,7 @@ __all__ = [
     "Outcome",
     "OverdueHandler",
     "PickleSerializer",
+    "PostgresStorage",
     "Queue",
     "QueueEvents",
     "QueueManager",

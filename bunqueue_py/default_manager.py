@@ -11,6 +11,7 @@ from .config import ManagerConfig
 from .durations import shown
 from .errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
 from .manager import QueueManager, checked_storage
+from .postgres.storage import PostgresStorage
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput
 from .sync import in_child_of_worker
@@ -66,7 +67,7 @@ def _share_from(text: str | None) -> bool | Literal["join"]:
 
 
 def configure(
-    storage: MemoryStorage | Storage | PathInput | None = None,
+    storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
     *,
     share: bool | Literal["join"] = False,
     **config: Any,
@@ -89,10 +90,10 @@ def configure(
 
 def _reset_in_child() -> None:
     """A forked child opens its own default manager, since its parent's would refuse every call;
-    one that shares its file goes on by itself."""
+    one that shares its file or uses PostgreSQL goes on by itself."""
     global _lock, _manager
     _lock = threading.Lock()
-    if _manager is not None and _manager._sharing is None:
+    if _manager is not None and _manager._sharing is None and _manager._postgres is None:
         _manager = None
 
 
@@ -106,7 +107,7 @@ class LazyManager:
 
     def __init__(
         self,
-        storage: MemoryStorage | Storage | PathInput,
+        storage: MemoryStorage | Storage | PostgresStorage | PathInput,
         config: ManagerConfig | None,
         share: bool | Literal["join"],
     ) -> None:

@@ -16,7 +16,7 @@ from datetime import datetime
 from functools import cache, partial, wraps
 from importlib import import_module
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar, cast
 
 from typing_extensions import Self
 
@@ -27,6 +27,7 @@ from .client.listeners import EventHub
 from .clock import Clock, Ids, SystemClock, SystemIds
 from .config import ManagerConfig
 from .durations import optional_moment, shown, timeout_to_ms
+from .engine_base import HOST
 from .errors import ForkedManagerError, StorageError, ValidationError
 from .local_engine import LocalEngine
 from .model.checks import check_clock
@@ -36,6 +37,7 @@ from .observe.health import worker_infos
 from .observe.metrics import Metrics
 from .observe.webhooks import Webhooks
 from .outbox.transaction import OutboxTransaction, drafting_state
+from .postgres.storage import PostgresStorage, is_postgres_address
 from .readonly import ReadonlyManager, open_readonly
 from .serializers import Serializer
 from .state import State
@@ -49,13 +51,14 @@ from .types import Report as FileReport
 if TYPE_CHECKING:
     from .join.engine import JoinedEngine, RemoteWebhooks
     from .join.sharing import Sharing
+    from .postgres.engine import PostgresEngine
 
 _log = logging.getLogger("bunqueue_py.manager")
 
 FLUSH_RESERVE_MS = 2_000
 """Time that `close()` reserves for writing the last jobs; 40 % of a timeout under 5 s."""
 _LOCKING_PACKAGES = frozenset(
-    f"{__package__}.{name}" for name in ("ops", "shard", "stores", "background")
+    f"{__package__}.{name}" for name in ("ops", "shard", "stores", "background", "postgres")
 )
 
 
@@ -64,6 +67,8 @@ class QueueManager(ManagerCalls):
 
     `storage`: `None` or `MemoryStorage()` keep jobs in memory only. A path also keeps them in that
     SQLite file, where the next manager finds them; `SqliteStorage(path, ...)` has more settings.
+    An address like `postgresql://db/app`, or a `PostgresStorage`, keeps them in that database, for
+    any number of processes and machines.
     `config`: a `ManagerConfig`. `clock`: replaces the system's clock. `background=False`: starts no
     threads; call `run_pending()` instead.
 
@@ -90,7 +95,7 @@ class QueueManager(ManagerCalls):
     [1, 2, 3]
     """
 
-    _engine: LocalEngine | JoinedEngine
+    _engine: LocalEngine | JoinedEngine | PostgresEngine
     _sharing: Sharing | None = None
     _handler_package: str | None = None
     """In the testing kit, a waiting call runs handlers on its own stack, while it holds no lock.
@@ -98,7 +103,7 @@ class QueueManager(ManagerCalls):
 
     def __init__(
         self,
-        storage: MemoryStorage | Storage | PathInput | None = None,
+        storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
         *,
         config: ManagerConfig | None = None,
         clock: Clock | None = None,
@@ -107,7 +112,10 @@ class QueueManager(ManagerCalls):
         _ids: Ids | None = None,
     ) -> None:
         # In a worker's process, a manager that an import opens does nothing. A handler may join.
-        inert = in_child_of_worker() and not (share == "join" and child_is_ready.is_set())
+        joins = (
+            share == "join" or isinstance(storage, PostgresStorage) or is_postgres_address(storage)
+        )
+        inert = in_child_of_worker() and not (joins and child_is_ready.is_set())
         kept = None if inert else checked_storage(storage)
         if config is not None and not isinstance(config, ManagerConfig):
             raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")
@@ -122,12 +130,20 @@ class QueueManager(ManagerCalls):
         ids = _ids or SystemIds()
 
         def own(**options: Any) -> LocalEngine:
+            assert not isinstance(kept, PostgresStorage)
             threaded = background and not inert
             return self._make_engine(config, clock, ids, kept, threaded=threaded, **options)
 
-        engine: LocalEngine | JoinedEngine
-        if inert or share is False:
+        engine: LocalEngine | JoinedEngine | PostgresEngine
+        if isinstance(kept, PostgresStorage):
+            # a database is always shared, so a program may keep the `share` of its file
+            if share != "join":
+                checked_bool(share, "share")
+            engine = self._make_postgres_engine(config, clock, ids, kept, threaded=background)
+        elif inert or share is False:
             engine = own()
+            if inert:
+                engine.make_inert()
         else:
             from .join.sharing import Sharing, checked_share
 
@@ -137,8 +153,6 @@ class QueueManager(ManagerCalls):
                 lambda before_judging: own(before_judging=before_judging),
             )
             engine = self._sharing.find_engine()
-        if inert:
-            engine.make_inert()
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         self._closed: threading.Event | None = None
         super().__init__(engine)
@@ -176,7 +190,24 @@ class QueueManager(ManagerCalls):
     ) -> LocalEngine:
         return LocalEngine(self, config, clock, ids, storage, threaded=threaded, **options)
 
-    def _start_anew(self, engine: JoinedEngine) -> None:
+    def _make_postgres_engine(
+        self,
+        config: ManagerConfig,
+        clock: Clock,
+        ids: Ids,
+        storage: PostgresStorage,
+        *,
+        threaded: bool,
+    ) -> PostgresEngine:
+        from .postgres.engine import PostgresEngine
+
+        return PostgresEngine(self, config, clock, ids, storage, threaded=threaded)
+
+    @property
+    def _postgres(self) -> PostgresEngine | None:
+        return cast("PostgresEngine", self._engine) if self._engine.is_remote else None
+
+    def _start_anew(self, engine: JoinedEngine | PostgresEngine) -> None:
         """In a forked child: goes on with that engine. The workers, listeners and threads of the
         parent are not here, and may have held any lock."""
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
@@ -255,8 +286,8 @@ class QueueManager(ManagerCalls):
             if self._closed is None:
                 self._closed = threading.Event()
             closed = self._closed
-        if first and self._sharing is not None:
-            self._sharing.begin_to_close()
+        if first and (shared := self._sharing or self._postgres) is not None:
+            shared.begin_to_close()
         # a process that shares its file may have taken it over just now
         engine = self._engine
         now = engine.clock.timeline_ms
@@ -301,8 +332,9 @@ class QueueManager(ManagerCalls):
         """Jobs that this thread or asyncio task adds inside the block become part of the
         connection's transaction: they come into the queue if, and only if, that is committed.
 
-        `connection`: an `sqlite3.Connection`, an SQLAlchemy session or connection, or Django's
-        connection. Raises `ValidationError` if it is closed, in autocommit mode, or of another
+        `connection`: an `sqlite3.Connection`, or for queues in PostgreSQL a `psycopg.Connection` to
+        their database; also an SQLAlchemy session or connection, or Django's connection.
+        Raises `ValidationError` if it is closed, in autocommit mode, or of another
         thread. An add raises `StorageError` if the database is locked or read-only.
 
         >>> import os, sqlite3, tempfile
@@ -315,8 +347,12 @@ class QueueManager(ManagerCalls):
         {'order': 17}
         """
         self._engine.check_open()
-        drafting = self._drafting(self._engine.max_data_bytes)
-        with self._adding_to(OutboxTransaction(self, connection, drafting)):
+        if self._postgres is not None:
+            transaction = self._postgres.transaction(connection)
+        else:
+            drafting = self._drafting(self._engine.max_data_bytes)
+            transaction = OutboxTransaction(self, connection, drafting)
+        with self._adding_to(transaction):
             yield
 
     def backup(self, path: PathInput) -> None:
@@ -392,7 +428,7 @@ class QueueManager(ManagerCalls):
 
     def health(self) -> HealthReport:
         """Reports the state of background tasks, storage and workers, handlers that are overdue,
-        and any problems, in sentences. Never blocks."""
+        and any problems, in sentences. Never blocks; on PostgreSQL, for a few seconds at most."""
         return self._engine.health()
 
 
@@ -508,7 +544,8 @@ class AsyncCalls:
     ) -> list[Job]:
         """See `QueueManager.pull_batch`."""
         manager = self._manager
-        if timeout_to_ms(timeout) == 0 or not manager.backend.runs_threads:
+        at_once = timeout_to_ms(timeout) == 0 and not manager.backend.is_remote
+        if at_once or not manager.backend.runs_threads:
             # without background threads, nothing would ever end the wait
             return manager.pull_batch(
                 queue, max_jobs, timeout, lock_duration=lock_duration, owner=owner, group=group
@@ -537,16 +574,20 @@ def _interrupts_locked_call(handler_package: str | None) -> bool:
     return False
 
 
-def checked_storage(given: object) -> Storage | None:
+def checked_storage(given: object) -> Storage | PostgresStorage | None:
     """Returns the storage for that argument of `QueueManager`; `None` for memory."""
     if given is None or isinstance(given, MemoryStorage):
         return None
+    if isinstance(given, PostgresStorage):
+        return given
+    if is_postgres_address(given):
+        return PostgresStorage(str(given))
     if isinstance(given, (str, bytes, os.PathLike)):
         return SqliteStorage(absolute(given, "storage"))
     if isinstance(given, type) or not hasattr(given, "wait_committed"):
         raise ValidationError(
             "storage must be None or MemoryStorage() for memory, a path or SqliteStorage(path), "
-            f"not {without_address(given)}"
+            f"a postgresql:// address or PostgresStorage(address), not {without_address(given)}"
         )
     return given  # type: ignore[return-value]
 
@@ -623,7 +664,10 @@ def _application_runs(managers: Sequence[QueueManager]) -> bool:
         timer.wait(_POLL_SECONDS)
         if not any(_find_activity()):
             return False
-        handlers = sum(info.active for manager in managers for info in manager.workers.list())
+        infos = [info for manager in managers for info in manager.workers.list()]
+        handlers = sum(
+            info.active for info in infos if (info.host, info.pid) == (HOST, os.getpid())
+        )
         idle_polls = 0 if handlers else idle_polls + 1
         if idle_polls == 10:
             for worker in workers:

@@ -20,6 +20,9 @@ from bunqueue_py.testing import VirtualClock
 
 def check(manager: Any) -> None:
     """Asserts the invariants of all indexes, with all shards locked."""
+    if manager._postgres is not None:
+        assert manager._postgres.db.read("find_problems") == []
+        return
     state: State = manager._state
     state.shards.holding_all(lambda shards: _check_shards(state, shards))
 
@@ -47,7 +50,7 @@ def _check_shards(state: State, shards: Sequence[Shard]) -> None:
 
 def break_off(manager: Any) -> None:
     """Leaves every shard as an exception does that lands within a verb: the next call rebuilds."""
-    for shard in manager._state.shards.shards:
+    for shard in () if manager._postgres else manager._state.shards.shards:
         shard.gate = BROKEN
 
 
@@ -63,7 +66,7 @@ def is_open(manager: Any) -> bool:
 def sweep_deadlines(manager: Any) -> None:
     """Takes all deadlines out that no longer matter, also where they are too few for the clean-up
     to care."""
-    for shard in manager._state.shards.shards:
+    for shard in () if manager._postgres else manager._state.shards.shards:
         _, left = cleanup.sweep_deadlines(manager._state, shard, begin=True)
         while left:
             _, left = cleanup.sweep_deadlines(manager._state, shard, begin=False)
@@ -78,7 +81,14 @@ def engine_verb(name: str) -> Any:
 
 def next_wake(manager: Any) -> int | None:
     """When the background thread would wake next, in milliseconds of the timeline."""
-    due_ms: int = manager._state.alarm.due_ms
+    if (engine := manager._postgres) is not None:
+        # a delayed job stays due until it is claimed
+        due_ms = engine.db.value(
+            "least((select min(due_ms) from $.job), (select min(planned_ms) from $.schedule), $1)",
+            engine.state.alarm.due_ms,
+        )
+    else:
+        due_ms = manager._state.alarm.due_ms
     return None if due_ms == NEVER else due_ms
 
 

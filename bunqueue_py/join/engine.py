@@ -130,6 +130,7 @@ class JoinedEngine:
 
     crew_class: type[Any] | None = None
     is_inert = False
+    is_remote = False
     is_forked = False
     may_block = True
     batch_ms = 20
@@ -354,9 +355,6 @@ class JoinedEngine:
     def abort_open(self) -> None:
         """Ends an engine that could not be opened completely."""
         self.close(0)
-
-    def make_inert(self) -> None:
-        """Only an engine of its own is made inert."""
 
     def check_not_forked(self) -> None:
         """A forked child joins anew, so there is nothing to refuse."""

@@ -78,7 +78,7 @@ def _refuse_address(text: str, option: str) -> None:
     if scheme.partition("+")[0].lower() not in ("sqlite", "file") or "@" in place:
         raise ValidationError(
             f"{option} must be the path of a file, not an address ({scheme}://...): "
-            "bunqueue_py keeps its jobs in a file of its own, or in memory"
+            "only QueueManager takes one, as a str that begins with postgresql://"
         )
     if scheme.lower() != "file":
         place = place.removeprefix("/")  # sqlite:///jobs.db is relative, sqlite:////jobs.db is not

@@ -1,0 +1,1 @@
+"""Queues in a PostgreSQL database. Only `storage` can be imported without the extra `postgres`."""

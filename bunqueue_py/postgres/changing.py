@@ -1,0 +1,208 @@
+"""The verbs with which users change jobs and queues. Those for many jobs work in batches, each a
+transaction, so that no lock is held for long."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice, takewhile
+from typing import TYPE_CHECKING, Any
+
+from ..client.job import Job
+from ..model.checks import checked_queue_name
+from ..model.settings import DeadLetterFilter, DlqSettings, StallSettings
+from ..ops import admit, change, control, dead_letters, expiry, flows, query, sections
+from ..types import JobState
+from .database import patience
+from .reading import PAGE, count_dead_letters, counts, matching_letters, walk
+from .verbs import answers, changes_by
+
+if TYPE_CHECKING:
+    from .engine import PostgresEngine
+
+_READY = (JobState.WAITING, JobState.PRIORITIZED)
+_FINISHED = (JobState.COMPLETED, JobState.FAILED)
+
+changes_by(admit.release_key, "release_key")
+changes_by(change.change_delay, "change_delay")
+changes_by(change.change_priority, "change_priority")
+changes_by(change.discard, "discard")
+changes_by(change.promote, "promote")
+changes_by(change.remove, "remove_job")
+changes_by(change.retry, "retry_job")
+changes_by(change.update_data, "update_data")
+changes_by(control.set_paused, "set_paused")
+changes_by(dead_letters.remove_dead_letter, "remove_job", True)
+changes_by(dead_letters.retry_dead_letter, "retry_job", True)
+changes_by(flows.remove_unprocessed_children, "remove_unprocessed_children")
+
+
+@answers(query.make_queue)
+def make_queue(engine: PostgresEngine, queue: str) -> None:
+    engine.db.repeatable("make_queue", queue)
+
+
+@answers(sections.flush)
+def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
+    with patience(
+        engine.db.timeout_s if timeout_ms is None else min(timeout_ms / 1000, engine.db.timeout_s)
+    ):
+        engine.db.change("flush")
+
+
+@answers(flows.remove_dependency)
+def remove_dependency(engine: PostgresEngine, job_id: str, other: str) -> bool:
+    return bool(engine.db.change("remove_dependencies", job_id, [other]))
+
+
+# -- many jobs -------------------------------------------------------------------------------------
+
+
+def _batches(jobs: Iterable[Job]) -> Iterator[list[str]]:
+    ids = (job.id for job in jobs)
+    while batch := list(islice(ids, PAGE)):
+        yield batch
+
+
+def _delete(
+    engine: PostgresEngine, jobs: Iterable[Job], states: Sequence[JobState], *, remember: bool
+) -> list[str]:
+    return [
+        job_id
+        for ids in _batches(jobs)
+        for job_id in engine.db.change("delete_jobs", ids, states, remember)
+    ]
+
+
+@answers(control.drain)
+def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
+    states = (*_READY, JobState.DELAYED) if delayed else _READY
+    gone = len(_delete(engine, walk(engine, queue, states), states, remember=False))
+    if gone:
+        engine.db.change("announce_deletions", queue, "drained", gone, True)
+    return gone
+
+
+@answers(control.obliterate)
+def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
+    if not force and (active := counts(engine, queue).active):
+        raise control.active_jobs_error(queue, active)
+    gone = 0
+    # dependents first, or they would fail; then as jobs move, so that none gets behind the walk
+    waiting = JobState.WAITING_CHILDREN, JobState.DELAYED
+    for state in (*waiting, *_READY, JobState.ACTIVE, *_FINISHED):
+        jobs = walk(engine, queue, [state], newest_first=True)
+        gone += len(_delete(engine, jobs, query.ALL_STATES, remember=False))
+    engine.db.change("announce_deletions", queue, "obliterated", gone, False)
+    return gone
+
+
+@answers(control.clean)
+def clean(
+    engine: PostgresEngine, queue: str, age_ms: int, state: JobState, limit: int
+) -> list[str]:
+    bound = engine.db.read("_now") - age_ms
+    old = takewhile(lambda job: job._entered_ms <= bound, walk(engine, queue, [state]))
+    gone = _delete(engine, islice(old, limit), [state], remember=True)
+    if gone:
+        engine.db.change("announce_deletions", queue, "cleaned", len(gone), state not in _FINISHED)
+    return gone
+
+
+@answers(dead_letters.purge_dead_letters)
+def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> int:
+    gone = len(
+        _delete(engine, matching_letters(engine, queue, wanted), [JobState.FAILED], remember=True)
+    )
+    if gone:
+        engine.db.change("announce_deletions", queue, "cleaned", gone, False)
+    return gone
+
+
+@answers(change.retry_all)
+def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
+    done = 0
+    for ids in _batches(walk(engine, queue, [state])):
+        most = len(ids) if limit is None else min(len(ids), limit - done)
+        if not most:
+            break
+        done += engine.db.change("retry_jobs", ids, state, [0] * most, False)
+    return done
+
+
+@answers(dead_letters.retry_dead_letters)
+def retry_dead_letters(
+    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
+) -> int:
+    batches = list(_batches(matching_letters(engine, queue, wanted)))
+    total, done = sum(map(len, batches)), 0
+    for ids in batches:
+        delays = [spread_ms * (done + i) // total for i in range(len(ids))]
+        done += engine.db.change("retry_jobs", ids, JobState.FAILED, delays, True)
+    return done
+
+
+@answers(change.promote_all)
+def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:
+    delayed, done = counts(engine, queue).delayed, 0
+    most = delayed if limit is None else min(limit, delayed)
+    while done < most and (n := engine.db.change("promote_soonest", queue, min(PAGE, most - done))):
+        done += n
+    return done
+
+
+# -- settings --------------------------------------------------------------------------------------
+
+
+@answers(expiry.configure_stalls)
+def configure_stalls(engine: PostgresEngine, queue: str, settings: StallSettings) -> None:
+    engine.db.change(
+        "configure_stalls", queue, None if settings == StallSettings() else settings._asdict()
+    )
+
+
+@answers(dead_letters.configure_dead_letters)
+def configure_dead_letters(engine: PostgresEngine, queue: str, settings: DlqSettings) -> None:
+    given = None if settings == DlqSettings() else settings._asdict()
+    size = count_dead_letters(engine, queue)
+    engine.db.change("configure_dead_letters", queue, given, size=size)
+
+
+def _change_lane(engine: PostgresEngine, queue: str, group: str | None, **changes: Any) -> None:
+    engine.db.change("change_lane", checked_queue_name(queue), group or "", changes)
+
+
+@answers(control.set_concurrency)
+def set_concurrency(
+    engine: PostgresEngine, queue: str, group: str | None, bound: int | None
+) -> None:
+    _change_lane(engine, queue, group, concurrency=bound)
+
+
+@answers(control.set_rate)
+@answers(control.clear_rate)
+def set_rate(
+    engine: PostgresEngine,
+    queue: str,
+    group: str | None,
+    max_starts: int | None = None,
+    per_ms: int | None = None,
+    ttl_ms: int | None = None,
+) -> None:
+    _change_lane(engine, queue, group, max_starts=max_starts, per_ms=per_ms, rate_ends_ms=ttl_ms)
+
+
+@answers(control.cool_down)
+def cool_down(engine: PostgresEngine, queue: str, group: str | None, duration_ms: int) -> None:
+    _change_lane(engine, queue, group, cool_until_ms=duration_ms)
+
+
+@answers(control.set_group_paused)
+def set_group_paused(engine: PostgresEngine, queue: str, group: str, paused: bool) -> None:
+    _change_lane(engine, queue, group, paused=paused)
+
+
+@answers(control.set_worker_group_concurrency)
+def set_worker_group_concurrency(
+    engine: PostgresEngine, queue: str, worker: object, bound: int | None
+) -> None:
+    engine.session.set_group_concurrency(queue, worker, bound)

@@ -1,0 +1,274 @@
+"""`Database`: calls of the SQL functions over a pool of connections, sent again until they are
+answered or their time is up."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cache
+from math import inf
+from typing import Any
+
+from .. import errors
+from ..clock import Clock, SystemIds, elapsed
+from ..errors import BunqueueError, ManagerClosedError, StorageError, StorageFullError
+from .connection import (
+    Address,
+    Connection,
+    ConnectionPool,
+    Disconnected,
+    PoolTimeout,
+    Rows,
+    ServerError,
+    psycopg,
+)
+from .storage import PostgresStorage
+
+CLOSING_S = 2.0
+"""How long a call may take while the manager closes."""
+
+_OURS, _DISK_FULL = "BQ001", "53100"
+_COLLISIONS = frozenset({"40001", "40P01", "23505", "55P03"})
+"""Serialization failure, deadlock, unique violation, lock timeout: the call has not been done."""
+_WRONG_SERVER = ("08", "57P", "25006", "53300")
+"""The connection has failed, or its server shuts down, has become a replica, or is full."""
+
+_patience: ContextVar[float] = ContextVar("bunqueue_py patience")
+
+Note = Sequence[Any]
+"""A kind and a subject: what an SQL function has left for after its commit."""
+
+
+@contextmanager
+def patience(seconds: float) -> Iterator[None]:
+    """Gives the calls in the block that long, in place of the storage's `timeout`."""
+    before = _patience.set(seconds)
+    try:
+        yield
+    finally:
+        _patience.reset(before)
+
+
+class Database:
+    """Each call is one statement and one transaction. `$.` in a query stands for the schema.
+
+    `needs_begin`: the server's default isolation is not the READ COMMITTED that the functions need.
+    """
+
+    def __init__(self, storage: PostgresStorage, clock: Clock, *, needs_begin: bool) -> None:
+        self.address = Address(storage._address)
+        self.timeout_s = storage._timeout_ms / 1000
+        self.on_notes: Callable[[Sequence[Note]], None] = lambda notes: None
+        #: since when calls fail, and why
+        self.trouble: tuple[int, str] | None = None
+        self.commits = 0
+        self._prefix = f'"{storage.schema}".'
+        self._clock = clock
+        self._is_virtual = getattr(clock, "is_virtual", False)
+        self._needs_begin = needs_begin
+        self._new_call_id = SystemIds().token
+        self._closing_since = inf
+        self._has_given_up = False
+        self._closed = threading.Event()
+        self._connect_error: str | None = None
+        self._pool = ConnectionPool(
+            connection_class=self._noting_errors(),
+            kwargs=self.address.options,
+            min_size=1,
+            max_size=storage._connections,
+            name="postgres",
+            num_workers=1,
+            # the pool's own pauses would grow to minutes; a waiting call has it try again
+            reconnect_timeout=1,
+            open=False,
+        )
+
+    def _noting_errors(self) -> type[Connection]:
+        """The pool only logs why it cannot connect, and a call that fails should say it."""
+
+        class Pooled(Connection):
+            @classmethod
+            def connect(cls, *args: Any, **options: Any) -> Any:
+                try:
+                    made = super().connect(*args, **options)
+                except psycopg.Error as error:
+                    self._connect_error = str(error)
+                    raise
+                self._connect_error = None
+                return made
+
+        return Pooled
+
+    def open(self) -> None:
+        self._pool.open()
+
+    def begin_to_close(self) -> None:
+        """From now on calls wait only briefly, so that a close does not depend on the server."""
+        self._closing_since = min(self._closing_since, elapsed.monotonic())
+
+    def close(self) -> None:
+        self._closed.set()
+        self._pool.close(timeout=0.5)
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def change(self, function: str, *values: Any, size: int = 0) -> Any:
+        """Calls a function exactly once, however often it has to be sent. It gets more time for a
+        batch of `size` jobs."""
+        return self._finish(function, values, self._new_call_id(), size)
+
+    def repeatable(self, function: str, *values: Any) -> Any:
+        """Calls a function that changes something, and may run twice."""
+        return self._finish(function, values, None, 0)
+
+    def _finish(self, function: str, values: Sequence[Any], call_id: str | None, size: int) -> Any:
+        receipt = self._clock.timeline_ms(), call_id
+        statement = f"select $.finish($1, $2, to_jsonb({_call(function, len(values), 3)}))"
+        rows = self._send(statement, [*receipt, *values], receipt if call_id else None, size=size)
+        self.commits += 1
+        answer, notes = json.loads(rows[0][0])
+        if notes:
+            self.on_notes(notes)
+        return answer
+
+    def read(self, function: str, *values: Any) -> Any:
+        """Calls a function that changes nothing."""
+        return self.value(_call(function, len(values)), *values)
+
+    def rows(self, function: str, *values: Any, if_resent: Sequence[Any] | None = None) -> Rows:
+        """Calls a function that returns `sent_job`s. `if_resent`: its values in later tries."""
+        return self._send(
+            f"select * from {_call(function, len(values))}", values, if_resent=if_resent
+        )
+
+    def value(self, query: str, *values: Any) -> Any:
+        """The only value of a query; `None` if it has no row."""
+        found = self._send(f"select to_json(({query}))::text", values)[0][0]
+        return None if found is None else json.loads(found)
+
+    def table(self, query: str, *values: Any) -> list[dict[str, Any]]:
+        """The rows of a query."""
+        return self.value(f"select json_agg(found) from ({query}) found", *values) or []
+
+    # -- tries -------------------------------------------------------------------------------
+
+    def _send(
+        self,
+        statement: str,
+        values: Sequence[Any],
+        receipt: Sequence[Any] | None = None,
+        *,
+        size: int = 0,
+        if_resent: Sequence[Any] | None = None,
+    ) -> Rows:
+        began, extra = elapsed.monotonic(), size / 1000
+        allowed = _patience.get(self.timeout_s)
+        in_doubt, pause = False, 0.002
+        # a connection that is silent for half of the time is given up for another one
+        end_of_try = began + allowed / 2 + extra
+
+        def is_late() -> bool:
+            grace = 0 if self._has_given_up else CLOSING_S + extra
+            limit = min(end_of_try, max(began, self._closing_since) + grace)
+            return elapsed.monotonic() >= limit or self._closed.is_set()
+
+        while True:
+            try:
+                connection = self._pool.getconn(0.25)
+            except (PoolTimeout, psycopg.OperationalError):
+                problem = self._connect_error or "no connection is free, and no new one was made"
+            else:
+                try:
+                    return self._try(
+                        connection, statement, values, receipt if in_doubt else None, is_late
+                    )
+                except Disconnected as error:
+                    problem, in_doubt, values = str(error), True, if_resent or values
+                except ServerError as error:
+                    if error.code not in _COLLISIONS:
+                        raise self._error_of(error) from None
+                    problem = str(error)
+                finally:
+                    self._pool.putconn(connection)
+            end_of_try = began + allowed + extra
+            if is_late():
+                raise self._give_up(problem, in_doubt and receipt is not None)
+            self._closed.wait(pause)
+            pause = min(pause * 2, 0.2)
+
+    def _try(
+        self,
+        connection: Connection,
+        statement: str,
+        values: Sequence[Any],
+        receipt: Sequence[Any] | None,
+        gives_up: Callable[[], bool],
+    ) -> Rows:
+        """`receipt`: that of an earlier try, which may have been committed."""
+        try:
+            rows = self._run(connection, statement, values, gives_up)
+        except ServerError as error:
+            if not error.code or error.code.startswith(_WRONG_SERVER):
+                connection.pgconn.finish()
+                raise Disconnected(str(error)) from None
+            query = (
+                "select jsonb_build_array(answer, null)::text from $.receipt "
+                "where sent_ms = $1 and call = $2"
+            )
+            rows = [] if receipt is None else self._try(connection, query, receipt, None, gives_up)
+            if not rows:
+                raise
+        self.trouble = None
+        return rows
+
+    def _run(
+        self,
+        connection: Connection,
+        statement: str,
+        values: Sequence[Any],
+        gives_up: Callable[[], bool],
+    ) -> Rows:
+        statement = statement.replace("$.", self._prefix)
+        if self._is_virtual and connection.virtual_now != (now := self._clock.timeline_ms()):
+            connection.run(f"set bunqueue.now = {now:d}", None, gives_up)
+            connection.virtual_now = now
+        if not self._needs_begin:
+            return connection.run(statement, values, gives_up)
+        connection.run(BEGIN, None, gives_up)
+        try:
+            return connection.run(statement, values, gives_up)
+        finally:
+            if not connection.closed:
+                connection.run("commit", None, gives_up)  # after an error, this rolls back
+
+    def _error_of(self, error: ServerError) -> BunqueueError:
+        if error.code == _OURS:
+            return error_from(json.loads(error.detail))
+        kind = StorageFullError if error.code == _DISK_FULL else StorageError
+        return kind(f"{self.address}: {self.address.explain(error)}")
+
+    def _give_up(self, problem: str, may_be_done: bool) -> BunqueueError:
+        if self._closed.is_set() and not may_be_done:
+            return ManagerClosedError("this manager is closed; open a new QueueManager")
+        self._has_given_up = self._closing_since < inf
+        text = f"{self.address}: {self.address.explain(problem)}"
+        self.trouble = (self.trouble or (self._clock.timeline_ms(),))[0], text
+        return StorageError(f"{text}. The call may have been done" if may_be_done else text)
+
+
+BEGIN = "begin isolation level read committed; set local idle_in_transaction_session_timeout = '5s'"
+"""With a timeout, so that a process that stands still cannot keep its locks."""
+
+
+def error_from(described: dict[str, Any]) -> BunqueueError:
+    """The exception that `_error` in SQL describes."""
+    kind: type[BunqueueError] = getattr(errors, described["class"])
+    return kind(described["message"], **described["attributes"])
+
+
+@cache
+def _call(function: str, count: int, first: int = 1) -> str:
+    return f"$.{function}({', '.join(f'${first + i}' for i in range(count))})"

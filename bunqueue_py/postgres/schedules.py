@@ -1,0 +1,190 @@
+"""Schedulers. Their times are worked out here, by the rules of `ops/schedule.py`."""
+
+from __future__ import annotations
+
+import json
+import logging
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ..client.job import Job
+from ..durations import ms_to_moment
+from ..errors import SerializationError
+from ..model.schedule import (
+    Definition,
+    Progress,
+    ScheduledJob,
+    Scheduler,
+    definition_body,
+    definition_from,
+    planned_moments,
+    scheduler_view,
+)
+from ..ops import schedule
+from ..stores.schedules import Template
+from ..types import JobState
+from .adding import Units
+from .verbs import answers, changes_by, runs_here
+
+if TYPE_CHECKING:
+    from .engine import PostgresEngine
+
+_log = logging.getLogger("bunqueue_py.schedules")
+
+
+class Stored(NamedTuple):
+    """A row of `schedule`, and the server's time when it was read."""
+
+    queue: str
+    id: str
+    version: int | None
+    definition: Definition
+    progress: Progress
+    now: int
+
+    def view(self, engine: PostgresEngine, with_data: bool = True) -> Scheduler:
+        loads = engine.decode if with_data else None
+        return scheduler_view(self.queue, self.id, self.definition, self.progress, loads)
+
+    def new_job(self, engine: PostgresEngine) -> Units:
+        template = schedule.template_of(engine.state, self.definition)
+        new = Units()
+        new.add(self.queue, *schedule.scheduled_record(engine.state.new_id(), None, template))
+        return new
+
+    def store(self, engine: PostgresEngine) -> bool:
+        """Returns False if the row has changed since it was read."""
+        body, planned = definition_body(self.definition), self.progress.planned_ms
+        stored = engine.db.change(
+            "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
+        )
+        if planned is not None and engine.storage._duties:
+            engine.duties.schedules_due.arm(max(planned, engine.state.now()))
+        return bool(stored)
+
+
+def read_schedules(engine: PostgresEngine, clauses: str, *values: Any) -> list[Stored]:
+    return [
+        Stored(
+            row["queue"],
+            row["id"],
+            row["version"],
+            definition_from(json.loads(row["definition"])),
+            Progress(**row["progress"]),
+            row["now"],
+        )
+        for row in engine.db.table(f"select *, $._now() now from $.schedule {clauses}", *values)
+    ]
+
+
+def _find(engine: PostgresEngine, queue: str, schedule_id: str) -> Stored | None:
+    return next(
+        iter(read_schedules(engine, "where queue = $1 and id = $2", queue, schedule_id)), None
+    )
+
+
+runs_here(schedule.define_schedule)
+changes_by(schedule.remove_schedule, "remove_schedule")
+
+
+@answers(schedule.upsert_schedule)
+def upsert_schedule(
+    engine: PostgresEngine, queue: str, schedule_id: str, definition: Definition, template: Template
+) -> Scheduler:
+    while True:
+        old = _find(engine, queue, schedule_id)
+        if old is None:
+            now = engine.db.read("_now")
+            new = Stored(
+                queue, schedule_id, None, definition, schedule.first_progress(definition, now), now
+            )
+        elif old.definition == definition:
+            return old.view(engine)
+        else:
+            progress = schedule.changed_progress(old.definition, old.progress, definition, old.now)
+            new = old._replace(definition=definition, progress=progress)
+        if new.store(engine):
+            return new.view(engine)
+
+
+@answers(schedule.set_schedule_paused)
+def set_schedule_paused(
+    engine: PostgresEngine, queue: str, schedule_id: str, paused: bool
+) -> bool | None:
+    while (old := _find(engine, queue, schedule_id)) is not None:
+        if old.progress.paused is paused:
+            return False
+        progress = schedule.paused_progress(old.definition, old.progress, paused, old.now)
+        if old._replace(progress=progress).store(engine):
+            return True
+    return None
+
+
+@answers(schedule.run_schedule_now)
+def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Job | None:
+    found = _find(engine, queue, schedule_id)
+    if found is None:
+        return None
+    new = found.new_job(engine)
+    answer = engine.db.change("run_schedule", schedule_id, new.units, new.payloads())
+    return None if answer is None else new.only_job(engine.state, answer)
+
+
+@answers(schedule.get_schedule)
+def get_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> Scheduler | None:
+    found = _find(engine, queue, schedule_id)
+    return None if found is None else found.view(engine)
+
+
+@answers(schedule.list_schedules)
+def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -> list[Scheduler]:
+    views = []
+    for found in read_schedules(
+        engine, "where $1::text is null or queue = $1 order by queue, id", queue
+    ):
+        try:
+            views.append(found.view(engine, with_data))
+        except SerializationError as error:
+            _log.warning("scheduler %s/%s is left out: %s", found.queue, found.id, error)
+    return views
+
+
+@answers(schedule.preview_schedule)
+def preview_schedule(
+    engine: PostgresEngine, queue: str, schedule_id: str, n: int
+) -> list[datetime] | None:
+    found = _find(engine, queue, schedule_id)
+    return None if found is None else planned_moments(found.definition, found.progress, n)
+
+
+@answers(schedule.schedule_history)
+def schedule_history(
+    engine: PostgresEngine, queue: str, schedule_id: str
+) -> list[ScheduledJob] | None:
+    rows = engine.db.read("schedule_history", queue, schedule_id)
+    if rows is None:
+        return None
+    return [ScheduledJob(job_id, ms_to_moment(at_ms), JobState(end)) for job_id, at_ms, end in rows]
+
+
+def fire(engine: PostgresEngine, due: Stored, missed_until: int) -> bool:
+    """Returns False if another process was first. Raises `CronError` or `ValidationError` if this
+    machine cannot work out the scheduler's times."""
+    definition = due.definition
+    plan = schedule.plan_firing(
+        definition, due.progress, due.now, missed_until, schedule.MAX_COUNTED
+    )
+    assert plan is not None
+    firing = {
+        **plan._asdict(),
+        "limit": definition.limit,
+        "prevent_overlap": definition.prevent_overlap,
+        "needs_worker": definition.skip_if_no_worker
+        and not engine.signals.is_awaited(("ready", due.queue)),
+    }
+    new = due.new_job(engine)
+    return bool(
+        engine.db.repeatable(
+            "fire_schedule", due.id, due.version, firing, new.units, new.payloads()
+        )
+    )

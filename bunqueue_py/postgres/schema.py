@@ -1,0 +1,202 @@
+"""Creates the schema, brings it up to date, or refuses it. Its version is the number of files in
+`sql/migrations`; all of `sql/functions` is replaced with each."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import closing
+from importlib.resources import files
+from typing import Any, NamedTuple
+
+from ..clock import elapsed
+from ..errors import SchemaVersionError, StorageError
+from .connection import Address, Connection, Disconnected, ServerError
+from .database import BEGIN
+from .storage import PostgresStorage
+
+VERSION = 1
+OLDEST_SERVER = 14
+
+_SETTINGS = (
+    # a queue's statistics are always out of date, so its plans must not depend on them
+    "set plan_cache_mode = force_generic_plan set enable_seqscan = off "
+    "set enable_bitmapscan = off set jit = off "
+    # so that a call whose process has given up does not wait for ever
+    "set lock_timeout = 5000"
+)
+
+
+class Server(NamedTuple):
+    """What a manager learns when it opens the database. `identity` tells it from others."""
+
+    identity: str
+    needs_begin: bool
+    round_trip_ms: float
+    now_ms: int
+
+
+def identity_query(schema: str) -> str:
+    """Gives the same text on every connection to that schema of one database."""
+    return f"select concat(current_database(), ' ', to_regnamespace('\"{schema}\"')::oid)"
+
+
+def scripts(folder: str) -> list[str]:
+    """The texts of the files in that folder of `sql`, in order."""
+    found = (files(__package__) / "sql" / folder).iterdir()
+    return [
+        each.read_text("utf-8") for each in sorted(found, key=str) if each.name.endswith(".sql")
+    ]
+
+
+def prepare(storage: PostgresStorage, serializer: str, *, virtual_clock: bool) -> Server:
+    """Makes the schema ready for use. Raises `StorageError`, and has changed nothing then."""
+    return _with_schema(storage, lambda schema: schema.prepare(serializer, virtual_clock))  # type: ignore[no-any-return]
+
+
+def stored_serializer(storage: PostgresStorage) -> str | None:
+    """The name of the schema's serializer; `None` if there is no schema yet. Changes nothing."""
+    settings = _with_schema(storage, _Schema.settings)
+    return None if settings is None else str(settings["serializer"])
+
+
+def _with_schema(storage: PostgresStorage, use: Callable[[_Schema], Any]) -> Any:
+    address = Address(storage._address)
+    with closing(address.connect()) as connection:
+        try:
+            return use(_Schema(connection, address, storage))
+        except (Disconnected, ServerError) as error:
+            problem = address.explain(error)
+    raise StorageError(f"schema {storage.schema!r} of {address} cannot be opened: {problem}")
+
+
+def newer_schema_error(place: str, version: int) -> SchemaVersionError:
+    return SchemaVersionError(
+        f"{place} has version {version}, and this release knows {VERSION}: upgrade bunqueue-py"
+    )
+
+
+class _Schema:
+    def __init__(self, connection: Connection, address: Address, storage: PostgresStorage) -> None:
+        self._connection = connection
+        self._name = storage.schema
+        self._quoted = f'"{storage.schema}"'
+        self._place = f"schema {storage.schema!r} of {address}"
+        self._timeout_s = storage._timeout_ms / 1000
+        self._patience_s = min(5, self._timeout_s)
+
+    def _run(self, statement: str, *values: Any) -> Any:
+        deadline = elapsed.monotonic() + self._patience_s
+        return self._connection.run(
+            statement, values or None, lambda: elapsed.monotonic() > deadline
+        )
+
+    def _value(self, query: str, *values: Any) -> Any:
+        return json.loads(self._run(f"select to_json(({query}))::text", *values)[0][0] or "null")
+
+    def prepare(self, serializer: str, virtual_clock: bool) -> Server:
+        version, encoding, isolation, read_only = self._value(
+            "select array_agg(current_setting(name)) from unnest(array['server_version_num', "
+            "'server_encoding', 'transaction_isolation', 'transaction_read_only']) name"
+        )
+        if int(version) < OLDEST_SERVER * 10_000 or encoding != "UTF8":
+            raise StorageError(
+                f"{self._place} needs PostgreSQL {OLDEST_SERVER} or later and the encoding UTF8, "
+                f"not {int(version) // 10_000} and {encoding}"
+            )
+        if read_only == "on":
+            raise StorageError(f"{self._place} is read-only: name the primary server")
+        if self._checked_version(serializer, virtual_clock) < VERSION:
+            self._migrate(serializer, virtual_clock)
+        self._check_rights()
+        identity = self._value(identity_query(self._name))
+        began = elapsed.monotonic()
+        now = self._value("floor(date_part('epoch', clock_timestamp()) * 1000)::bigint")
+        return Server(
+            identity, isolation != "read committed", (elapsed.monotonic() - began) * 1000, now
+        )
+
+    def settings(self) -> dict[str, Any] | None:
+        """The row of `bunqueue_schema`; `None` if the schema is missing or empty."""
+        names = self._value(
+            "select array_agg(name) from pg_namespace n, lateral ("
+            " select relname name from pg_class where relnamespace = n.oid"
+            " union all select proname from pg_proc where pronamespace = n.oid"
+            ") objects where nspname = $1",
+            self._name,
+        )
+        if not names:
+            return None
+        found: dict[str, Any] = {}
+        if "bunqueue_schema" in names:
+            found = self._value(f"select s from {self._quoted}.bunqueue_schema s") or {}
+        if not isinstance(found.get("version"), int):
+            raise StorageError(
+                f"{self._place} belongs to something else, and was not touched: name another with "
+                "PostgresStorage(address, schema=...)"
+            )
+        if found["version"] > VERSION:
+            raise newer_schema_error(self._place, found["version"])
+        return found
+
+    def _checked_version(self, serializer: str, virtual_clock: bool) -> int:
+        found = self.settings()
+        if found is None:
+            return 0
+        if found["serializer"] != serializer:
+            raise StorageError(
+                f"{self._place} uses the serializer {found['serializer']!r}, and this manager "
+                f"{serializer!r}: give all processes the same one"
+            )
+        if found["virtual_clock"] != virtual_clock:
+            raise StorageError(
+                f"{self._place} runs on {'the real' if virtual_clock else 'a virtual'} clock, and "
+                "this manager does not: give tests a schema of their own"
+            )
+        return int(found["version"])
+
+    def _migrate(self, serializer: str, virtual_clock: bool) -> None:
+        self._patience_s = max(self._timeout_s, 30)
+        self._run(BEGIN)
+        self._run(
+            "select pg_advisory_xact_lock(hashtextextended($1, 0))", f"{self._name} migration"
+        )
+        # another process may have done it meanwhile
+        version = self._checked_version(serializer, virtual_clock)
+        if version < VERSION:
+            # IF NOT EXISTS would ask for the right to create one all the same
+            if not self._value("select true from pg_namespace where nspname = $1", self._name):
+                self._run(f"create schema {self._quoted}")
+            path = f"search_path = {self._quoted}, pg_temp"
+            self._run(f"set local {path}; set local check_function_bodies = off")
+            for script in (*scripts("migrations")[version:], *scripts("functions")):
+                self._run(script)
+            called = self._value(
+                "select array_agg(oid::regprocedure::text) from pg_proc "
+                "where pronamespace = $1::regnamespace and not starts_with(proname, '_')",
+                self._quoted,
+            )
+            self._run(";".join(f"alter function {name} set {path} {_SETTINGS}" for name in called))
+            self._run("delete from bunqueue_schema")
+            self._run(
+                "insert into bunqueue_schema values ($1, $2, $3)",
+                VERSION,
+                serializer,
+                virtual_clock,
+            )
+        self._run("commit")
+
+    def _check_rights(self) -> None:
+        lacking = self._value(
+            "select min(relname::text) from pg_class, "
+            "unnest('{select,insert,update,delete}'::text[]) p "
+            "where relnamespace = $1::regnamespace and not case"
+            " when relkind in ('r', 'v') then has_table_privilege(oid, p)"
+            " when relkind = 'S' then has_sequence_privilege(oid, 'usage') end",
+            self._quoted,
+        )
+        if lacking is not None:
+            raise StorageError(
+                f"{self._place} cannot be opened: permission denied for {lacking}. Grant SELECT, "
+                "INSERT, UPDATE and DELETE on all its tables, and USAGE on all its sequences"
+            )

@@ -1,0 +1,152 @@
+-- What all other functions use. Python calls only those without a leading underscore; `schema.py`
+-- gives these their search path and planner settings.
+
+create or replace function _now() returns bigint language sql stable as $$
+  select coalesce(
+    nullif(current_setting('bunqueue.now', true), '')::bigint,
+    floor(date_part('epoch', statement_timestamp()) * 1000)::bigint)
+$$;
+
+-- The commit of this call does not wait for the disk. If it is lost, a job runs again.
+create or replace function _commit_lazily() returns text language sql as $$
+  select set_config('synchronous_commit', 'off', true)
+$$;
+
+create or replace function _commit_durably() returns text language sql as $$
+  select case when current_setting('synchronous_commit') = 'off'
+    then set_config('synchronous_commit', 'on', true) end
+$$;
+
+create or replace function _lock_id(purpose text, subject text) returns bigint language sql stable as $$
+  select hashtextextended(current_schema()::text || ' ' || purpose || ' ' || subject, 0)
+$$;
+
+-- An exception of `errors.py`, with its keyword arguments.
+create or replace function _error(class text, message text, attributes jsonb default '{}')
+returns jsonb language sql stable as $$
+  select jsonb_build_object('class', class, 'message', message, 'attributes', attributes)
+$$;
+
+create or replace function _raise(error jsonb) returns void language plpgsql as $$
+begin
+  raise exception using errcode = 'BQ001', message = error->>'message', detail = error::text;
+end $$;
+
+-- The first %s of the message is the job's id.
+create or replace function _raise_about(job_id text, class text, message text, more text default '')
+returns void language sql as $$
+  select _raise(_error(class, format(message, job_id, more), jsonb_build_object('job_id', job_id)))
+$$;
+
+create or replace function _last(items jsonb, most int) returns jsonb language sql immutable as $$
+  select case when jsonb_array_length(items) <= most then items
+    else jsonb_path_query_array(items, '$[last - $n + 1 to last]', jsonb_set('{}', '{n}', most::text::jsonb)) end
+$$;
+
+create or replace function _texts(items jsonb) returns text[] language plpgsql immutable as $$
+begin
+  return array(select jsonb_array_elements_text(items));
+end $$;
+
+-- Notes something for the end of the call, once: for `_settle`, or for Python after the commit.
+create or replace function _note(kind text, subject anyelement) returns void language plpgsql as $$
+declare
+  notes text := coalesce(current_setting('bunqueue.notes', true), '');
+  note text := ',' || jsonb_build_array(kind, subject)::text;
+begin
+  -- notes about single jobs only feed the log or save a poll, so a huge call may drop some
+  if (octet_length(notes) < 200000 or kind not in ('failure', 'ended', 'outcome'))
+      and strpos(notes, note) = 0 then
+    notes := set_config('bunqueue.notes', notes || note, true);
+  end if;
+end $$;
+
+create or replace function _notes() returns jsonb language sql as $$
+  select ('[' || substr(coalesce(current_setting('bunqueue.notes', true), ''), 2) || ']')::jsonb
+$$;
+
+create or replace function _is_heard(queue_name text, event_type text) returns boolean language plpgsql as $$
+begin
+  return exists (select from interest where type = event_type and queue in (queue_name, ''));
+end $$;
+
+create or replace function _emit(queue_name text, event_type text, job_id text default null, more jsonb default null)
+returns void language plpgsql as $$
+begin
+  if _is_heard(queue_name, event_type) then
+    perform _emit_each(queue_name, event_type, array[job_id], more);
+  end if;
+end $$;
+
+-- The caller has asked `_is_heard`.
+create or replace function _emit_each(queue_name text, event_type text, ids text[], more jsonb default null)
+returns void language plpgsql as $$
+begin
+  insert into new_event (type, queue, job, at_ms, details)
+  select event_type, queue_name, unnest(ids), _now(), more;
+  perform _note('events', ''::text);
+end $$;
+
+-- The queue of that name, which is created if it is new.
+create or replace function _need_queue(queue_name text) returns queue language plpgsql as $$
+declare
+  q queue;
+begin
+  loop
+    select * into q from queue where name = queue_name;
+    exit when found;
+    insert into queue (name, used_ms) values (queue_name, _now()) on conflict do nothing;
+    if found then
+      perform _emit(queue_name, 'queue_created');
+    end if;
+  end loop;
+  return q;
+end $$;
+
+create or replace function _stalls(q queue) returns jsonb language sql immutable as $$
+  select coalesce(q.stalls, '{"enabled": true, "interval_ms": 30000, "max_stalls": 3, "grace_ms": 5000}')
+$$;
+
+create or replace function _dlq(q queue) returns jsonb language sql immutable as $$
+  select coalesce(q.dlq, '{"auto_retry": false, "max_age_ms": 604800000, "max_entries": 10000}')
+$$;
+
+-- Does what a call has left for its end, and returns its notes.
+create or replace function _settle() returns jsonb language plpgsql as $$
+declare
+  queue_name text;
+begin
+  while _notes() @> '[["dead"]]' or _notes() @> '[["loss"]]' loop
+    perform _trim_dead_letters(note->>1) from jsonb_array_elements(_notes()) note where note->>0 = 'dead';
+    exit when not _apply_losses();
+  end loop;
+  if _notes() @> '[["left"]]' then
+    for queue_name in select note->>1 from jsonb_array_elements(_notes()) note where note->>0 = 'left' order by 1 loop
+      if (_need_queue(queue_name)).limited then
+        perform _note('ready', queue_name);
+      end if;
+      if _is_heard(queue_name, 'empty') then
+        -- or the last two jobs, ending at once, would each see the other one running
+        perform pg_advisory_xact_lock(_lock_id('empty', queue_name));
+        if is_idle(queue_name) then
+          perform _emit(queue_name, 'empty');
+        end if;
+      end if;
+    end loop;
+  end if;
+  return _notes();
+end $$;
+
+-- Wraps every call that changes something. A call that may be made twice has no id.
+create or replace function finish(sent bigint, call_id text, reply jsonb) returns text language plpgsql as $$
+begin
+  if call_id is not null then
+    insert into receipt values (sent, call_id, reply);
+  end if;
+  return jsonb_build_array(reply, _settle());
+end $$;
+
+-- Writing its receipt takes all earlier commits to the disk.
+create or replace function flush() returns text language sql as $$
+  select _commit_durably()
+$$;

@@ -1,0 +1,278 @@
+-- One job: its row, its deadline, and the changes of state that several calls share. A call locks
+-- the row, changes a copy of it, and has `_save` work out what follows from the changes.
+
+create or replace view listed as select * from job where arrival > 0;
+
+create or replace function _rank(priority int, options jsonb) returns int language sql immutable as $$
+  select -2 * priority + (not options ? 'lifo')::int
+$$;
+
+create or replace function _place(run_at bigint, seq bigint, options jsonb) returns bigint language sql immutable as $$
+  select case when options ? 'lifo' then -seq else run_at end
+$$;
+
+create or replace function _pending_state(priority int, delayed boolean) returns job_state language sql immutable as $$
+  select case when delayed then 'delayed'::job_state when priority > 0 then 'prioritized' else 'waiting' end
+$$;
+
+-- A delayed job counts as ready from its time on, also before a claim has moved it.
+create or replace function _seen_state(state job_state, priority int, run_at bigint)
+returns job_state language sql stable as $$
+  select case when state = 'delayed' then _pending_state(priority, run_at > _now()) else state end
+$$;
+
+-- When the current run times out, or counts as lost.
+create or replace function _run_deadline(
+  queue_name text, options jsonb, started bigint, beat bigint, lease bigint, suspected_until bigint
+) returns bigint language plpgsql as $$
+declare
+  lost bigint := beat + lease;
+  stalls jsonb;
+begin
+  if lease is null then
+    stalls := _stalls(_need_queue(queue_name));
+    if (stalls->'enabled')::boolean then
+      lost := coalesce(suspected_until, greatest(
+        beat + coalesce(options->'stall_timeout_ms', stalls->'interval_ms')::bigint,
+        started + (stalls->'grace_ms')::bigint));
+    end if;
+  end if;
+  return least(lost, started + (options->'timeout_ms')::bigint);
+end $$;
+
+create or replace function _ttl_deadline(options jsonb, extras jsonb, created bigint, started bigint)
+returns bigint language sql immutable as $$
+  select case when started is null
+    then coalesce((extras->'retried')::bigint, created) + (options->'ttl_ms')::bigint end
+$$;
+
+-- true, [count, age], or null
+create or replace function _retention(j job) returns jsonb language sql immutable as $$
+  select j.options->(case j.state when 'completed' then 'remove_on_complete' when 'failed' then 'remove_on_fail' end)
+$$;
+
+create or replace function _kept_count(retention jsonb) returns int language sql immutable as $$
+  select (nullif(retention, 'true')->>0)::int
+$$;
+
+-- `letter` is [since, expires, next retry, automatic retries].
+create or replace function _deletion_time(j job) returns bigint language sql immutable as $$
+  select least(j.entered_ms + (_retention(j)->>1)::bigint, (j.extras#>>'{letter,1}')::bigint)
+$$;
+
+create or replace function _next_deadline(j job) returns bigint language plpgsql as $$
+begin
+  if j.state = 'active' then
+    return _run_deadline(j.queue, j.options, j.started_ms, j.beat_ms, j.lease_ms, j.suspected_until_ms);
+  elsif j.state > 'active' then
+    return least(_deletion_time(j), (j.extras#>>'{letter,2}')::bigint);
+  elsif j.unreviewed then
+    return j.created_ms;
+  end if;
+  return _ttl_deadline(j.options, j.extras, j.created_ms, j.started_ms);
+end $$;
+
+create or replace function _save(j job) returns void language plpgsql as $$
+begin
+  j.due_ms := _next_deadline(j);
+  j.counted := _kept_count(_retention(j)) is not null;
+  update job set
+    state = j.state, priority = j.priority, rank = _rank(j.priority, j.options),
+    place = _place(j.run_at_ms, j.seq, j.options), seq = j.seq, in_line = false,
+    entered_ms = j.entered_ms, arrival = j.arrival, run_at_ms = j.run_at_ms, started_ms = j.started_ms,
+    due_ms = j.due_ms, attempts_made = j.attempts_made, has_edges = j.has_edges, unreviewed = j.unreviewed,
+    counted = j.counted, options = j.options, extras = j.extras, lease_ms = j.lease_ms, beat_ms = j.beat_ms,
+    begun = j.begun, suspected_until_ms = j.suspected_until_ms, progress_event_ms = j.progress_event_ms,
+    retired = j.retired, result = case when j.state = 'completed' then result end
+  where id = j.id;
+  if j.state <= 'delayed' then
+    perform _note('ready', j.queue);
+  end if;
+  if j.grp is not null and j.state <> 'active' then
+    perform _touch_lanes(j.queue, array[j.grp]);
+  end if;
+end $$;
+
+-- The job, locked. Raises if there is none, or none in that queue.
+create or replace function _find(job_id text, queue_name text default null) returns job language plpgsql as $$
+declare
+  j job;
+begin
+  select * into j from job where id = job_id for update;
+  if not found or j.queue <> queue_name then
+    perform _raise_about(job_id, 'JobNotFoundError', 'there is no job %L: it never existed or was removed');
+  end if;
+  return j;
+end $$;
+
+-- Adds a step to the timeline, if the job keeps one. See `JobExtras` for those that do not.
+create or replace function _with_step(extras jsonb, step text, most int) returns jsonb language plpgsql stable as $$
+begin
+  if jsonb_typeof(extras->'timeline') = 'array' then
+    extras['timeline'] := _last(extras->'timeline' || jsonb_build_array(jsonb_build_array(step, _now())), most);
+  end if;
+  return extras;
+end $$;
+
+-- Adds a step that the job's times cannot tell, so it keeps a timeline from now on.
+create or replace function _add_step(j job, step text) returns job language plpgsql as $$
+declare
+  steps jsonb := j.extras->'timeline';
+begin
+  if jsonb_typeof(steps) is distinct from 'array' then
+    select jsonb_agg(jsonb_build_array(name, at_ms)) into steps from (values
+      (case when steps is not null then 'waiting-children'
+        when j.run_at_ms > j.created_ms then 'delayed' else 'waiting' end, j.created_ms),
+      ('unblocked', nullif(steps::bigint, -1)),
+      ('active', j.started_ms),
+      ('completed', case when j.state = 'completed' then j.entered_ms end)
+    ) so_far (name, at_ms) where at_ms is not null;
+  end if;
+  j.extras := _with_step(jsonb_set(j.extras, '{timeline}', steps), step, j.max_timeline);
+  return j;
+end $$;
+
+create or replace function _enter(j job, new_state job_state) returns job language plpgsql as $$
+begin
+  j.state := new_state;
+  j.entered_ms := _now();
+  j.arrival := nextval('positions');
+  return j;
+end $$;
+
+-- Makes the job ready or delayed, behind others of the same time unless it keeps its place.
+create or replace function _make_pending(j job, run_at bigint, keeps_place boolean default false)
+returns job language plpgsql as $$
+begin
+  j := _enter(j, _pending_state(j.priority, run_at > _now()));
+  j.run_at_ms := run_at;
+  if not keeps_place then
+    j.seq := j.arrival;
+  end if;
+  return j;
+end $$;
+
+-- Ends the current run, and has its handler told why: a reason of `model/cancel.py`.
+create or replace function _retire(j job, why text, lost boolean default false) returns job language plpgsql as $$
+begin
+  j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);
+  if j.state = 'active' then
+    perform _note('ended', why || ' ' || j.token);
+  end if;
+  return j;
+end $$;
+
+-- A failure is [reason, error, stack].
+create or replace function _failure(reason text, error text) returns jsonb language sql stable as $$
+  select jsonb_build_array(reason, error, '[]'::jsonb)
+$$;
+
+create or replace function _max_attempts(j job) returns int language sql immutable as $$
+  select coalesce((j.options->'attempts')::int, 3)
+$$;
+
+-- Stores the failure and has it logged. `wait` is null if no attempt follows.
+create or replace function _with_failure(j job, failure jsonb, wait bigint) returns job language plpgsql as $$
+begin
+  perform _note('failure', jsonb_build_array(
+    j.queue, j.name, j.id, case when j.state = 'active' then array[j.attempts_made, _max_attempts(j)] end,
+    failure, wait));
+  failure[2] := _last(failure->2, coalesce((j.options->'stack_trace_limit')::int, 10));
+  j.extras := jsonb_set(j.extras, '{failure}', failure);
+  return j;
+end $$;
+
+-- Gives a dead letter the deadlines that the settings of its queue ask for.
+create or replace function _with_letter(j job) returns job language plpgsql as $$
+declare
+  dlq jsonb := _dlq(_need_queue(j.queue));
+  since bigint := coalesce((j.extras#>>'{letter,0}')::bigint, j.entered_ms);
+  retries int := coalesce((j.extras#>>'{letter,3}')::int, 0);
+  century constant bigint := 36500 * 86400000::bigint;
+  retry_at bigint;
+begin
+  if (dlq->'auto_retry')::boolean and retries < (dlq->'max_retries')::int
+      and j.extras#>>'{failure,0}' not in ('discarded', 'cancelled') then
+    retry_at := j.entered_ms + least((dlq->'retry_interval_ms')::numeric * 2::numeric ^ least(retries, 48), century);
+  end if;
+  j.extras := jsonb_set(
+    j.extras, '{letter}', jsonb_build_array(since, since + (dlq->>'max_age_ms')::bigint, retry_at, retries));
+  return j;
+end $$;
+
+-- Every job that fails for good ends here. The caller has charged and retired its run, if it ran.
+create or replace function _fail_for_good(j job, failure jsonb) returns void language plpgsql as $$
+begin
+  -- the caller's lock may be one that lets others begin to depend on the job
+  perform from job where id = j.id for update;
+  j := _with_letter(_enter(_add_step(_with_failure(j, failure, null), 'failed'), 'failed'));
+  perform _save(j), _free_key(j.id, j.queue, j.terms), _note_loss(j.id, j.queue), _note('left', j.queue);
+  insert into tally values (j.queue, _now(), 0, 0, 1);
+  if j.awaited then
+    perform _note('outcome', j.id);
+  end if;
+  perform _emit(j.queue, 'failed', j.id, jsonb_build_object(
+    'error', failure->1, 'reason', failure->0, 'attempt', j.attempts_made, 'terminal', true));
+  if _retention(j) = 'true' then
+    perform _delete(array[j.id], true);
+  else
+    perform _emit(j.queue, 'dlq_added', j.id, jsonb_build_object('reason', failure->0)), _note('dead', j.queue);
+    perform _keep_newest(j.queue, _kept_count(_retention(j)));
+  end if;
+end $$;
+
+create or replace function _keep_newest(queue_name text, most int) returns void language plpgsql strict as $$
+begin
+  perform _delete_finished(array(
+    select id from job where counted and queue = queue_name order by arrival desc offset most));
+end $$;
+
+create or replace function _trim_dead_letters(queue_name text) returns void language plpgsql as $$
+declare
+  most int := _dlq(_need_queue(queue_name))->'max_entries';
+begin
+  perform _delete_finished(array(
+    select id from listed where queue = queue_name and state = 'failed'
+    order by entered_ms desc, arrival desc offset most));
+end $$;
+
+-- Leaves out jobs that another call is deleting or retrying.
+create or replace function _delete_finished(ids text[]) returns int language plpgsql as $$
+begin
+  if ids = '{}' then
+    return 0;
+  end if;
+  ids := array(select id from job where id = any(ids) and state > 'active' for update skip locked);
+  perform _delete(ids, true);
+  return cardinality(ids);
+end $$;
+
+-- Deletes locked jobs. `remember` keeps the outcome of finished ones; a dependent does so, too.
+create or replace function _delete(ids text[], remember boolean) returns void language plpgsql as $$
+declare
+  j record;
+begin
+  insert into outcome (id, queue, deleted_ms, failure, result)
+  select id, queue, _now(), case when state = 'failed' then extras->'failure' end, result from job
+  where id = any(ids) and state > 'active' and (remember or _is_needed(id));
+  update scheduled_job s set ended = (select state from job where id = s.job and state > 'active')
+  where s.job = any(ids);
+  delete from log_line where job = any(ids);
+  delete from edge where job = any(ids) and number > 0;
+  for j in
+    with gone as (delete from job where id = any(ids) returning id, queue, state, grp, terms, token, awaited)
+    select * from gone where state <> 'completed'
+  loop
+    perform _note_loss(j.id, j.queue), _free_key(j.id, j.queue, j.terms);
+    continue when j.state = 'failed';
+    if j.state = 'active' then
+      perform _note('ended', 'lock_lost ' || j.token);
+    end if;
+    if j.grp is not null then
+      perform _touch_lanes(j.queue, array[j.grp]);
+    end if;
+    if j.awaited then
+      perform _note('outcome', j.id);
+    end if;
+  end loop;
+end $$;

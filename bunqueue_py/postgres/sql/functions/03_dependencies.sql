@@ -1,0 +1,277 @@
+-- Jobs that wait for others. The edges of a job are changed under the lock of its row.
+--
+-- A job that begins to wait locks the others FOR KEY SHARE before it looks at them. A job that ends
+-- is locked FOR UPDATE before it looks for dependents. So one of the two always sees the other.
+
+create or replace view listed_edge as select * from edge where number > 0;
+
+-- Both in the order of their numbers in `model/links.py`.
+create or replace function _statuses() returns text[] language sql immutable as $$
+  select '{unmet,met,failed_child,ignored,unlinked,skipped}'::text[]
+$$;
+
+create or replace function _policies() returns text[] language sql immutable as $$
+  select '{fail,continue,ignore,remove,wait}'::text[]
+$$;
+
+-- `edges` is [[id, code], ...].
+create or replace function _add_edges(job_id text, edges jsonb) returns void language plpgsql as $$
+begin
+  insert into edge (job, other, is_child, policy, status)
+  select job_id, e->>0, (e->1)::int >= 64, (_policies())[(e->1)::int / 8 % 8 + 1], (_statuses())[(e->1)::int % 8 + 1]
+  from jsonb_array_elements(edges) e on conflict do nothing;
+end $$;
+
+create or replace function _edges(job_id text) returns jsonb language plpgsql stable as $$
+begin
+  return to_jsonb(array(
+    select jsonb_build_array(other,
+      is_child::int * 64 + (array_position(_policies(), policy) - 1) * 8 + array_position(_statuses(), status) - 1)
+    from listed_edge where job = job_id order by number));
+end $$;
+
+-- `kind` is live, done, dead or gone. `deleted`: no retry can change that any more.
+create or replace function _standing(job_id text, out kind text, out queue text, out error text, out deleted boolean)
+language plpgsql stable as $$
+begin
+  select case j.state when 'completed' then 'done' when 'failed' then 'dead' else 'live' end,
+    j.queue, case when j.state = 'failed' then j.extras#>>'{failure,1}' end
+  into kind, queue, error from job j where id = job_id;
+  deleted := not found;
+  if deleted then
+    select case when failure is null then 'done' else 'dead' end, o.queue, failure->>1
+    into kind, queue, error from outcome o where id = job_id;
+    kind := coalesce(kind, 'gone');
+  end if;
+end $$;
+
+-- Whether a job that may still run depends on it.
+create or replace function _is_needed(job_id text) returns boolean language plpgsql stable as $$
+begin
+  return exists (select from edge e where other = job_id and (select state from job where id = e.job) <> 'completed');
+end $$;
+
+create or replace function _must_wait(job_id text) returns boolean language plpgsql as $$
+begin
+  return exists (select from edge where job = job_id and status = 'unmet');
+end $$;
+
+-- Settles one edge if the other job has ended. Returns the failure of the job, if it must fail.
+create or replace function _review_edge(job_id text, other_id text, doomed boolean, other_queue text default null)
+returns jsonb language plpgsql as $$
+declare
+  seen record := _standing(other_id);
+  e edge;
+begin
+  if seen.kind = 'live' then
+    return null;
+  end if;
+  select * into e from edge where other = other_id and job = job_id;
+  if seen.kind = 'done' then
+    e.status := case when e.status in ('unmet', 'skipped') then 'met' else e.status end;
+  elsif not found or doomed or e.status <> 'unmet' or (e.policy = 'wait' and not seen.deleted) then
+    return null;
+  elsif e.policy in ('fail', 'wait') then
+    return _failure('dependency_failed', concat(
+      case when e.is_child then 'child ' else 'dependency ' end, other_id,
+      ' of queue ' || quote_literal(coalesce(seen.queue, other_queue)),
+      case when seen.kind = 'gone' then ' was removed before it had completed'
+        when length(seen.error) <= 1000 then ' failed: ' || seen.error
+        else ' failed: ' || left(seen.error, 500) || ' ... ' || right(seen.error, 500) end));
+  elsif e.policy = 'continue' then
+    update edge set status = 'skipped' where job = job_id and status = 'unmet';
+    e.status := 'failed_child';
+  else
+    e.status := case e.policy when 'ignore' then 'ignored' else 'unlinked' end;
+  end if;
+  update edge set status = e.status where other = other_id and job = job_id;
+  return null;
+end $$;
+
+-- The same for all its edges. `locking` is needed unless other calls have been able to see them.
+create or replace function _review(job_id text, locking boolean default false) returns jsonb language plpgsql as $$
+declare
+  others text[] := array(
+    select other from listed_edge where job = job_id and status in ('unmet', 'skipped') order by number);
+  other_id text;
+  failure jsonb;
+begin
+  if locking then
+    perform from job where id = any(others) order by id for key share;
+  end if;
+  foreach other_id in array others loop
+    failure := coalesce(_review_edge(job_id, other_id, failure is not null), failure);
+  end loop;
+  return failure;
+end $$;
+
+-- The edges of a waiting job have changed: it fails, becomes pending, or waits on.
+create or replace function _settle_waiting(j job, failure jsonb default null) returns void language plpgsql as $$
+begin
+  if j.state <> 'waiting-children' then
+    return;
+  elsif failure is not null then
+    perform _fail_for_good(j, failure);
+  elsif not _must_wait(j.id) then
+    if j.extras->'timeline' = '-1' then
+      j.extras := jsonb_set(j.extras, '{timeline}', to_jsonb(_now()));
+    else
+      j := _add_step(j, 'unblocked');
+    end if;
+    j := _make_pending(j, j.run_at_ms);
+    perform _save(j), _emit(j.queue, 'unblocked', j.id, jsonb_build_object('state', j.state));
+  end if;
+end $$;
+
+-- Locks the jobs that wait for these, and returns them in the order in which they began to wait.
+create or replace function _lock_dependents(ids text[]) returns text[] language plpgsql as $$
+declare
+  dependents text[] := array(
+    select job from edge where other = any(ids) and status in ('unmet', 'skipped') group by job order by max(number));
+begin
+  if dependents <> '{}' then
+    perform from job where id = any(dependents) order by id for no key update;
+  end if;
+  return dependents;
+end $$;
+
+create or replace function _apply_completions(ids text[]) returns void language plpgsql as $$
+declare
+  dependents text[] := _lock_dependents(ids);
+  job_id text;
+begin
+  if dependents <> '{}' then
+    update edge set status = 'met' where other = any(ids) and status in ('unmet', 'skipped')
+      -- one that an application has committed since the lock is left to its review
+      and job in (select unnest(dependents)) is true;
+    foreach job_id in array dependents loop
+      perform _settle_waiting(job) from job where id = job_id;
+    end loop;
+  end if;
+end $$;
+
+create or replace function _note_loss(job_id text, queue_name text) returns void language plpgsql as $$
+begin
+  if exists (select from edge where other = job_id) then
+    insert into loss (job, queue) values (job_id, queue_name);
+    perform _note('loss', ''::text);
+  end if;
+end $$;
+
+-- Returns whether there were any.
+create or replace function _apply_losses() returns boolean language plpgsql as $$
+declare
+  lost loss;
+  done bigint := 0;
+  job_id text;
+  j job;
+begin
+  loop
+    select * into lost from loss where number > done order by number limit 1;
+    exit when not found;
+    done := lost.number;
+    delete from loss where number = done;
+    foreach job_id in array _lock_dependents(array[lost.job]) loop
+      select * into j from job where id = job_id;
+      if j.state = 'waiting-children' then
+        perform _settle_waiting(j, _review_edge(j.id, lost.job, false, lost.queue));
+      end if;
+    end loop;
+  end loop;
+  return done > 0;
+end $$;
+
+-- Returns those of the others that the job had depended on.
+create or replace function remove_dependencies(job_id text, others jsonb) returns text[] language plpgsql as $$
+declare
+  ids text[] := _texts(others);
+  j job;
+begin
+  -- children before their parent, as when they end
+  perform from job where id = any(ids) order by id for no key update;
+  j := _find(job_id);
+  if j.state = 'completed' then
+    perform _raise_about(job_id, 'JobStateError', 'job %s is completed and waits for nothing');
+  end if;
+  with dropped as (delete from edge where other = any(ids) and job = job_id returning *)
+  select array(select other from dropped order by number) into ids;
+  update job set extras = jsonb_set(extras, '{links,0}', 'null') where id = any(ids) and extras#>>'{links,0}' = job_id;
+  perform _settle_waiting(j);
+  return ids;
+end $$;
+
+create or replace function _unstarted_children(job_id text) returns text[] language sql as $$
+  select array(
+    select other from edge where job = job_id and status = 'unmet' and is_child
+      and (select state from job where id = other for update) < 'active'
+    order by number)
+$$;
+
+create or replace function remove_unprocessed_children(job_id text) returns text[] language plpgsql as $$
+declare
+  children text[] := remove_dependencies(job_id, to_jsonb(_unstarted_children(job_id)));
+  level text[] := children;
+  below text[];
+begin
+  while level <> '{}' loop
+    below := array(select unnest(_unstarted_children(id)) from unnest(level) id);
+    perform remove_job(id, null) from unnest(level) id;
+    level := array(select id from unnest(below) id where not _is_needed(id));
+  end loop;
+  return children;
+end $$;
+
+-- Raises unless the job can take a flow of that many levels as its child. `outside` is
+-- [[path of a new job, id of an existing one that it depends on], ...].
+create or replace function _check_parent(j job, run_token text, levels int, outside jsonb)
+returns void language plpgsql as $$
+declare
+  level int := 1;
+  above text := j.extras#>>'{links,0}';
+  pair jsonb;
+begin
+  if j.state > 'active' then
+    perform _raise_about(j.id, 'JobStateError', 'job %s is %s and takes no children any more', j.state::text);
+  elsif run_token is not null and _judge_or_raise(j, run_token) is not null then
+    perform _raise_about(j.id, 'JobStateError', 'this run of job %s has lost its lock, so it adds no children');
+  end if;
+  while above is not null loop
+    select extras#>>'{links,0}' into above from job where id = above;
+    level := level + found::int;
+  end loop;
+  if level + levels > 100 then
+    perform _raise(_error('FlowError', format(
+      'job %s is at level %s of its flow: %s more would be more than 100', j.id, level, levels)));
+  end if;
+  for pair in select jsonb_array_elements(outside) loop
+    if exists (
+      with recursive awaited (id) as (
+        select (pair->>1)::label collate "C"
+        union select unnest(array(select other from edge where job = id and status = 'unmet')) from awaited)
+      select from awaited where id = j.id
+    ) then
+      perform _raise(_error('FlowError', format(
+        '%s would wait for its own parent: %s', pair->>0,
+        concat_ws(' -> ', j.id, pair->>0, nullif(pair->>1, j.id), j.id))));
+    end if;
+  end loop;
+end $$;
+
+create or replace function _adopt(parent jsonb) returns void language plpgsql as $$
+declare
+  j job;
+begin
+  if parent->'outside' <> '[]' then
+    -- two calls could each add half of a cycle
+    perform pg_advisory_xact_lock(_lock_id('cycles', ''));
+  end if;
+  j := _find(parent->>'id');
+  perform _check_parent(j, parent->>'token', (parent->'levels')::int, parent->'outside');
+  perform _add_edges(j.id, parent->'edges');
+  j.has_edges := true;
+  j.extras := '{"links": [null, 0, []]}' || j.extras;
+  if j.state <= 'delayed' then
+    j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
+  end if;
+  perform _save(j);
+end $$;

@@ -1,0 +1,297 @@
+-- Adding jobs. `adding.py` describes the units in which they come.
+--
+-- Two calls that take the same custom id or key at once collide in a unique index. The second is
+-- then repeated, and finds the job of the first.
+
+-- `terms` is [key, ttl, mode, held, ...]; the modes 0, 1 and 2 are skip, extend and replace.
+create or replace function _free_key(job_id text, queue_name text, terms jsonb)
+returns void language plpgsql strict as $$
+begin
+  delete from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held;
+end $$;
+
+-- Takes a key that is free, or that belongs to `prior`.
+create or replace function _take_key(job_id text, queue_name text, terms jsonb, prior text)
+returns void language plpgsql as $$
+begin
+  delete from unique_key where queue = queue_name and key = terms->>0 and (job = prior or until_ms <= _now());
+  insert into unique_key
+  values (queue_name, terms->>0, job_id, (terms->>1)::bigint, _now() + (terms->>1)::bigint, (terms->3)::boolean);
+end $$;
+
+create or replace function key_owner(queue_name text, wanted text) returns text language plpgsql strict as $$
+begin
+  return (select job from unique_key where queue = queue_name and key = wanted and (until_ms > _now()) is not false);
+end $$;
+
+create or replace function release_key(queue_name text, wanted text) returns boolean language sql as $$
+  with freed as (delete from unique_key where queue = queue_name and key = wanted returning until_ms)
+  select exists (select from freed where (until_ms > _now()) is not false)
+$$;
+
+-- The job of which the new one is a duplicate, or else the one whose key it takes, locked.
+create or replace function _rivals(unit jsonb, out duplicate_of text, out by_key boolean, out prior job)
+language plpgsql as $$
+declare
+  owner_id text;
+begin
+  if unit ? 'custom_id' then
+    select id into duplicate_of from job
+    where queue = unit->>'queue' and custom_id = unit->>'custom_id' and state <= 'active';
+  end if;
+  by_key := duplicate_of is null;
+  while by_key loop
+    owner_id := key_owner(unit->>'queue', unit#>>'{terms,0}');
+    prior := null;
+    if owner_id is not null and unit#>'{terms,2}' = '2' then
+      select * into prior from job where id = owner_id and state <= 'active' for update;
+      continue when owner_id is distinct from key_owner(unit->>'queue', unit#>>'{terms,0}');
+    end if;
+    duplicate_of := case when prior.id is null then owner_id end;
+    exit;
+  end loop;
+end $$;
+
+-- Groups share these locks, since a server has room for a few thousand only.
+create or replace function _group_lock_id(unit jsonb) returns bigint language sql stable as $$
+  select _lock_id('group', (hashtext(concat(unit->>'queue', ' ', unit#>>'{extras,group}')) & 1023)::text)
+$$;
+
+-- The error of a job that must be refused for what is in the queue; null if there is none.
+create or replace function _refusal(unit jsonb, prior job) returns jsonb language plpgsql as $$
+declare
+  queue_name text := unit->>'queue';
+  group_name text := unit#>>'{extras,group}';
+  most int := unit->'group_limit';
+  waiting bigint;
+  other_id text;
+begin
+  if most is not null and (prior.state < 'active' and prior.grp = group_name) is not true then
+    perform pg_advisory_xact_lock(_group_lock_id(unit));
+    waiting := (select count(*) from _pending_in_group(queue_name, group_name));
+    if waiting + coalesce((unit->'nth_of_group')::int, 1) > most then
+      return _error('GroupFullError', format(
+        'group %L of queue %L has %s waiting jobs%s; group_limit=%s allows no more. Add it later, or raise the limit',
+        group_name, queue_name, waiting,
+        case when waiting < most then ', and this flow would add ' || (unit->>'nth_of_group') end, most));
+    end if;
+  end if;
+  if unit ? 'outside' then
+    foreach other_id in array _texts(unit->'outside') loop
+      if (_standing(other_id)).kind = 'gone' then
+        return _error('FlowError', format(
+          'depends_on: there is no job %L: it never existed, or was removed before it had completed', other_id));
+      end if;
+    end loop;
+  end if;
+  if prior.state < 'active' and (_must_wait(prior.id) or _is_needed(prior.id)) then
+    return _error('DuplicateJobError', format(
+      'job %s owns the deduplication key %L and cannot be replaced: %s. Let them finish, or remove it',
+      prior.id, unit#>>'{terms,0}',
+      case when _must_wait(prior.id) then 'it waits for other jobs' else 'other jobs wait for it' end
+    ), jsonb_build_object('job_id', prior.id, 'key', unit#>'{terms,0}', 'owner', prior.id));
+  end if;
+  return null;
+end $$;
+
+-- Writes the rows of a unit and announces them. Every new job comes through here.
+create or replace function _insert(unit jsonb, payloads bytea, waits boolean, to_review boolean)
+returns void language plpgsql as $$
+declare
+  now bigint := _now();
+  queue_name text := unit->>'queue';
+  settings jsonb := unit->>'options';
+  more jsonb := coalesce(unit->'extras', '{}') || case when waits then '{"timeline": -1}' else '{}'::jsonb end;
+  group_name text := more->>'group';
+  level int := unit->'priority';
+  run_at bigint := coalesce((unit->'run_at')::bigint, now + (unit->'delay')::bigint, now);
+  first_state job_state := case when waits then 'waiting-children' else _pending_state(level, run_at > now) end;
+  first_rank int := _rank(level, settings);
+  lined boolean := first_state = 'waiting' and first_rank = 1 and run_at = now and group_name is null;
+  due bigint := case when to_review then now else _ttl_deadline(settings, more, now, null) end;
+  steps int := unit->'max_timeline';
+  base bigint := nextval('positions');
+begin
+  insert into job (
+    id, name, data, queue, state, priority, rank, place, seq, arrival, entered_ms, created_ms, run_at_ms, due_ms,
+    max_timeline, in_line, has_edges, unreviewed, grp, custom_id, options, terms, extras)
+  select j->>0, j->>1, substr(payloads, (j->2)::int, (j->3)::int), queue_name, first_state, level, first_rank,
+    _place(run_at, base + n, settings), base + n, base + n, now, now, run_at, due,
+    steps, lined, unit ? 'edges', to_review, group_name, unit->>'custom_id', settings, unit->'terms', more
+  from jsonb_array_elements(unit->'jobs') with ordinality given (j, n);
+  if _is_heard(queue_name, 'pushed') then
+    perform _emit_each(
+      queue_name, 'pushed', _texts(jsonb_path_query_array(unit, '$.jobs[*][0]')), jsonb_build_object('state', first_state));
+  end if;
+  if group_name is not null and not waits then
+    perform _touch_lanes(queue_name, array[group_name]);
+  end if;
+end $$;
+
+-- For the answer of a call, which is stored. So long data is left out.
+create or replace function _described(job_id text) returns jsonb language plpgsql as $$
+begin
+  return jsonb_build_object('id', job_id) || coalesce((
+    select jsonb_build_object('fields', fields, 'data', case when octet_length(data) <= 4096 then encode(data, 'hex') end)
+    from shown where id = job_id), '{}');
+end $$;
+
+-- Adds a unit. Returns null if it came in as it was given; otherwise the `error`, or the job as it is
+-- now, which may be another one. `joined`: this is a transaction of the application.
+create or replace function _admit(unit jsonb, payloads bytea, joined boolean default false)
+returns jsonb language plpgsql as $$
+declare
+  job_id text := unit#>>'{jobs,0,0}';
+  queue_name text := unit->>'queue';
+  waits boolean := unit ? 'edges';
+  reviewed boolean := unit ? 'review';
+  rival record;
+  prior job;
+  problem jsonb;
+begin
+  if unit ?| '{custom_id,terms,group_limit,outside}' then
+    rival := _rivals(unit);
+    prior := rival.prior;
+    if rival.duplicate_of is not null then
+      if rival.by_key and unit#>'{terms,2}' = '1' then
+        update unique_key set until_ms = greatest(until_ms, _now() + coalesce((unit#>>'{terms,1}')::bigint, ttl_ms))
+        where queue = queue_name and key = unit#>>'{terms,0}' and until_ms is not null;
+      end if;
+      perform _emit(queue_name, 'duplicated', rival.duplicate_of);
+      return _described(rival.duplicate_of);
+    end if;
+    problem := _refusal(unit, prior);
+    if problem is not null then
+      return jsonb_build_object('error', problem);
+    end if;
+    perform _retire_custom_id(unit);
+    if unit ? 'terms' then
+      perform _take_key(job_id, queue_name, unit->'terms', prior.id);
+      if prior.state < 'active' then
+        perform _delete(array[prior.id], false), _emit(queue_name, 'removed', prior.id);
+      end if;
+    end if;
+  end if;
+  if waits then
+    perform _add_edges(job_id, unit->'edges');
+  end if;
+  if reviewed then
+    -- a lock of the application would keep the dependencies from ending until it commits
+    problem := _review(job_id, locking => not joined);
+    waits := problem is not null or _must_wait(job_id);
+  end if;
+  perform _insert(unit, payloads, waits, waits and joined and reviewed);
+  if problem is not null then
+    perform _fail_for_good(_find(job_id), problem);
+  end if;
+  return case when reviewed then _described(job_id) end;
+end $$;
+
+-- Deletes the finished job that has the custom id of the new one.
+create or replace function _retire_custom_id(unit jsonb) returns void language plpgsql as $$
+begin
+  if unit ? 'custom_id' then
+    perform _delete(array[id], true) from (
+      select id from job where queue = unit->>'queue' and custom_id = unit->>'custom_id' and state > 'active' for update
+    ) finished;
+  end if;
+end $$;
+
+create or replace function _count_added(queue_name text, jobs int) returns void language plpgsql as $$
+begin
+  if jobs > 0 then
+    insert into tally values (queue_name, _now(), jobs, 0, 0);
+    perform _note('ready', queue_name);
+  end if;
+end $$;
+
+-- Adds units until one is refused. Returns the time, and [[index of a unit, answer of `_admit`], ...].
+-- A `flow` is added whole or not at all, and may have a `parent` for `_adopt`.
+create or replace function add_jobs(units jsonb, payloads bytea, flow jsonb, joined boolean default false)
+returns jsonb language plpgsql as $$
+declare
+  unit jsonb;
+  answer jsonb;
+  answers jsonb[] := '{}';
+  aliases jsonb := '{}';
+  queue_name text;
+  added int := 0;
+begin
+  if not joined and current_setting('synchronous_commit') = 'off' then
+    perform _commit_durably();
+  end if;
+  if units @? '$[*].group_limit' then
+    perform pg_advisory_xact_lock(id)
+    from (select distinct _group_lock_id(u) id from jsonb_array_elements(units) u where u ? 'group_limit' order by 1) locks;
+  end if;
+  if flow is not null then
+    if flow ? 'parent' then
+      perform _adopt(flow->'parent');
+    end if;
+    perform _refuse_flow(u, _refusal(u, null)) from jsonb_array_elements(units) u where u ? 'path';
+  end if;
+  for i in 0 .. jsonb_array_length(units) - 1 loop
+    unit := units->i;
+    if queue_name is distinct from unit->>'queue' then
+      if added > 0 then
+        perform _count_added(queue_name, added);
+      end if;
+      queue_name := (_need_queue(unit->>'queue')).name;
+      added := 0;
+    end if;
+    if flow is not null then
+      unit := unit - 'group_limit';
+    elsif aliases <> '{}' and unit ? 'edges' then
+      unit['edges'] := (
+        select jsonb_agg(jsonb_build_array(coalesce(aliases->(e->>0), e->0), e->1))
+        from jsonb_array_elements(unit->'edges') e);
+    end if;
+    answer := _admit(unit, payloads, joined);
+    if answer is not null then
+      answers := answers || jsonb_build_array(i, answer);
+    end if;
+    if answer is null or answer->'id' = unit#>'{jobs,0,0}' then
+      added := added + jsonb_array_length(unit->'jobs');
+    elsif flow is not null then
+      perform _refuse_flow(unit, coalesce(answer->'error', _error('FlowError', format(
+        'custom_id %L of queue %L is that of live job %s; a flow needs jobs of its own',
+        unit->>'custom_id', queue_name, answer->>'id'))));
+    elsif answer ? 'error' then
+      exit;
+    elsif unit ? 'needed' then
+      aliases[unit#>>'{jobs,0,0}'] := answer->'id';
+    end if;
+  end loop;
+  perform _count_added(queue_name, added);
+  return jsonb_build_array(_now(), answers);
+end $$;
+
+create or replace function _refuse_flow(unit jsonb, error jsonb) returns void language sql strict as $$
+  select _raise(error || jsonb_build_object('message', concat(unit->>'path', ': ', error->>'message')))
+$$;
+
+-- `add_jobs` in a transaction of the application, which a refusal must not abort. Nobody could tell
+-- the workers after its commit, so this has the server do it.
+create or replace function add_jobs_joined(units jsonb, payloads bytea, flow jsonb, channel text, virtual_now text)
+returns text language plpgsql as $$
+declare
+  answer jsonb;
+  details text;
+begin
+  perform set_config('bunqueue.notes', '', true), set_config('bunqueue.now', virtual_now, true);
+  for tries in 1 .. 100 loop
+    begin
+      answer := add_jobs(units, payloads, flow, true);
+      perform pg_notify(channel, jsonb_build_array('', note)::text)
+      from jsonb_array_elements(_settle()) note where note->>0 in ('ready', 'events', 'outcome');
+      return answer;
+    exception
+      when sqlstate 'BQ001' then
+        get stacked diagnostics details = pg_exception_detail;
+        return details;
+      when unique_violation then
+        exit when current_setting('transaction_isolation') <> 'read committed';
+    end;
+  end loop;
+  raise serialization_failure using message = 'another transaction has taken the custom id or key of this job';
+end $$;

@@ -1,0 +1,186 @@
+-- Groups and limits. Claims on a queue that has either take turns; all others run side by side.
+
+create or replace function _touch_lanes(queue_name text, names text[]) returns void language plpgsql as $$
+begin
+  insert into lane_change (queue, lane) select queue_name, unnest(names);
+  perform _note('ready', queue_name);
+end $$;
+
+create or replace function _pending_in_group(queue_name text, group_name text)
+returns table (priority int) language sql stable as $$
+  select priority from job where queue = queue_name and grp = group_name and state <= 'prioritized'
+  union all
+  select priority from (
+    select priority, state from job where queue = queue_name and grp = group_name and state in ('delayed', 'active')
+    offset 0
+  ) others where state = 'delayed'
+$$;
+
+create or replace function _active(queue_name text, lane_name text) returns int language plpgsql stable as $$
+begin
+  if lane_name = '' then
+    return (select count(*) from listed where queue = queue_name and state = 'active');
+  end if;
+  return (select count(*) from job where queue = queue_name and grp = lane_name and state = 'active');
+end $$;
+
+create or replace function _has_rate(l lane) returns boolean language sql stable as $$
+  select l.max_starts is not null and (l.rate_ends_ms > _now()) is not false
+$$;
+
+create or replace function _has_settings(l lane) returns boolean language sql stable as $$
+  select (l.paused or l.concurrency is not null or _has_rate(l) or l.cool_until_ms > _now()) is true
+$$;
+
+-- The number of starts in the window that ends now.
+create or replace function _used(l lane) returns int language plpgsql stable as $$
+begin
+  return coalesce((
+    select least(l.starts - first + 1, l.max_starts) from lane_start
+    where queue = l.queue and lane = l.name and at_ms > _now() - l.per_ms order by at_ms, first limit 1), 0);
+end $$;
+
+-- How many jobs may start now. `usual` is the concurrency of a lane that has none of its own.
+create or replace function _room(l lane, usual int default null) returns int language plpgsql stable as $$
+begin
+  if l.paused or l.cool_until_ms > _now() then
+    return 0;
+  end if;
+  return greatest(0, least(
+    1000000,
+    case when coalesce(l.concurrency, usual) is not null then coalesce(l.concurrency, usual) - _active(l.queue, l.name) end,
+    case when _has_rate(l) then l.max_starts - _used(l) end));
+end $$;
+
+-- When time alone will allow a start; null if it does now.
+create or replace function _opens(l lane) returns bigint language plpgsql stable as $$
+declare
+  window_opens bigint;
+begin
+  if _has_rate(l) and _used(l) >= l.max_starts then
+    select least(at_ms + l.per_ms, l.rate_ends_ms) into window_opens from lane_start
+    where queue = l.queue and lane = l.name and at_ms > _now() - l.per_ms and last > l.starts - l.max_starts
+    order by at_ms, first limit 1;
+  end if;
+  return greatest(window_opens, case when l.cool_until_ms > _now() then l.cool_until_ms end);
+end $$;
+
+-- `names` has a lane once for each start.
+create or replace function _count_starts(queue_name text, names text[]) returns void language plpgsql as $$
+declare
+  counts jsonb := (select jsonb_object_agg(name, n) from (select name, count(*) n from unnest(names) name group by 1) c);
+begin
+  with counted as (
+    update lane set starts = starts + (counts->name)::int
+    where queue = queue_name and name = any(names) and per_ms is not null returning *)
+  insert into lane_start select queue, name, _now(), starts - (counts->name)::int + 1, starts from counted;
+end $$;
+
+-- Gives each of these groups a turn if it may start a job, or takes it away. Those that had none, or
+-- that were just `served`, come last in the order given.
+create or replace function _update_turns(q queue, names text[], served boolean default false)
+returns void language plpgsql as $$
+declare
+  turns jsonb;
+begin
+  if names = '{}' then
+    return;
+  end if;
+  select jsonb_object_agg(name, nextval('positions')) into turns
+  from (select name from unnest(names) with ordinality given (name, n) group by 1 order by min(n)) ordered;
+  update lane l set (turn, opens_ms) = (
+    select case when _room(l, q.group_concurrency) > 0
+      then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end, _opens(l)
+    where not l.paused and exists (select from job where queue = l.queue and grp = l.name and state <= 'prioritized'))
+  where queue = q.name and name = any(names);
+end $$;
+
+-- Locks the lanes of the queue until the commit, and brings their turns up to date.
+create or replace function _lock_lanes(q queue) returns void language plpgsql as $$
+declare
+  names text[];
+begin
+  perform pg_advisory_xact_lock(_lock_id('lanes', q.name));
+  -- a window is exact only if the clock is read under the lock
+  if coalesce(current_setting('bunqueue.now', true), '') = '' then
+    perform set_config('bunqueue.now', floor(date_part('epoch', clock_timestamp()) * 1000)::bigint::text, true);
+  end if;
+  with changes as (delete from lane_change where queue = q.name returning *)
+  select array(select lane from changes group by 1 order by min(number)) into names;
+  if names <> '{}' then
+    insert into lane (queue, name) select q.name, unnest(names) on conflict do nothing;
+  end if;
+  perform _update_turns(q, names || array(
+    select name::text from lane where queue = q.name and opens_ms <= _now() order by opens_ms));
+end $$;
+
+-- Waits for the claims that are under way, so that none goes by the old settings after this call.
+create or replace function _lock_settings(queue_name text) returns queue language plpgsql as $$
+begin
+  perform pg_advisory_xact_lock(_lock_id('settings', queue_name)), _note('ready', queue_name);
+  return _need_queue(queue_name);
+end $$;
+
+-- `changes` has columns of `lane`, with `rate_ends_ms` and `cool_until_ms` counted from now.
+create or replace function change_lane(queue_name text, lane_name text, changes jsonb) returns void language plpgsql as $$
+declare
+  q queue := _lock_settings(queue_name);
+  l lane;
+begin
+  perform _lock_lanes(q);
+  insert into lane (queue, name) values (queue_name, lane_name) on conflict do nothing;
+  select * into l from lane where queue = queue_name and name = lane_name;
+  -- starts that count now also count against a new limit, and no others do
+  delete from lane_start where queue = queue_name and lane = lane_name
+    and (not _has_rate(l) or at_ms <= _now() - l.per_ms or last <= l.starts - l.max_starts);
+  update lane_start set first = l.starts - l.max_starts + 1
+  where queue = queue_name and lane = lane_name and first <= l.starts - l.max_starts;
+  l := jsonb_populate_record(l, changes);
+  l.rate_ends_ms := coalesce(_now() + (changes->>'rate_ends_ms')::bigint, l.rate_ends_ms);
+  l.cool_until_ms := coalesce(_now() + (changes->>'cool_until_ms')::bigint, l.cool_until_ms);
+  update lane set paused = l.paused, concurrency = l.concurrency, max_starts = l.max_starts, per_ms = l.per_ms,
+    rate_ends_ms = l.rate_ends_ms, cool_until_ms = l.cool_until_ms
+  where queue = queue_name and name = lane_name;
+  if lane_name = '' then
+    update queue set limited = _has_settings(l) where name = queue_name;
+  else
+    perform _update_turns(q, array[lane_name]);
+  end if;
+end $$;
+
+create or replace function _update_group_concurrency(queue_name text) returns void language plpgsql as $$
+declare
+  q queue := _lock_settings(queue_name);
+begin
+  perform _lock_lanes(q);
+  update queue set group_concurrency = (select min((s.group_concurrency->queue_name)::int) from session s)
+  where name = queue_name returning * into q;
+  perform _update_turns(q, array(select name from lane where queue = queue_name and name <> ''));
+end $$;
+
+-- The fields of a `LimitsView`.
+create or replace function get_limits(queue_name text, lane_name text) returns jsonb language plpgsql stable as $$
+declare
+  l lane := (select lane from lane where queue = queue_name and name = lane_name);
+begin
+  return jsonb_build_array(l.concurrency, _active(queue_name, lane_name))
+    || case when _has_rate(l) then jsonb_build_array(l.max_starts, l.per_ms, l.rate_ends_ms, _used(l))
+      else '[null, 0, null, 0]' end
+    || jsonb_build_array(case when l.cool_until_ms > _now() then l.cool_until_ms end, _opens(l));
+end $$;
+
+-- The fields of a `GroupView`.
+create or replace function get_group(queue_name text, group_name text) returns jsonb language sql stable as $$
+  select jsonb_build_array(
+    array(select array[priority, count(*)] from _pending_in_group(queue_name, group_name) group by priority),
+    _active(queue_name, group_name),
+    exists (select from lane where queue = queue_name and name = group_name and paused))
+$$;
+
+create or replace function group_names(queue_name text) returns text[] language sql stable as $$
+  select array(
+    select grp from job where queue = queue_name and grp is not null and state <= 'prioritized'
+    union select grp from job where queue = queue_name and grp is not null and state in ('delayed', 'active')
+    union select name from lane where queue = queue_name and name <> '' and _has_settings(lane)
+    order by 1)
+$$;

@@ -1,0 +1,362 @@
+-- What a worker reports of a run: its end, heartbeats, progress and log lines.
+
+create or replace function _retired_run(j job, run_token text) returns jsonb language sql stable as $$
+  select run from jsonb_array_elements(j.retired) run where run->>0 = run_token
+$$;
+
+-- Why a report with this token is refused, as the reason of an `Outcome`; null if it is accepted.
+-- `late`: a run that was declared lost may still end its job while that is pending.
+create or replace function _judge(j job, run_token text, late boolean default false) returns text language plpgsql as $$
+declare
+  run jsonb;
+begin
+  if j.id is null then
+    return 'gone';
+  elsif j.state = 'active' and (run_token = j.token or (run_token is null and j.lease_ms is null)) then
+    return null;
+  end if;
+  run := _retired_run(j, run_token);
+  if run is null and (run_token = j.token) is not true then
+    return 'not_issued';
+  elsif j.state > 'active' then
+    return 'already_finalized';
+  elsif late and (run->1)::boolean and j.state <= 'delayed' then
+    return null;
+  end if;
+  return 'lock_lost';
+end $$;
+
+create or replace function _judge_or_raise(j job, run_token text, late boolean default false)
+returns text language plpgsql as $$
+declare
+  refused text := _judge(j, run_token, late);
+begin
+  if refused = 'not_issued' then
+    perform _raise_about(j.id, 'LockError', 'job %s is not held by this token: it is missing or was never issued '
+      'for it. Use the Job that pull() returned, or give its token');
+  end if;
+  return refused;
+end $$;
+
+-- The job, locked; null if there is none.
+create or replace function _reported(job_id text) returns job language plpgsql as $$
+declare
+  j job;
+begin
+  select * into j from job where id = job_id for no key update;
+  if not j.options ? 'durable' then
+    perform _commit_lazily();
+  end if;
+  return j;
+end $$;
+
+-- The start of a prefetched job becomes known with the first report of its run.
+create or replace function _begin(j job) returns job language plpgsql as $$
+begin
+  if not j.begun then
+    j.begun := true;
+    perform _emit(j.queue, 'active', j.id);
+  end if;
+  return j;
+end $$;
+
+-- `runs` is {id: [token, position, start and length of its result, next run of a job that repeats]}.
+-- Returns {id: reason} of those that were refused; 'repeats' asks for the next run.
+create or replace function complete(runs jsonb, results bytea) returns jsonb language plpgsql as $$
+declare
+  now bigint := _now();
+  base bigint := nextval('positions');
+  ids text[] := array(select jsonb_object_keys(runs));
+  accepted text[] := '{}';
+  refused text[] := '{}';
+  durable boolean := false;
+  reason text;
+  j record;
+begin
+  for j in select id, state, token, options from job where id = any(ids) order by id for update loop
+    reason := case when j.state = 'active' and j.token = runs->j.id->>0 then null
+      else _judge(_find(j.id), runs->j.id->>0, late => true) end;
+    if j.options <> '{}' then
+      durable := durable or j.options ? 'durable';
+      reason := coalesce(reason, case when j.options ? 'repeat' and runs->j.id->4 is null then 'repeats' end);
+    end if;
+    if reason is null then
+      accepted := accepted || j.id::text;
+    else
+      refused := refused || array[j.id::text, reason];
+    end if;
+  end loop;
+  perform case when durable then _commit_durably() else _commit_lazily() end;
+
+  for j in
+    with done as (
+      update job set
+        state = 'completed', in_line = false, entered_ms = now, arrival = base + (runs->id->1)::int,
+        result = substr(results, (runs->id->>2)::int, (runs->id->>3)::int),
+        due_ms = now + (options#>>'{remove_on_complete,1}')::bigint,
+        counted = _kept_count(options->'remove_on_complete') is not null,
+        extras = case when extras ? 'timeline' then _with_step(extras - 'retries', 'completed', max_timeline) else extras end
+      where id = any(accepted)
+      returning id, queue, grp is not null or terms is not null or awaited or options ?| '{repeat,remove_on_complete}' as more)
+    select queue, array_agg(id::text) ids, bool_or(more) more from done group by queue
+  loop
+    insert into tally values (j.queue, now, 0, cardinality(j.ids), 0);
+    perform _announce_completions(j.queue, j.ids), _apply_completions(j.ids), _note('left', j.queue);
+    if j.more then
+      perform _after_completions(j.queue, j.ids, runs);
+    end if;
+  end loop;
+
+  if cardinality(accepted) = cardinality(ids) then
+    return '{}';
+  end if;
+  return (select jsonb_object_agg(id, 'gone') from (select unnest(ids) except select unnest(accepted)) rest (id))
+    || jsonb_object(refused);
+end $$;
+
+create or replace function _announce_completions(queue_name text, ids text[]) returns void language plpgsql as $$
+declare
+  starts boolean := _is_heard(queue_name, 'active');
+  ends boolean := _is_heard(queue_name, 'completed');
+begin
+  if starts or ends then
+    insert into new_event (type, queue, job, at_ms, result)
+    select type, queue, id, entered_ms, value
+    from job, lateral (values ('active', null, starts and not begun), ('completed', result, ends)) e (type, value, heard)
+    where id = any(ids) and heard order by arrival, type;
+    perform _note('events', ''::text);
+  end if;
+end $$;
+
+-- What only some completed jobs need.
+create or replace function _after_completions(queue_name text, ids text[], runs jsonb) returns void language plpgsql as $$
+declare
+  j record;
+  groups text[] := '{}';
+  unwanted text[] := '{}';
+  kept int;
+begin
+  for j in
+    select id, grp, terms, awaited, options->'remove_on_complete' retention, runs->id->4 successor
+    from job where id = any(ids) order by arrival
+  loop
+    if j.terms is not null then
+      perform _free_key(j.id, queue_name, j.terms);
+    end if;
+    if j.awaited then
+      perform _note('outcome', j.id);
+    end if;
+    if j.grp is not null then
+      groups := groups || j.grp::text;
+    end if;
+    if j.successor <> 'null' then
+      if _admit(j.successor, (select data || '' from job where id = j.id)) is null then
+        perform _count_added(queue_name, 1);
+      end if;
+    end if;
+    if j.retention = 'true' then
+      unwanted := unwanted || j.id::text;
+    elsif j.retention->>0 is not null then
+      -- the same as trimming after each job
+      kept := least(kept + 1, _kept_count(j.retention));
+    end if;
+  end loop;
+  if groups <> '{}' then
+    perform _touch_lanes(queue_name, groups);
+  end if;
+  perform _delete_finished(unwanted), _keep_newest(queue_name, kept);
+end $$;
+
+-- Charges the attempt of an active job, and plans a retry or fails the job. Returns whether it runs again.
+create or replace function _fail_run(j job, failure jsonb, wait bigint, error_type text default null, lost boolean default false)
+returns boolean language plpgsql as $$
+declare
+  reason text := failure->>0;
+  stalls int := coalesce((j.extras->'stalls')::int, 0) + lost::int;
+  final boolean;
+begin
+  j := _begin(j);
+  j.attempts_made := j.attempts_made + 1;
+  j.extras := j.extras || jsonb_build_object('stalls', stalls, 'attempts', _last(
+    coalesce(j.extras->'attempts', '[]') || jsonb_build_array(
+      jsonb_build_array(j.attempts_made, j.started_ms, _now(), reason, failure->1, error_type, j.owner)), 50));
+  final := reason in ('unrecoverable', 'undecodable', 'cancelled') or j.attempts_made >= _max_attempts(j)
+    or (lost and (_stalls(_need_queue(j.queue))->'max_stalls')::int between 1 and stalls);
+  j := _retire(j, case when reason in ('cancelled', 'timeout', 'stalled') then reason else 'lock_lost' end, lost and not final);
+  if final then
+    if reason = 'unknown' then
+      failure[0] := '"max_attempts_exceeded"';
+    end if;
+    perform _fail_for_good(j, failure);
+  else
+    perform _save(_make_pending(_add_step(_with_failure(j, failure, wait), 'retrying'), _now() + wait));
+    perform _emit(j.queue, 'failed', j.id, jsonb_build_object(
+      'error', failure->1, 'attempt', j.attempts_made, 'terminal', false, 'retry_at_ms', _now() + wait));
+  end if;
+  return not final;
+end $$;
+
+-- Returns [reason of a refusal, whether the job runs again].
+create or replace function fail(job_id text, run_token text, failure jsonb, wait bigint, error_type text, work_done boolean)
+returns jsonb language plpgsql as $$
+declare
+  j job := _reported(job_id);
+  refused text := _judge_or_raise(j, run_token, work_done);
+begin
+  if refused is null and j.state <> 'active' then
+    perform _fail_for_good(j, failure);
+  elsif refused is null then
+    return jsonb_build_array(null, _fail_run(j, failure, wait, error_type));
+  end if;
+  return jsonb_build_array(refused, false);
+end $$;
+
+-- Makes an active job pending without charging an attempt.
+create or replace function _give_back(j job, delay bigint, started boolean, lost boolean default false)
+returns void language plpgsql as $$
+begin
+  j := _add_step(_retire(j, 'lock_lost', lost), 'released');
+  j := _make_pending(j, case when delay = 0 then j.run_at_ms else _now() + delay end, keeps_place => delay = 0);
+  if not started then
+    j.started_ms := j.started_before_ms;
+  end if;
+  perform _save(j), _emit(j.queue, 'released', j.id);
+end $$;
+
+create or replace function release(job_id text, run_token text, delay bigint) returns boolean language plpgsql as $$
+declare
+  j job := _reported(job_id);
+begin
+  if _judge_or_raise(j, run_token) is not null then
+    return false;
+  end if;
+  perform _give_back(_begin(j), delay, true);
+  return true;
+end $$;
+
+-- The jobs of those runs, {id: token}, that still last; locked.
+create or replace function _lasting(runs jsonb) returns setof job language plpgsql as $$
+declare
+  ids text[] := array(select jsonb_object_keys(runs));
+begin
+  perform _commit_lazily();
+  return query select * from (
+    select * from job where id = any(ids) and state = 'active' and coalesce(token = runs->>id, lease_ms is null)
+    order by id for no key update) locked order by arrival;
+end $$;
+
+create or replace function release_runs(runs jsonb, unstarted boolean) returns bigint language sql as $$
+  select count(_give_back(j, 0, j.begun and not unstarted)) from _lasting(runs) j
+$$;
+
+create or replace function release_owner(holder text) returns bigint language sql as $$
+  select release_runs(jsonb_object_agg(id, token), false) from queue q, lateral (
+    select id, token from listed where queue = q.name and state = 'active' and owner = holder offset 0) held
+$$;
+
+create or replace function mark_begun(runs jsonb) returns bigint language sql as $$
+  select count(_save(_begin(j))) from _lasting(runs) j
+$$;
+
+create or replace function _renew(j job, lease bigint) returns text language plpgsql as $$
+begin
+  j.lease_ms := coalesce(lease, j.lease_ms);
+  j.beat_ms := _now();
+  j.suspected_until_ms := null;
+  perform _save(j);
+  return j.id;
+end $$;
+
+create or replace function renew(job_id text, run_token text, lease bigint) returns boolean language plpgsql as $$
+declare
+  j job := _reported(job_id);
+begin
+  return case when _judge_or_raise(j, run_token) is null then _renew(j, lease) is not null else false end;
+end $$;
+
+create or replace function renew_runs(runs jsonb) returns text[] language sql as $$
+  select array(select _renew(j, null) from _lasting(runs) j)
+$$;
+
+-- For each [id, token] why that run has ended, or 'not_issued'; null if it lasts.
+create or replace function why_ended(runs jsonb) returns text[] language sql stable as $$
+  select array(
+    select case when refused is null or refused = 'not_issued' then refused
+      when (j).state = 'completed' and (j).token = run->>1 then 'completed'
+      else coalesce(_retired_run(j, run->>1)->>2, 'lock_lost') end
+    from jsonb_array_elements(runs) run, lateral (select (select job from job where id = run->>0) j offset 0) found,
+      _judge(j, run->>1) refused)
+$$;
+
+-- The job of a run that stores `what`. Raises if the run has ended.
+create or replace function _running(job_id text, run_token text, what text) returns job language plpgsql as $$
+declare
+  j job := _reported(job_id);
+begin
+  if j.id is null then
+    perform _raise_about(job_id, 'JobNotFoundError', 'job %s is gone; its %s was not kept', what);
+  elsif _judge_or_raise(j, run_token) is not null then
+    perform _raise_about(job_id, 'LockError', 'this run of job %s has lost its lock; its %s was not kept', what);
+  end if;
+  return j;
+end $$;
+
+-- Returns whether it is announced, which happens at most ten times a second.
+create or replace function update_progress(job_id text, run_token text, percent numeric, message text)
+returns boolean language plpgsql as $$
+declare
+  j job := _begin(_running(job_id, run_token, 'progress'));
+  announced boolean := j.progress_event_ms is null or _now() - j.progress_event_ms >= 100
+    or (percent >= 100 and (j.extras->'progress')::numeric < 100);
+begin
+  j.extras := j.extras || jsonb_build_object('progress', percent, 'message', message);
+  if announced then
+    j.progress_event_ms := _now();
+    perform _emit(j.queue, 'progress', j.id, jsonb_build_object('percent', percent, 'message', message));
+  end if;
+  perform _save(j);
+  return announced;
+end $$;
+
+create or replace function add_log(job_id text, run_token text, new_line text, new_level text)
+returns void language plpgsql as $$
+declare
+  n int;
+begin
+  perform _running(job_id, run_token, 'log line');
+  select coalesce(max(number) + 1, 0) into n from log_line where job = job_id;
+  insert into log_line values (job_id, n, new_level, _now(), new_line);
+  delete from log_line where job = job_id and number = n - 100;
+end $$;
+
+create or replace function cancel(job_id text, queue_name text, error text) returns boolean language plpgsql as $$
+declare
+  j job := _find(job_id, queue_name);
+begin
+  if j.state < 'active' then
+    perform _raise_about(job_id, 'JobStateError',
+      'job %s does not run, so there is nothing to cancel; discard() ends a job that waits');
+  elsif j.state = 'active' then
+    j := _begin(j);
+    perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
+    perform _fail_run(j, _failure('cancelled', error), 0);
+  end if;
+  return j.state = 'active';
+end $$;
+
+create or replace function wait_for_children(job_id text, run_token text, if_childless jsonb)
+returns boolean language plpgsql as $$
+declare
+  j job := _reported(job_id);
+begin
+  if _judge_or_raise(j, run_token) is not null then
+    return false;
+  elsif not exists (select from listed_edge where job = job_id) then
+    perform _fail_run(j, if_childless, 0);
+  else
+    j := _enter(_add_step(_retire(_begin(j), 'lock_lost'), 'waiting-children'), 'waiting-children');
+    perform _save(j), _emit(j.queue, 'released', j.id), _note('left', j.queue);
+    perform _settle_waiting(j, _review(j.id));
+  end if;
+  return true;
+end $$;

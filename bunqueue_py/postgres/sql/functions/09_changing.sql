@@ -1,0 +1,275 @@
+-- What users do to jobs and queues.
+
+-- The job, locked. Raises if its state comes after `latest`.
+create or replace function _find_waiting(job_id text, queue_name text, latest job_state, what text)
+returns job language plpgsql as $$
+declare
+  j job := _find(job_id, queue_name);
+begin
+  if j.state > latest then
+    perform _raise_about(job_id, 'JobStateError', 'job %s is %s', concat(
+      j.state, ' and cannot be ', what, case when j.state > 'active' then '; retry() runs it again' end));
+  end if;
+  return j;
+end $$;
+
+create or replace function _require_dead(j job) returns void language sql as $$
+  select _raise_about(j.id, 'JobStateError', 'job %s is not among the dead letters') where j.state <> 'failed'
+$$;
+
+create or replace function remove_job(job_id text, queue_name text, only_dead boolean default false)
+returns void language plpgsql as $$
+declare
+  j job := _find(job_id, queue_name);
+begin
+  if only_dead then
+    perform _require_dead(j);
+  elsif j.state = 'active' then
+    perform _raise_about(job_id, 'JobStateError', 'job %s is active and cannot be removed; wait until it has finished');
+  elsif j.state < 'active' then
+    perform _note('left', j.queue);
+  end if;
+  perform _delete(array[job_id], true), _emit(j.queue, 'removed', job_id);
+end $$;
+
+-- Deletes those of the jobs that still are in one of the states, and returns their ids.
+create or replace function delete_jobs(listed_ids jsonb, states jsonb, remember boolean)
+returns text[] language plpgsql as $$
+declare
+  ids text[] := _texts(listed_ids);
+begin
+  ids := array(
+    select id from (
+      select id, entered_ms, arrival from job where id = any(ids) and states ? state::text order by id for update
+    ) locked order by entered_ms, arrival);
+  perform _delete(ids, remember);
+  return ids;
+end $$;
+
+create or replace function announce_deletions(queue_name text, event_type text, jobs bigint, were_pending boolean)
+returns void language plpgsql as $$
+begin
+  perform _need_queue(queue_name), _emit(queue_name, event_type, null, jsonb_build_object('count', jobs));
+  if were_pending then
+    perform _note('left', queue_name);
+  end if;
+end $$;
+
+-- The live job that has taken the key of this finished one.
+create or replace function _key_rival(j job) returns text language plpgsql as $$
+declare
+  owner_id text := key_owner(j.queue, j.terms->>0);
+begin
+  return case when owner_id <> j.id and (_standing(owner_id)).kind = 'live' then owner_id end;
+end $$;
+
+-- Why a finished job cannot be retried, in words that follow "because"; null if it can.
+create or replace function _retry_obstacle(j job) returns text language plpgsql as $$
+declare
+  rival text := _key_rival(j);
+begin
+  if rival is not null then
+    return format('its deduplication key %L now belongs to live job %s', j.terms->>0, rival);
+  elsif not j.has_edges then
+    return null;
+  end if;
+  return (
+    select concat('its ', case when is_child then 'child ' else 'dependency ' end, other, case when seen.deleted
+      then ' was removed before it had completed; remove_dependency() lets the job do without'
+      else ' has failed; retry that first' end)
+    from edge, _standing(other) seen
+    where job = j.id and status = 'unmet' and seen.kind in ('dead', 'gone')
+      and (policy = 'fail' or (policy = 'wait' and seen.deleted))
+    order by number limit 1);
+end $$;
+
+-- Has a finished job run again. An `automatic` retry counts towards the maximum of its queue.
+create or replace function _revive(j job, delay bigint default 0, automatic boolean default false)
+returns void language plpgsql as $$
+declare
+  failed boolean := j.state = 'failed';
+  letter jsonb := j.extras->'letter';
+  failure jsonb;
+begin
+  j := _add_step(j, 'retried');
+  if j.token is not null and _retired_run(j, j.token) is null then
+    j := _retire(j, 'lock_lost');
+  end if;
+  j.extras := j.extras - '{stalls,progress,message,failure,letter}'::text[] || jsonb_build_object(
+    'retried', _now() + delay, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
+  if automatic then
+    j.extras := jsonb_set(j.extras, '{letter}', jsonb_build_array(letter->0, null, null, (letter->3)::int + 1));
+  end if;
+  j.attempts_made := 0;
+  j.started_ms := null;
+  j.progress_event_ms := null;
+  j := _make_pending(j, _now() + delay);
+  if j.terms is not null then
+    perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
+  end if;
+  if j.has_edges then
+    failure := _review(j.id);
+    if _must_wait(j.id) then
+      j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
+    end if;
+  end if;
+  perform _save(j), _emit(j.queue, case when failed then 'dlq_retried' else 'retried' end, j.id);
+  perform _settle_waiting(j, failure);
+end $$;
+
+create or replace function retry_job(job_id text, queue_name text, only_dead boolean default false)
+returns void language plpgsql as $$
+declare
+  j job := _find(job_id, queue_name);
+  rival text := _key_rival(j);
+  obstacle text := _retry_obstacle(j);
+begin
+  if only_dead then
+    perform _require_dead(j);
+  end if;
+  if j.state <= 'active' then
+    perform _raise_about(job_id, 'JobStateError', 'job %s is %s; only a failed or completed job can be retried',
+      _seen_state(j.state, j.priority, j.run_at_ms)::text);
+  elsif rival is not null then
+    perform _raise(_error('DuplicateJobError', format(
+      'job %s cannot run again: its deduplication key %L belongs to job %s now. Wait until that has ended, '
+      'remove it, or release the key', job_id, j.terms->>0, rival
+    ), jsonb_build_object('job_id', job_id, 'key', j.terms->0, 'owner', rival)));
+  elsif obstacle is not null then
+    perform _raise_about(job_id, 'JobStateError', 'job %s cannot be retried, because %s', obstacle);
+  end if;
+  perform _revive(j);
+end $$;
+
+-- Retries those of the jobs that still are in that state, one for each of the delays. Returns how many.
+create or replace function retry_jobs(listed_ids jsonb, wanted job_state, delays jsonb, announce_skips boolean)
+returns int language plpgsql as $$
+declare
+  ids text[] := _texts(listed_ids);
+  done int := 0;
+  job_id text;
+  obstacle text;
+  j job;
+begin
+  perform from job where id = any(ids) order by id for update;
+  foreach job_id in array ids loop
+    exit when delays->done is null;
+    select * into j from job where id = job_id;
+    continue when j.state is distinct from wanted;
+    obstacle := _retry_obstacle(j);
+    if obstacle is null then
+      perform _revive(j, (delays->done)::bigint);
+      done := done + 1;
+    elsif announce_skips then
+      perform _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
+    end if;
+  end loop;
+  return done;
+end $$;
+
+-- Has a pending job run `delay` from now. Returns whether that changes anything.
+create or replace function _reschedule(j job, delay bigint) returns boolean language plpgsql as $$
+begin
+  if j.run_at_ms = _now() + delay or (delay = 0 and j.run_at_ms <= _now()) then
+    return false;
+  end if;
+  perform _save(_make_pending(_add_step(j, case when delay = 0 then 'promoted' else 'delayed' end), _now() + delay));
+  if delay = 0 then
+    perform _emit(j.queue, 'promoted', j.id);
+  end if;
+  return true;
+end $$;
+
+create or replace function promote(job_id text, queue_name text) returns boolean language sql as $$
+  select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'promoted: only a job that is delayed can be'), 0)
+$$;
+
+create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language sql as $$
+  select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be'), delay)
+$$;
+
+create or replace function promote_soonest(queue_name text, most int) returns bigint language sql as $$
+  select count(_reschedule(j, 0)) from (
+    select job j from job where queue = queue_name and state = 'delayed' and run_at_ms > _now()
+    order by run_at_ms, seq limit most for no key update) soonest
+$$;
+
+create or replace function discard(job_id text, queue_name text) returns boolean language sql as $$
+  select _fail_for_good(
+    _find_waiting(job_id, queue_name, 'waiting-children', 'discarded: only a job that waits can be'),
+    _failure('discarded', 'discarded while it was pending'));
+  select true
+$$;
+
+create or replace function change_priority(job_id text, queue_name text, level int, lifo boolean)
+returns boolean language plpgsql as $$
+declare
+  j job := _find_waiting(job_id, queue_name, 'waiting-children', 'moved: only a job that waits can change its place');
+begin
+  lifo := coalesce(lifo, j.options ? 'lifo');
+  if j.priority = level and lifo = (j.options ? 'lifo') then
+    return false;
+  end if;
+  j.priority := level;
+  j.options := case when lifo then j.options || '{"lifo": true}' else j.options - 'lifo' end;
+  if j.state <= 'prioritized' then
+    j := _make_pending(j, j.run_at_ms, keeps_place => true);
+  end if;
+  perform _save(j);
+  return true;
+end $$;
+
+create or replace function update_data(job_id text, queue_name text, run_token text, payload bytea)
+returns boolean language plpgsql as $$
+declare
+  j job := _find(job_id, queue_name);
+begin
+  if run_token is not null or j.state = 'active' then
+    if _judge_or_raise(j, run_token) is not null then
+      perform _raise_about(job_id, 'LockError', 'this run of job %s has lost its lock; its data were not kept');
+    end if;
+  elsif j.state = 'completed' then
+    perform _find_waiting(job_id, queue_name, 'waiting-children', 'given other data');
+  end if;
+  update job set data = payload where id = job_id and data <> payload;
+  return found;
+end $$;
+
+create or replace function make_queue(queue_name text) returns void language sql as $$
+  select from _need_queue(queue_name)
+$$;
+
+create or replace function set_paused(queue_name text, pause boolean) returns void language plpgsql as $$
+begin
+  if pause = ((_lock_settings(queue_name)).paused_ms is null) then
+    update queue set paused_ms = case when pause then _now() end where name = queue_name;
+    perform _emit(queue_name, case when pause then 'paused' else 'resumed' end);
+  end if;
+end $$;
+
+create or replace function configure_stalls(queue_name text, settings jsonb) returns void language plpgsql as $$
+declare
+  j job;
+begin
+  perform _lock_settings(queue_name);
+  update queue set stalls = settings where name = queue_name;
+  for j in
+    select * from listed where queue = queue_name and state = 'active' and lease_ms is null
+    order by id for no key update
+  loop
+    if settings->'enabled' = 'false' then
+      j.suspected_until_ms := null;
+    end if;
+    perform _save(j);
+  end loop;
+end $$;
+
+create or replace function configure_dead_letters(queue_name text, settings jsonb) returns void language plpgsql as $$
+begin
+  perform _need_queue(queue_name), _note('dead', queue_name);
+  update queue set dlq = settings where name = queue_name and dlq is distinct from settings;
+  if found then
+    perform _save(_with_letter(j)) from (
+      select job j from job where queue = queue_name and state = 'failed' and arrival > 0 for no key update) letters;
+  end if;
+end $$;

@@ -1,0 +1,191 @@
+-- Background work. The election only saves effort: each function here may run in two processes at once.
+
+create or replace function _set_wishes(s session, new_interests jsonb, bounds jsonb) returns void language plpgsql as $$
+begin
+  if (s.interests, s.group_concurrency) <> (new_interests, bounds) then
+    update session set interests = new_interests, group_concurrency = bounds where id = s.id;
+    perform _set_interests(s.id, new_interests);
+    perform _update_group_concurrency(name) from jsonb_object_keys(s.group_concurrency || bounds) name
+    where s.group_concurrency->name is distinct from bounds->name;
+  end if;
+end $$;
+
+create or replace function _remove_worker(worker_id text, reason text) returns void language sql as $$
+  with gone as (delete from worker where id = worker_id returning queue)
+  select _emit(queue, 'worker_left', null, jsonb_build_object('subject', worker_id, 'reason', reason)) from gone
+$$;
+
+-- Takes all that a manager says about itself, so that the next report mends whatever was lost.
+-- `workers` is [{id, queue, silent_ms, ...}].
+create or replace function report(session_id text, workers jsonb, new_interests jsonb, bounds jsonb, stale_after bigint)
+returns void language plpgsql as $$
+declare
+  s session;
+  w jsonb;
+  was_stale boolean;
+  silent bigint;
+begin
+  if new_interests = '[]' or new_interests = (select interests from session where id = session_id) then
+    perform _commit_lazily();
+  end if;
+  insert into session (id, seen_ms) values (session_id, _now())
+  on conflict (id) do update set seen_ms = excluded.seen_ms returning * into s;
+  perform _set_wishes(s, new_interests, bounds);
+  perform _remove_worker(id, 'closed') from worker
+  where session = session_id and not workers @> jsonb_build_array(jsonb_build_object('id', id));
+  for w in select jsonb_array_elements(workers) loop
+    silent := w->'silent_ms';
+    select stale into was_stale from worker where id = w->>'id' for update;
+    if found then
+      update worker set seen_ms = _now() - silent, figures = w, stale = stale and silent >= stale_after where id = w->>'id';
+      if was_stale and silent < stale_after then
+        perform _emit('', 'health', null, jsonb_build_object('reason', 'worker_back', 'subject', w->'id'));
+      end if;
+    elsif silent < stale_after then
+      insert into worker (id, session, queue, seen_ms, figures) values (w->>'id', session_id, w->>'queue', _now() - silent, w);
+      perform _need_queue(w->>'queue'), _emit(w->>'queue', 'worker_joined', null, jsonb_build_object('subject', w->'id'));
+    end if;
+  end loop;
+end $$;
+
+create or replace function end_session(session_id text, reason text) returns void language plpgsql as $$
+declare
+  s session;
+begin
+  perform _commit_durably();
+  select * into s from session where id = session_id for update;
+  perform _set_wishes(s, '[]', '{}');
+  perform _remove_worker(id, reason) from worker where session = session_id;
+  delete from session where id = session_id;
+  update leader set until_ms = 0 where session = session_id;
+end $$;
+
+-- What a manager asks every second. With a `term`, it also becomes or stays the leader if it can.
+create or replace function pulse(session_id text, term bigint) returns jsonb language plpgsql as $$
+begin
+  perform _commit_lazily();
+  update leader set session = session_id, until_ms = _now() + term
+  where term is not null and (session = session_id or until_ms <= _now());
+  return jsonb_build_object(
+    'leads', found,
+    'now', _now(),
+    'version', (select version from bunqueue_schema),
+    'uptime_ms', floor(date_part('epoch', clock_timestamp() - pg_postmaster_start_time()) * 1000),
+    'deadline', (select min(due_ms) from job),
+    'firing', (select min(planned_ms) from schedule),
+    'has_webhooks', exists (select from webhook where enabled));
+end $$;
+
+-- When time alone will let a job of that queue start; of any queue for null.
+create or replace function next_start(queue_name text) returns bigint language plpgsql as $$
+declare
+  q queue;
+  earliest bigint;
+begin
+  perform _commit_lazily();
+  for q in select * from queue where (name = queue_name) is not false order by name loop
+    if exists (select from lane_change where queue = q.name) then
+      perform pg_advisory_xact_lock_shared(_lock_id('settings', q.name));
+      perform _lock_lanes(_need_queue(q.name));
+    end if;
+    earliest := least(earliest, _next_start(q));
+  end loop;
+  return earliest;
+end $$;
+
+create or replace function next_due() returns bigint language sql as $$
+  select least(next_start(null), (select min(due_ms) from job), (select min(planned_ms) from schedule))
+$$;
+
+-- The failure of a run whose deadline has passed.
+create or replace function _overdue(j job) returns jsonb language sql stable as $$
+  select case
+    when j.started_ms + (j.options->'timeout_ms')::bigint <= j.due_ms then
+      _failure('timeout', format('ran longer than its timeout of %s s', (j.options->'timeout_ms')::float8 / 1000))
+    when j.lease_ms is null then
+      _failure('stalled', format('no heartbeat for %s s', (_now() - j.beat_ms)::float8 / 1000))
+    else _failure('stalled', format(
+      'the lock%s expired: no heartbeat for %s s', ' of ' || j.owner, j.lease_ms::float8 / 1000)) end
+$$;
+
+-- The jobs whose deadlines have passed. For a run, Python must work out the back-off, so each is
+-- [id, token, attempts made, options, error]. `sparing` leaves out runs that only lack heartbeats.
+create or replace function due_jobs(most int, sparing boolean) returns jsonb[] language sql stable as $$
+  select array(
+    select jsonb_build_array(id, token, attempts_made, options::text, case when state = 'active' then _overdue(job)->1 end)
+    from job where due_ms <= _now() and not (sparing and state = 'active' and _overdue(job)->>0 = 'stalled')
+    order by due_ms, arrival limit most)
+$$;
+
+create or replace function _end_overdue_run(j job, wait bigint, confirm_after bigint) returns void language plpgsql as $$
+declare
+  failure jsonb := _overdue(j);
+begin
+  if failure->>0 = 'timeout' then
+    perform _fail_run(j, failure, wait);
+  elsif j.lease_ms is null and j.suspected_until_ms is null then
+    j.suspected_until_ms := _now() + confirm_after;
+    perform _save(j);
+  elsif not j.begun then
+    perform _give_back(j, 0, started => false, lost => true);
+  else
+    perform _emit(j.queue, 'stalled', j.id, jsonb_build_object('error', failure->1));
+    perform _fail_run(j, failure, wait, lost => true);
+  end if;
+end $$;
+
+create or replace function _retry_automatically(j job) returns void language plpgsql as $$
+declare
+  obstacle text := _retry_obstacle(j);
+begin
+  if obstacle is null then
+    perform _revive(j, automatic => true);
+  else
+    j.extras := jsonb_set(j.extras, '{letter,2}', coalesce(
+      to_jsonb(_now() + (_dlq(_need_queue(j.queue))->'retry_interval_ms')::bigint), 'null'));
+    perform _save(j), _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
+  end if;
+end $$;
+
+-- `plans` is [[id, token, back-off], ...]. Returns how many of them were still due.
+create or replace function apply_deadlines(plans jsonb, confirm_after bigint) returns int language plpgsql as $$
+declare
+  plan jsonb;
+  done int := 0;
+  too_old text[] := '{}';
+  j job;
+begin
+  perform _commit_lazily();
+  for plan in select jsonb_array_elements(plans) loop
+    select * into j from job where id = plan->>0 for update skip locked;
+    continue when (j.due_ms <= _now()) is not true or j.token is distinct from plan->>1;
+    done := done + 1;
+    if j.state = 'active' then
+      perform _end_overdue_run(j, (plan->2)::bigint, confirm_after);
+    elsif j.state < 'active' and j.unreviewed then
+      j.unreviewed := false;
+      perform _save(j);
+      perform _settle_waiting(j, _review(j.id, locking => true));
+    elsif j.state < 'active' then
+      perform _expire(j);
+    elsif _deletion_time(j) <= _now() then
+      too_old := too_old || j.id::text;
+    else
+      perform _retry_automatically(j);
+    end if;
+  end loop;
+  perform _delete_finished(too_old);
+  return done;
+end $$;
+
+create or replace function check_workers(stale_after bigint, removed_after bigint) returns void language plpgsql as $$
+declare
+  worker_id text;
+begin
+  perform end_session(id, 'silent')
+  from (select id from session where seen_ms <= _now() - removed_after for update skip locked) silent;
+  for worker_id in update worker set stale = true where not stale and seen_ms <= _now() - stale_after returning id loop
+    perform _emit('', 'health', null, jsonb_build_object('reason', 'worker_stale', 'subject', worker_id));
+  end loop;
+  perform _remove_worker(id, 'silent') from worker where seen_ms <= _now() - removed_after;
+end $$;

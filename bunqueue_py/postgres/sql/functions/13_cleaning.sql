@@ -1,0 +1,115 @@
+-- Deleting what is no longer needed. A function that returns a boolean does a part, and says whether
+-- there may be more.
+
+-- The newest completed job beyond those to keep, as [entered_ms, arrival]; null if there is none.
+create or replace function completed_bound(kept bigint) returns text language sql stable as $$
+  select array[entered_ms, arrival]::text from queue q, lateral (
+    select entered_ms, arrival from listed where queue = q.name and state = 'completed'
+    order by entered_ms desc, arrival desc limit kept + 1) newest
+  order by entered_ms desc, arrival desc offset kept limit 1
+$$;
+
+create or replace function delete_completed(bound bigint[]) returns boolean language sql as $$
+  select _commit_lazily();
+  select 1000 = _delete_finished(array(
+    select id from queue q, lateral (
+      select id from listed where queue = q.name and state = 'completed' and (entered_ms, arrival) <= (bound[1], bound[2])
+      order by entered_ms, arrival limit 1000) oldest
+    limit 1000))
+$$;
+
+-- Receipts outlast the longest `timeout` of a call. Outcomes stay for a minute at least, so that a
+-- waiting caller finds them.
+create or replace function delete_expired(kept_outcomes bigint) returns boolean language plpgsql as $$
+declare
+  now bigint := _now();
+  most constant int := 10000;
+  deleted bigint;
+begin
+  perform _commit_lazily();
+  with outcomes as (
+    delete from outcome where id = any(array(
+      select id from outcome where number <= (select max(number) from outcome) - kept_outcomes
+        and deleted_ms <= now - 60000 and not _is_needed(id)
+      order by number limit most for update skip locked)) returning 1
+  ), receipts as (
+    delete from receipt where ctid = any(array(
+      select ctid from receipt where sent_ms < now - 900000 limit most for update skip locked)) returning 1
+  ), keys as (
+    delete from unique_key where ctid = any(array(
+      select ctid from unique_key where held and until_ms <= now limit most for update skip locked)) returning 1
+  ), events as (
+    delete from event where id = any(array(select id from event order by id limit most)) and at_ms < now - 600000
+    returning 1)
+  select count(*) into deleted from (table outcomes union all table receipts union all table keys union all table events) a;
+  return deleted >= most;
+end $$;
+
+create or replace function delete_old_logs(kept bigint) returns void language sql as $$
+  delete from log_line where job = any(array(
+    select job from log_line group by job order by max(at_ms) desc, job desc offset kept))
+$$;
+
+-- The last 30 s stay as they are, since the throughput is worked out from them.
+create or replace function sum_tallies(kept_days int) returns void language plpgsql as $$
+begin
+  perform _commit_lazily(), pg_advisory_xact_lock(_lock_id('counters', ''));
+  with old as (delete from tally where at_ms < _now() - 30000 returning *), minutes as (
+    insert into minute_count as m
+    select queue, at_ms - at_ms % 60000, sum(completed), sum(failed) from old
+    where completed + failed > 0 and kept_days > 0 group by 1, 2
+    on conflict (queue, at_ms) do update set completed = m.completed + excluded.completed, failed = m.failed + excluded.failed)
+  -- this also brings back a queue that was deleted while a job was being added to it
+  insert into queue as q (name, used_ms, added, completed, failed)
+  select queue, max(at_ms), sum(added), sum(completed), sum(failed) from old group by 1 order by 1
+  on conflict (name) do update set used_ms = greatest(q.used_ms, excluded.used_ms), added = q.added + excluded.added,
+    completed = q.completed + excluded.completed, failed = q.failed + excluded.failed;
+end $$;
+
+create or replace function delete_old_minutes(kept_days int) returns void language sql as $$
+  delete from minute_count where at_ms < (_now() / 3600000 - kept_days * 24) * 3600000
+$$;
+
+create or replace function _is_unused(q queue) returns boolean language plpgsql as $$
+begin
+  return q.paused_ms is null and q.stalls is null and q.dlq is null and q.group_concurrency is null
+    and not exists (select from listed where queue = q.name)
+    and not exists (select from lane where queue = q.name)
+    and not exists (select from schedule where queue = q.name)
+    and not exists (select from worker where queue = q.name)
+    and not exists (select from unique_key where queue = q.name)
+    and not exists (select from tally where queue = q.name);
+end $$;
+
+-- The queues for which `tidy_queue` has something to do.
+create or replace function untidy_queues(empty_after bigint) returns text[] language sql as $$
+  select array(
+    select name from queue q where used_ms <= _now() - empty_after
+      or exists (select from lane where queue = q.name) or exists (select from lane_change where queue = q.name))
+$$;
+
+create or replace function tidy_queue(queue_name text, empty_after bigint) returns void language plpgsql as $$
+declare
+  q queue;
+begin
+  perform _commit_lazily(), pg_advisory_xact_lock(_lock_id('settings', queue_name));
+  select * into q from queue where name = queue_name;
+  if not found then
+    return;
+  end if;
+  perform _lock_lanes(q);
+  update lane set max_starts = null, per_ms = null, rate_ends_ms = null where queue = queue_name and rate_ends_ms <= _now();
+  delete from lane_start s where queue = queue_name
+    and at_ms <= _now() - coalesce((select per_ms from lane where queue = queue_name and name = s.lane), 0);
+  delete from lane where queue = queue_name and turn is null and not _has_settings(lane)
+    and not exists (select from job where queue = queue_name and grp = lane.name and state <= 'prioritized');
+  update queue set limited = false
+  where name = queue_name and limited and not exists (select from lane where queue = queue_name and name = '');
+  if q.used_ms <= _now() - empty_after then
+    if _is_unused(q) then
+      delete from queue where name = queue_name;
+    else
+      update queue set used_ms = _now() where name = queue_name;
+    end if;
+  end if;
+end $$;

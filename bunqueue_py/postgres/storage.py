@@ -1,0 +1,73 @@
+"""`PostgresStorage`: where a manager finds its database."""
+
+from __future__ import annotations
+
+import re
+
+from ..durations import shown, to_ms
+from ..errors import ValidationError
+from ..model.checks import checked_bool, checked_int
+from ..types import Duration
+
+MAX_TIMEOUT_MS = 300_000
+"""Well below the time for which the server keeps the receipt of a call."""
+
+# with the name of a driver, as SQLAlchemy has it
+_SCHEME = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
+
+
+class PostgresStorage:
+    """Keeps the jobs in a PostgreSQL database, for any number of processes and machines.
+    `QueueManager("postgresql://...")` is short for this with its defaults.
+
+    `address`: a URL, as `psql` takes it. `schema`: has all tables, and is created if it is missing.
+    `connections` (1 to 1,000): how many calls this process can make at once. `timeout` (up to
+    300 s): how long a call is tried before it raises `StorageError`. `listen_address`: behind a
+    pooler, a way to the same database on which LISTEN works. `duties=False`: leaves deadlines,
+    schedules, webhooks and clean-up to other processes.
+
+    >>> PostgresStorage("postgresql://ann:secret@db/shop", schema="jobs")
+    PostgresStorage('postgresql://...', schema='jobs')
+    """
+
+    def __init__(
+        self,
+        address: str,
+        *,
+        schema: str = "bunqueue",
+        connections: int = 8,
+        timeout: Duration = 30,
+        listen_address: str | None = None,
+        duties: bool = True,
+    ) -> None:
+        self._address = _checked_address(address, "address")
+        self._listen_address = (
+            None if listen_address is None else _checked_address(listen_address, "listen_address")
+        )
+        if not isinstance(schema, str) or not re.fullmatch("(?!pg_)[a-z_][a-z0-9_]{0,62}", schema):
+            raise ValidationError(
+                "schema must have 1 to 63 of a-z 0-9 _ in it, and begin neither with a digit nor "
+                f"with pg_, not {shown(schema)}"
+            )
+        self.schema = schema
+        self._connections = checked_int(connections, "connections", 1, 1_000)
+        self._timeout_ms = to_ms(timeout, "timeout", zero=False)
+        if self._timeout_ms > MAX_TIMEOUT_MS:
+            raise ValidationError(f"timeout must be at most 300 seconds, not {shown(timeout)}")
+        self._duties = checked_bool(duties, "duties")
+
+    def __repr__(self) -> str:
+        return f"PostgresStorage('postgresql://...', schema={self.schema!r})"
+
+
+def is_postgres_address(value: object) -> bool:
+    """Whether the value is a text that begins like the URL of a PostgreSQL database."""
+    return isinstance(value, str) and _SCHEME.match(value) is not None
+
+
+def _checked_address(value: str, option: str) -> str:
+    if not is_postgres_address(value) or not value.isprintable():
+        raise ValidationError(
+            f"{option} must be printable text like postgresql://user:password@host/database"
+        )
+    return _SCHEME.sub("postgresql://", value, count=1)

@@ -1,0 +1,92 @@
+"""A PostgreSQL server of the tests' own, on a socket in a temporary folder.
+
+`python -m tests.postgres.server COMMAND...` runs a command with one in `BUNQUEUE_TEST_POSTGRES`.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+VARIABLE = "BUNQUEUE_TEST_POSTGRES"
+
+
+def find_programs():
+    """The folder of `postgres`, from the path or where Debian puts it; `None` if there is none."""
+    found = shutil.which("postgres") or max(
+        Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None
+    )
+    return found and Path(found).resolve().parent
+
+
+class Server:
+    """`settings` go into its configuration, such as `fsync="off"`."""
+
+    def __init__(self, **settings):
+        # not pytest's folder: its path is too long for a socket, and closed to other users
+        self.folder = Path(tempfile.mkdtemp(prefix="bunqueue-pg-"))
+        self.data = self.folder / "data"
+        self.address = f"postgresql://postgres@/postgres?host={self.folder}"
+        #: the server refuses to run as root
+        self.user = "nobody" if os.geteuid() == 0 else None
+        if self.user:
+            shutil.chown(self.folder, self.user)
+        self.run(
+            "initdb",
+            "--username=postgres",
+            "--auth=trust",
+            "--encoding=UTF8",
+            "--locale=C",
+            "--no-sync",
+        )
+        settings = {"listen_addresses": "", "unix_socket_directories": self.folder, **settings}
+        with (self.data / "postgresql.conf").open("a") as file:
+            file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
+
+    def run(self, program, *arguments, check=True):
+        done = subprocess.run(
+            [find_programs() / program, "-D", self.data, *arguments],
+            user=self.user,
+            cwd=self.folder,
+            env={name: text for name, text in os.environ.items() if not name.startswith("PG")},
+            capture_output=True,
+            text=True,
+        )
+        assert not (check and done.returncode), done.stdout + done.stderr
+
+    def start(self):
+        self.run("pg_ctl", "start", "--log", self.folder / "log")
+
+    def stop(self, mode="immediate"):
+        """`immediate` is a crash: nothing more is written."""
+        self.run("pg_ctl", "stop", "--mode", mode, check=False)
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *error):
+        self.stop()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def is_available():
+    return bool(os.environ.get(VARIABLE) or find_programs())
+
+
+@contextmanager
+def any_server(**settings):
+    """The address in the environment, or that of a new server."""
+    if os.environ.get(VARIABLE):
+        yield os.environ[VARIABLE]
+    else:
+        with Server(**settings) as server:
+            yield server.address
+
+
+if __name__ == "__main__":
+    with Server(fsync="off") as started:
+        sys.exit(subprocess.call(sys.argv[1:], env={**os.environ, VARIABLE: started.address}))
