@@ -137,6 +137,7 @@ class Crew(CrewBase):
         #: the slots that wait for the turn, and the jobs that the slot before has claimed for them
         self._idle: set[Slot] = set()
         self._for_idle: deque[Job] = deque()
+        self._last_claimed = 0
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
         self._lock = make_lock(f"crew {self._name}", LEAF)
@@ -385,8 +386,11 @@ class Crew(CrewBase):
         engine, handle = slot.source
         if wanted > 1 or not engine.is_remote or self._window is not None:
             return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
+        if len(self._idle) + 1 < self._last_claimed:
+            self._give_way()  # jobs that began together often end together
         wanted += len(self._idle)
         jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle, begun=True)
+        self._last_claimed = len(jobs)
         self._for_idle.extend(jobs[1:])
         return jobs[:1]
 

@@ -17,8 +17,9 @@ differ only in id, name and data, and that one statement inserts. A unit is a JS
 from __future__ import annotations
 
 import json
+from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -50,8 +51,6 @@ MAX_CALL_BYTES = 256 * 1024 * 1024
 """The most data in one call. The server takes no message of 1 GB."""
 
 Unit = dict[str, Any]
-Send = Callable[[list[Unit], bytes, "dict[str, Any] | None"], Any]
-"""Calls `add_jobs` with units, payloads and flow."""
 
 _options_text = lru_cache(1024)(options_text)
 
@@ -179,20 +178,27 @@ def _as_told(state: State, unit: Unit, record: JobRecord, now: int, told: dict[s
     return job
 
 
-class Adder:
-    """The calls that add jobs. A `Transaction` if `send` uses the application's connection."""
+class Adder(ABC):
+    """The calls that add jobs."""
 
-    def __init__(self, state: State, send: Send) -> None:
-        self._state = state
-        self._send = send
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._state = engine.state
+
+    @abstractmethod
+    def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
+        """Returns the answer of `add_jobs`."""
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
         record, own = push.draft(self._state, None, name, data, options)
+        return self._add(checked_queue_name(queue), record, own)
+
+    def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
         if own is not None and own.depends_on:
             push.link_dependencies(self._state, record, own)
         new = Units()
-        new.add(checked_queue_name(queue), record, own)
-        return new.only_job(self._state, self._send(new.units, new.payloads(), None))
+        new.add(queue, record, own)
+        return new.only_job(self._state, self._send(new))
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         drafts, batch = push.draft_batch(self._state, None, specs)
@@ -202,7 +208,7 @@ class Adder:
         for unit in new.units:
             for other, _ in unit.get("edges", ()):
                 units.get(other, {})["needed"] = True
-        jobs, refused = new.added(self._state, self._send(new.units, new.payloads(), None))
+        jobs, refused = new.added(self._state, self._send(new))
         if batch is not None:
             jobs = [job for _, job in sorted(zip(order, jobs, strict=False))]
         if refused is not None:
@@ -242,46 +248,57 @@ class Adder:
                     (u["path"], other) for u in new.units for other in u.get("outside", ())
                 ],
             }
-        return new.added(self._state, self._send(new.units, new.payloads(), whole))[0]
+        return new.added(self._state, self._send(new, whole))[0]
 
 
-def own_adder(engine: PostgresEngine) -> Adder:
+class OwnAdder(Adder):
     """Adds through the manager's connections."""
 
-    def send(units: list[Unit], payloads: bytes, flow: dict[str, Any] | None) -> Any:
+    def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
+        engine, options = self._engine, record.options
+        if own is not None or not options.is_plain:
+            return super()._add(queue, record, own)
         engine.check_open()
-        size = sum(len(unit["jobs"]) for unit in units)
         with engine.timed("push"):
-            return engine.db.change("add_jobs", units, payloads, flow, size=size)
+            now = engine.db.change_directly(
+                *("add_ready_job", queue, record.id, record.name, record.data, record.priority),
+                *(_options_text(options) or "{}", options.max_timeline),
+            )
+        return _as_given(self._state, {"queue": queue}, [record], now)[0]
 
-    return Adder(engine.state, send)
+    def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
+        self._engine.check_open()
+        size = sum(len(unit["jobs"]) for unit in new.units)
+        with self._engine.timed("push"):
+            return self._engine.db.change("add_jobs", new.units, new.payloads(), flow, size=size)
 
 
-def joined_adder(engine: PostgresEngine, connection: Any) -> Adder:
-    """Adds in the transaction of the application's connection."""
-    schema, clock = engine.storage.schema, engine.clock
-    if _ask(connection, identity_query(schema)) != engine.server.identity:
-        raise ValidationError(
-            f"the connection is to another database than that of the queues, {engine.db.address}"
-        )
-    queues: set[str] = set()
+class JoinedAdder(Adder):
+    """The `Transaction` that adds through a connection of the application."""
 
-    def send(units: list[Unit], payloads: bytes, flow: dict[str, Any] | None) -> Any:
+    def __init__(self, engine: PostgresEngine, connection: Any) -> None:
+        super().__init__(engine)
+        self._connection = connection
+        self._queues: set[str] = set()
+        if _ask(connection, identity_query(engine.storage.schema)) != engine.server.identity:
+            raise ValidationError(
+                f"the connection is to another database than the queues', {engine.db.address}"
+            )
+
+    def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
+        engine, schema = self._engine, self._engine.storage.schema
         engine.check_open()
         # outside the transaction, or all other users of a new queue would wait for its end
-        for name in {unit["queue"] for unit in units} - queues:
+        for name in {unit["queue"] for unit in new.units} - self._queues:
             engine.db.repeatable("make_queue", name)
-            queues.add(name)
-        now = str(clock.timeline_ms()) if getattr(clock, "is_virtual", False) else ""
+            self._queues.add(name)
+        now = str(engine.state.now()) if getattr(engine.clock, "is_virtual", False) else ""
         call = f'select "{schema}".add_jobs_joined(%s, %s, %s, %s, %s)'
-        answer = json.loads(
-            _ask(connection, call, _json(units), payloads, _json(flow), schema, now)
-        )
+        values = _json(new.units), new.payloads(), _json(flow), schema, now
+        answer = json.loads(_ask(self._connection, call, *values))
         if isinstance(answer, dict):
             raise error_from(answer)
         return answer
-
-    return Adder(engine.state, send)
 
 
 def _json(value: Any) -> str | None:

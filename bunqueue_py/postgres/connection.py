@@ -7,6 +7,7 @@ import json
 import re
 import select
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from queue import Empty, SimpleQueue
 from typing import Any
 
@@ -34,6 +35,7 @@ _DEFAULTS = {
     "keepalives_interval": 5,
     "keepalives_count": 3,
 }
+_BINARY = pq.Format.BINARY
 _SUCCESS = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
 _ESCAPED_NUL = re.compile(r"(\\\\)|\\u0000")
 _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
@@ -113,21 +115,42 @@ class Connection(psycopg.Connection[Any]):
     #: what its session has been told of a virtual clock
     virtual_now: int | None = None
 
+    _is_direct: bool | None = None
+
+    @cached_property
+    def _statements(self) -> dict[str, bytes]:
+        return {}
+
+    def is_direct(self, gives_up: Callable[[], bool]) -> bool:
+        """Whether it has one session of the server to itself. A pooler makes up a process id."""
+        if self._is_direct is None:
+            ((pid,),) = self.run("select pg_backend_pid()", None, gives_up)
+            self._is_direct = int(pid) == self.pgconn.backend_pid
+        return self._is_direct
+
+    def prepare(self, statement: str, gives_up: Callable[[], bool]) -> None:
+        """Has the server keep the statement for `run`, unless a pooler is in between."""
+        if statement not in self._statements and self.is_direct(gives_up):
+            name = f"s{len(self._statements)}"
+            self.run(f"prepare {name} as {statement}", None, gives_up)
+            self._statements[statement] = name.encode()
+
     def run(
         self, statement: str, values: Sequence[Any] | None, gives_up: Callable[[], bool]
     ) -> Rows:
-        """Runs a statement; without `values`, several. Prepares none, since a pooler may give each
-        another session."""
+        """Runs a statement; without `values`, several."""
         raw = self.pgconn
         try:
             if values is None:
                 raw.send_query(statement.encode())
             else:
-                raw.send_query_params(
-                    statement.encode(),
-                    [parameter(value) for value in values],
+                name = self._statements.get(statement)
+                send = raw.send_query_params if name is None else raw.send_query_prepared
+                send(
+                    name or statement.encode(),
+                    list(map(parameter, values)),
                     param_formats=[value.__class__ is bytes for value in values],
-                    result_format=pq.Format.BINARY,
+                    result_format=_BINARY,
                 )
             while raw.flush():
                 self._await(gives_up, writing=True)

@@ -74,6 +74,7 @@ class Database:
         self._has_given_up = False
         self._closed = threading.Event()
         self._connect_error: str | None = None
+        self._at_hand: dict[str, Connection] = {}
         self._pool = ConnectionPool(
             connection_class=self._noting_errors(),
             kwargs=self.address.options,
@@ -111,6 +112,8 @@ class Database:
 
     def close(self) -> None:
         self._closed.set()
+        if (connection := self._at_hand.pop("last", None)) is not None:
+            self._pool.putconn(connection)
         self._pool.close(timeout=0.5)
 
     # -- calls -------------------------------------------------------------------------------
@@ -118,18 +121,23 @@ class Database:
     def change(self, function: str, *values: Any, size: int = 0) -> Any:
         """Calls a function exactly once, however often it has to be sent. It gets more time for a
         batch of `size` jobs."""
-        return self._finish(function, values, self._new_call_id(), size)
+        return self._commit(_finished(function, len(values)), values, self._new_call_id(), size)
+
+    def change_directly(self, function: str, *values: Any) -> Any:
+        """`change` for a function that does the work of `finish` itself."""
+        return self._commit(
+            f"select {_call(function, len(values) + 2)}", values, self._new_call_id(), 0
+        )
 
     def repeatable(self, function: str, *values: Any) -> Any:
         """Calls a function that changes something, and may run twice."""
-        return self._finish(function, values, None, 0)
+        return self._commit(_finished(function, len(values)), values, None, 0)
 
-    def _finish(self, function: str, values: Sequence[Any], call_id: str | None, size: int) -> Any:
+    def _commit(self, statement: str, values: Sequence[Any], call_id: str | None, size: int) -> Any:
         receipt = self._clock.timeline_ms(), call_id
-        statement = f"select $.finish($1, $2, to_jsonb({_call(function, len(values), 3)}))"
         rows = self._send(statement, [*receipt, *values], receipt if call_id else None, size=size)
         self.commits += 1
-        answer, notes = json.loads(rows[0][0])
+        answer, notes = json.loads(rows[0][0].decode())
         if notes:
             self.on_notes(notes)
         return answer
@@ -152,6 +160,9 @@ class Database:
     def table(self, query: str, *values: Any) -> list[dict[str, Any]]:
         """The rows of a query."""
         return self.value(f"select json_agg(found) from ({query}) found", *values) or []
+
+    def notify(self, channel: str, message: Any) -> None:
+        self._send("select pg_notify($1, $2)", (channel, message))
 
     # -- tries -------------------------------------------------------------------------------
 
@@ -177,7 +188,7 @@ class Database:
 
         while True:
             try:
-                connection = self._pool.getconn(0.25)
+                connection = self._borrow()
             except (PoolTimeout, psycopg.OperationalError):
                 problem = self._connect_error or "no connection is free, and no new one was made"
             else:
@@ -192,12 +203,25 @@ class Database:
                         raise self._error_of(error) from None
                     problem = str(error)
                 finally:
-                    self._pool.putconn(connection)
+                    self._give_back(connection)
             end_of_try = began + allowed + extra
             if is_late():
                 raise self._give_up(problem, in_doubt and receipt is not None)
             self._closed.wait(pause)
             pause = min(pause * 2, 0.2)
+
+    def _borrow(self) -> Connection:
+        try:
+            return self._at_hand.pop("last")
+        except KeyError:
+            return self._pool.getconn(0.25)
+
+    def _give_back(self, connection: Connection) -> None:
+        """Keeps one connection out of the pool, which uses them in turn: a server process that has
+        just worked answers sooner."""
+        kept = self._pool.max_size > 1 and not connection.closed and not self._closed.is_set()
+        if not kept or self._at_hand.setdefault("last", connection) is not connection:
+            self._pool.putconn(connection)
 
     def _try(
         self,
@@ -231,7 +255,11 @@ class Database:
         values: Sequence[Any],
         gives_up: Callable[[], bool],
     ) -> Rows:
+        # calls of functions only: the plan of a query would outlast the statistics it was made for
+        is_call = not statement.startswith("select to_json(")
         statement = statement.replace("$.", self._prefix)
+        if is_call:
+            connection.prepare(statement, gives_up)
         if self._is_virtual and connection.virtual_now != (now := self._clock.timeline_ms()):
             connection.run(f"set bunqueue.now = {now:d}", None, gives_up)
             connection.virtual_now = now
@@ -267,6 +295,10 @@ def error_from(described: dict[str, Any]) -> BunqueueError:
     """The exception that `_error` in SQL describes."""
     kind: type[BunqueueError] = getattr(errors, described["class"])
     return kind(described["message"], **described["attributes"])
+
+
+def _finished(function: str, count: int) -> str:
+    return f"select $.finish($1, $2, to_jsonb({_call(function, count, 3)}))"
 
 
 @cache

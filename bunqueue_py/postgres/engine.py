@@ -37,7 +37,7 @@ from ..storage.sqlite.paths import PathInput
 from ..stores.workers import WorkerEntry
 from ..types import ANY, GroupChoice, Report
 from . import changing, figures, waiting  # noqa: F401 - `changing` enters its verbs
-from .adding import MAX_CALL_BYTES, joined_adder, own_adder
+from .adding import MAX_CALL_BYTES, JoinedAdder, OwnAdder
 from .database import Database, Note
 from .duties import Duties, ServerClock
 from .rows import failure_from
@@ -105,7 +105,7 @@ class PostgresEngine(EngineBase):
         self.retry = RetryPolicy(500, 1_000, self.checks.task_changed)
         self.signals = Signals(self.db, storage, self._take_signal, threaded=threaded)
         self.session = Session(self)
-        self.adder = own_adder(self)
+        self.adder = OwnAdder(self)
         self.runs = Runs(self)
         self.duties = Duties(self)
         self.feed = EventFeed(self)
@@ -223,7 +223,7 @@ class PostgresEngine(EngineBase):
 
     def transaction(self, connection: Any) -> Transaction:
         """See `QueueManager.joining`."""
-        return joined_adder(self, connection)
+        return JoinedAdder(self, connection)
 
     def timed(self, operation: str) -> AbstractContextManager[None]:
         """Measures the block, with `ManagerConfig.measure_times`."""

@@ -30,6 +30,9 @@ if TYPE_CHECKING:
 FROM_THE_TOP_MS = 1_000
 """How often a claim begins at the head of the line, where a job may have been committed late."""
 
+LINGER_S = 0.001
+"""How long an ack waits for other threads, if more of them shared the last call."""
+
 Held = Sequence[tuple[str, "str | None"]]
 Finished = Sequence[tuple[str, "str | None", "bytes | None"]]
 
@@ -71,6 +74,8 @@ class Runs:
         #: by queue: where in its line the next claim begins, and until when that holds
         self._places: LRUCache[str, tuple[int, int]] = LRUCache(1024)
         self._acks: list[_Acks] = []
+        self._last_sharers = 0
+        self._all_here = threading.Event()
 
     def __contains__(self, token: object) -> bool:
         return token in self._runs
@@ -122,12 +127,16 @@ class Runs:
             with self._lock:
                 self._acks.append(mine)
                 first = len(self._acks) == 1
+                if len(self._acks) >= self._last_sharers:
+                    self._all_here.set()
             if not first:
                 mine.sent.wait()
             if mine.error is not None:
                 raise mine.error
             if mine.outcomes is None:
+                self._all_here.wait(LINGER_S)
                 batch = self._acks.copy()
+                self._last_sharers = len(batch)
                 self._send_acks(batch)
             assert mine.outcomes is not None
             return mine.outcomes
@@ -135,6 +144,8 @@ class Runs:
             with self._lock:
                 done = [a for a in batch if a is mine or a.outcomes is not None or a.error]
                 self._acks = [a for a in self._acks if a not in done]
+                if len(self._acks) < self._last_sharers:
+                    self._all_here.clear()
                 for acks in (*done, *self._acks[:1]):
                     acks.sent.set()
 

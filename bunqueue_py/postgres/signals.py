@@ -22,7 +22,7 @@ _log = logging.getLogger("bunqueue_py.postgres")
 
 POLL_MS, DEAF_POLL_MS = 1_000, 200
 """How long a waiter sleeps at most: while LISTEN works, and while it does not."""
-GATHER_S = 0.01
+GATHER_S = 0.02
 """The pause between two NOTIFYs of one process. Each takes a lock of the whole server."""
 CHECK_S = 5.0
 SIGNALS_A_MESSAGE = 25
@@ -52,6 +52,7 @@ class Signals:
         self._lock = threading.RLock()  # a coroutine may be collected, and so leave, at any time
         self._waiters: dict[Signal, dict[Waiter, None]] = {}
         self._unsent: dict[Signal, None] = {}
+        self._last_signal = 0.0
         self._has_unsent = threading.Event()
         self._closed = threading.Event()
         self._threads: dict[str, threading.Thread] = {}
@@ -109,13 +110,15 @@ class Signals:
         """Delivers the signals here at once, and elsewhere soon."""
         with self._lock:
             self._unsent.update(dict.fromkeys(signals))
-        if not self._threaded:
+        for signal in signals:
+            self._deliver(signal)
+        # after a quiet time, waking the thread would take longer than sending
+        before, self._last_signal = self._last_signal, elapsed.monotonic()
+        if not self._threaded or self._last_signal - before > GATHER_S:
             self._notify()
         elif not self._has_unsent.is_set():
             self._has_unsent.set()
             self._start("postgres-notify", self._keep_sending)
-        for signal in signals:
-            self._deliver(signal)
 
     def _keep_sending(self) -> None:
         while not self._closed.is_set():
@@ -130,7 +133,7 @@ class Signals:
         with suppress(BunqueueError), patience(2):
             for i in range(0, len(signals), SIGNALS_A_MESSAGE):
                 message = [self._name, *signals[i : i + SIGNALS_A_MESSAGE]]
-                self._db.value("pg_notify($1, $2)", self._channel, message)
+                self._db.notify(self._channel, message)
 
     # -- listening ---------------------------------------------------------------------------
 
@@ -152,20 +155,16 @@ class Signals:
                 self._closed.wait(0.5)
 
     def _listen_on(self, connection: Connection, stop: socket.socket) -> None:
-        def ask(statement: str) -> list[tuple[bytes, ...]]:
+        def soon() -> Callable[[], bool]:
             deadline = elapsed.monotonic() + CHECK_S
-            return connection.run(
-                statement, None, lambda: self._closed.is_set() or elapsed.monotonic() > deadline
-            )
+            return lambda: self._closed.is_set() or elapsed.monotonic() > deadline
 
-        raw = connection.pgconn
-        behind_pooler = int(ask("select pg_backend_pid()")[0][0]) != raw.backend_pid
-        self.problem = None
-        if behind_pooler and self._direct is None:
+        raw, self.problem = connection.pgconn, None
+        if self._direct is None and not connection.is_direct(soon()):
             # a LISTEN would stay with a session that other clients get
             _log.info("%s is a pooler: polling, since no listen_address is given", self._db.address)
             return
-        ask(f'listen "{self._channel}"')
+        connection.run(f'listen "{self._channel}"', None, soon())
         self.poll_ms = POLL_MS
         self.wake_all()  # for what was missed
         while not self._closed.is_set():
@@ -174,7 +173,7 @@ class Signals:
             if is_ready([raw.socket, stop.fileno()], CHECK_S):
                 raw.consume_input()
             else:
-                ask("select")
+                connection.run("select", None, soon())
 
     def _receive(self, message: bytes) -> None:
         try:

@@ -40,6 +40,8 @@ BENCHMARKS = {
     "flows": "flows",
     "shared": "shared",
     "tools": "tools",
+    "pgqueuer": "peer_pgqueuer",
+    "postgres": "postgres_load",
 }
 """Names on the command line, and the modules that do the measuring."""
 

@@ -36,7 +36,8 @@ class Schemas:
             emptied = {table for (table,) in tables} - {"bunqueue_schema", "leader"}
             self._sql(
                 "".join(f"delete from {name}.{table};" for table in emptied)
-                + f"update {name}.leader set until_ms = 0; select setval('{name}.worker_numbers', 1, false)"
+                + f"update {name}.leader set until_ms = 0;"
+                + f"select setval('{name}.worker_numbers', 1, false)"
             )
             self._sql(
                 f"update {name}.bunqueue_schema set serializer = %s, virtual_clock = %s",

@@ -116,6 +116,9 @@ create or replace function _settle() returns jsonb language plpgsql as $$
 declare
   queue_name text;
 begin
+  if coalesce(current_setting('bunqueue.notes', true), '') = '' then
+    return '[]';
+  end if;
   while _notes() @> '[["dead"]]' or _notes() @> '[["loss"]]' loop
     perform _trim_dead_letters(note->>1) from jsonb_array_elements(_notes()) note where note->>0 = 'dead';
     exit when not _apply_losses();

@@ -94,7 +94,7 @@ begin
   return null;
 end $$;
 
--- Writes the rows of a unit and announces them. Every new job comes through here.
+-- Writes the rows of a unit and announces them.
 create or replace function _insert(unit jsonb, payloads bytea, waits boolean, to_review boolean)
 returns void language plpgsql as $$
 declare
@@ -264,6 +264,40 @@ begin
   end loop;
   perform _count_added(queue_name, added);
   return jsonb_build_array(_now(), answers);
+end $$;
+
+-- `finish(add_jobs(...))` for one job that is ready at once and has no place but the end of its
+-- priority. That is the most frequent call, and takes half the time like this. Its answer is the time.
+create or replace function add_ready_job(
+  sent bigint, call_id text, queue_name text, job_id text, job_name text, payload bytea, level int, settings jsonb,
+  steps int
+) returns text language plpgsql as $$
+declare
+  now bigint := _now();
+  n bigint := nextval('positions');
+  heard boolean;
+begin
+  select exists (select from interest where type = 'pushed' and queue in (queue_name, '')) into heard
+  from queue where name = queue_name and current_setting('synchronous_commit') <> 'off';
+  if not found then
+    perform _need_queue(queue_name), _commit_durably();
+    heard := _is_heard(queue_name, 'pushed');
+  end if;
+  insert into receipt values (sent, call_id, to_jsonb(now));
+  insert into tally values (queue_name, now, 1, 0, 0);
+  insert into job (
+    id, name, data, queue, state, priority, rank, place, seq, arrival, entered_ms, created_ms, run_at_ms,
+    max_timeline, in_line, options, extras)
+  values (
+    job_id, job_name, payload, queue_name, _pending_state(level, false), level, _rank(level, '{}'), now, n, n, now, now, now,
+    steps, level = 0, settings, '{}');
+  if heard then
+    insert into new_event (type, queue, job, at_ms, details)
+    values ('pushed', queue_name, job_id, now, jsonb_build_object('state', _pending_state(level, false)));
+  end if;
+  -- a queue's name has nothing that JSON would escape
+  return concat('[', now, ',[["ready","', queue_name, '"]',
+    case when heard then ',["events",""]' end, current_setting('bunqueue.notes', true), ']]');
 end $$;
 
 create or replace function _refuse_flow(unit jsonb, error jsonb) returns void language sql strict as $$
