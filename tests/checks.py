@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from importlib import import_module
 from typing import Any
 
@@ -95,12 +96,33 @@ def next_wake(manager: Any) -> int | None:
 def pass_time(manager: Any, clock: VirtualClock, seconds: float) -> int:
     """Lets time pass with a stop wherever the background thread would wake; returns how many."""
     end, stops = clock.timeline_ms() + round(seconds * 1000), 0
+    # there, clean-up comes with the pulse of each second; these two stand for all of them
+    pulse = partial(_clean_up_database, manager) if manager._postgres else int
+    pulse()
     while (due := next_wake(manager)) is not None and due <= end:
         clock.advance(milliseconds=max(0, due - clock.timeline_ms()))
         manager.run_pending()
         stops += 1
     clock.advance(milliseconds=end - clock.timeline_ms())
+    pulse()
     return stops
+
+
+def _clean_up_database(manager: Any) -> None:
+    manager._postgres.duties._next_cleanup = 0
+    manager.run_pending()
+
+
+def waiters(manager: Any, kind: str, subject: str) -> int:
+    """How many callers wait: for a job of a queue (`ready`), for a queue to be `empty`, or for the
+    `outcome` of a job."""
+    if manager._postgres is not None:
+        return len(manager._postgres.signals._waiters.get((kind, subject), ()))
+    state = manager._state
+    if kind == "outcome":
+        return sum(len(shard.watched.get(subject, ())) for shard in state.shards.shards)
+    queue = state.queues.get(subject)
+    return 0 if queue is None else len(queue.waiters if kind == "ready" else queue.empty_waiters)
 
 
 def late_pass(manager: Any) -> None:

@@ -49,6 +49,11 @@ CLOSE_MS = 5_000
 """How long `close` goes on sending at most."""
 
 
+def wait_after(attempt: int) -> int | None:
+    """The milliseconds from that failed try to the next; `None` after the last."""
+    return FIRST_RETRY_MS << (attempt - 1) if attempt < TRIES else None
+
+
 class WebhookDelivery(NamedTuple):
     """One event for one webhook. `id` is the same in every try."""
 
@@ -182,8 +187,7 @@ class DeliveryQueue:
         except Exception as problem:  # whatever it is, the sender must go on
             self._throttle.error("a delivery of a webhook", problem)
             error = type(problem).__name__
-        if error is not None and attempt < TRIES and not self._closing:
-            wait_ms = FIRST_RETRY_MS << (attempt - 1)
+        if error is not None and (wait_ms := wait_after(attempt)) is not None and not self._closing:
             self._schedule(self._clock.timeline_ms() + wait_ms, attempt + 1, delivery)
         else:
             self._ended(delivery, error)

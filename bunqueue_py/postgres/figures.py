@@ -50,8 +50,14 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
     whole = metrics.summed(
         [QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()]
     )
+    here = metrics.manager_stats(engine.state)
+    hooks = db.table(
+        "select (select count(*) from $.webhook) webhooks, "
+        "(select count(*) from $.delivery where not is_claimed) webhook_deliveries"
+    )
     return replace(
-        metrics.manager_stats(engine.state),
+        here,
+        memory=here.memory | hooks[0],
         counts=whole.counts,
         totals=whole.totals,
         throughput=whole.throughput,

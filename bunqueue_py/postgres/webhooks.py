@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from ..background.loop import BackgroundTask, PassResult, TaskLoop
 from ..errors import ManagerClosedError, StorageError
 from ..model.webhooks import WEBHOOK_EVENTS, Webhook, WebhookSpec, checked_webhook
-from ..observe.webhooks import FIRST_RETRY_MS, SENDERS, SENDERS_PER_WEBHOOK, TRIES, Webhooks
+from ..observe.webhooks import CLOSE_MS, SENDERS, SENDERS_PER_WEBHOOK, Webhooks, wait_after
 from ..stores.subscriptions import MAX_FAILURES, Hook
 from ..stores.tasks import Alarm
 
@@ -122,7 +122,7 @@ class StoredWebhooks(Webhooks):
             error, tries = self._try(row), row["tries"]
         finally:
             del self._busy[sender]
-        wait_ms = None if error is None or tries >= TRIES else FIRST_RETRY_MS << (tries - 1)
+        wait_ms = None if error is None else wait_after(tries)
         if error is not None and wait_ms is None:
             _log.info("a delivery to webhook %s failed: %s", row["webhook"], error)
         disabled = self._db.repeatable(
@@ -152,5 +152,7 @@ class StoredWebhooks(Webhooks):
         self.is_sending = False
         for sender in self._senders:
             sender.stop(0)
-        ended = [sender.stop(timeout) for sender in self._senders]
+        now = self._state.now
+        until = now() + (CLOSE_MS if timeout is None else min(CLOSE_MS, timeout * 1000))
+        ended = [sender.stop(max(0, until - now()) / 1000) for sender in self._senders]
         return all(ended)

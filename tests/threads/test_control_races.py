@@ -21,7 +21,7 @@ from bunqueue_py import (
     QueueManager,
     Worker,
 )
-from tests.checks import check
+from tests.checks import check, waiters
 from tests.threads.waiting import TIMEOUT
 
 
@@ -154,7 +154,7 @@ def test_a_promoted_job_wakes_a_waiting_thread(queue: Queue, wake: str) -> None:
     jobs = [queue.add("job", delay=3600) for _ in threads]
     for n, thread in enumerate(threads, 1):
         thread.start()
-        while len(manager._state.queues["q"].waiters) < n:
+        while waiters(manager, "ready", "q") < n:
             threading.Event().wait(0)
     if wake == "promote_all":
         assert queue.promote_all() == 3

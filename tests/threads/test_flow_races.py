@@ -74,8 +74,8 @@ def race_of_adding(rounds: int) -> None:
             assert job.children_values() == {first.id: n}
             manager.ack(job)
         check(manager)
-        assert not manager._state.dependencies.dependents
-        assert not manager._state.proofs.pinned
+        assert not manager.backend.state.dependencies.dependents
+        assert not manager.backend.state.proofs.pinned
 
 
 def race_of_ending(flows: int) -> None:

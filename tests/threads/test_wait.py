@@ -35,7 +35,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check
+from tests.checks import check, waiters
 from tests.threads.waiting import TIMEOUT, until
 
 
@@ -79,7 +79,7 @@ def held(clock: HeldClock) -> Iterator[QueueManager]:
 
 
 def is_watched(manager: QueueManager, job: Job) -> bool:
-    return job.id in manager._local.watched(job.queue)
+    return waiters(manager, "outcome", job.id) > 0
 
 
 class Call:
@@ -117,13 +117,12 @@ def watched(manager: QueueManager, job: Job) -> None:
 
 
 def blocked(manager: QueueManager, queue: str = "q") -> None:
-    until(lambda: manager._local.others_wait(queue), "a thread waits for a job of the queue")
+    until(lambda: waiters(manager, "ready", queue), "a thread waits for a job of the queue")
 
 
 def line_up(manager: QueueManager, n: int) -> None:
     """Waits until n threads stand in the line of queue "q"; no public call tells how many."""
-    queues = manager._state.queues
-    until(lambda: "q" in queues and len(queues["q"].waiters) == n, f"{n} wait")
+    until(lambda: waiters(manager, "ready", "q") == n, f"{n} wait")
 
 
 def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
@@ -308,7 +307,7 @@ def test_a_wait_that_cannot_end_raises_at_once_on_a_virtual_clock() -> None:
         with pytest.raises(BunqueueError, match="advance"):
             manager.pull("q", timeout=5)
         assert not is_watched(manager, job)
-        assert not manager._local.others_wait("q")
+        assert not waiters(manager, "ready", "q")
         check(manager)
 
 
@@ -530,7 +529,7 @@ def test_a_pull_without_a_job_returns_none_after_its_timeout(manager: QueueManag
     assert manager.pull("q", timeout=0.02) is None
     assert manager.pull_batch("q", 5, timeout=0.02) == []
     assert 0.035 <= time.monotonic() - began < TIMEOUT
-    assert not manager._local.others_wait("q")
+    assert not waiters(manager, "ready", "q")
 
 
 def hold(manager: QueueManager, **options: Any) -> Job:

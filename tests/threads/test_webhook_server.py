@@ -338,7 +338,8 @@ def test_a_hanging_webhook_does_not_block_the_others(
             lambda: not manager.stats().memory["webhook_deliveries"],
             "the pending requests are dropped",
         )
-        until(lambda: not manager.webhooks._outbox._busy, "nothing is counted as under way")
+        senders = getattr(manager.webhooks, "_outbox", manager.webhooks)
+        until(lambda: not senders._busy, "nothing is counted as under way")
 
 
 def test_requests_beyond_the_bound_are_dropped_and_counted(

@@ -10,7 +10,7 @@ import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, Job, JobEvent, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check
+from tests.checks import check, waiters
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_a_waiting_pull_gets_the_next_job_when_it_becomes_ready(
         )
         held = pulled(manager)
         waiting = asyncio.create_task(manager.aio.pull(queue, timeout=20))
-        while not manager.stats().memory["waiters"]:
+        while not waiters(manager, "ready", queue):
             await asyncio.sleep(0)
         manager.ack(held)
         assert await waiting == second
@@ -86,7 +86,7 @@ def test_each_waiting_pull_gets_one_of_the_jobs_that_become_ready_together() -> 
         first = manager.push("first")
         jobs = [manager.push("q", depends_on=[first]) for _ in range(3)]
         waiting = [asyncio.create_task(manager.aio.pull("q", timeout=20)) for _ in jobs]
-        while manager.stats().memory["waiters"] < 3:
+        while waiters(manager, "ready", "q") < 3:
             await asyncio.sleep(0)
         manager.ack(pulled(manager, "first"))
         assert {job.id for job in await asyncio.gather(*waiting) if job} == {job.id for job in jobs}

@@ -26,7 +26,7 @@ from bunqueue_py import (
     WaitTimeoutError,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check, is_open
+from tests.checks import check, is_open, waiters
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 STATES = ("waiting", "prioritized", "delayed", "active", "completed", "failed")
@@ -967,7 +967,7 @@ def test_wait_until_empty_waits_for_jobs_in_every_live_state(
         queue.wait_until_empty(timeout=0)
     with pytest.raises(BunqueueError, match="advance"):
         queue.wait_until_empty()
-    assert manager._state.queues["mail"].empty_waiters == []
+    assert waiters(manager, "empty", "mail") == 0
 
 
 # -- closed --------------------------------------------------------------------------------------

@@ -23,7 +23,7 @@ from tests.checks import next_wake
 class FakeStatus:
     """The status of a worker, as the test sets it."""
 
-    is_paused = False
+    is_paused = paused = False
 
     name = "w"
     concurrency = 2
@@ -35,6 +35,9 @@ class FakeStatus:
         self.active = 0
         self.alive = True
         self.last_seen_ms = 0
+
+    def opens_ms(self, now: int) -> None:
+        return None
 
     def running(self) -> list[Any]:
         return []

@@ -57,6 +57,11 @@ def schemas(sql):
     made.drop()
 
 
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "jobs.db"
+
+
 @pytest.fixture(autouse=True)
 def on_postgres(address, schemas, monkeypatch, no_leaked_threads):
     init, close = QueueManager.__init__, QueueManager.close

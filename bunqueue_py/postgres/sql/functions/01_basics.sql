@@ -95,7 +95,7 @@ begin
   loop
     select * into q from queue where name = queue_name;
     exit when found;
-    insert into queue (name, used_ms) values (queue_name, _now()) on conflict do nothing;
+    insert into queue (name, unused_since_ms) values (queue_name, _now()) on conflict do nothing;
     if found then
       perform _emit(queue_name, 'queue_created');
     end if;

@@ -148,17 +148,23 @@ declare
   rival record;
   prior job;
   problem jsonb;
+  original jsonb;
 begin
   if unit ?| '{custom_id,terms,group_limit,outside}' then
     rival := _rivals(unit);
     prior := rival.prior;
     if rival.duplicate_of is not null then
+      original := _described(rival.duplicate_of);
+      if (_rivals(unit)).duplicate_of is distinct from rival.duplicate_of then
+        -- it has ended just now
+        return _admit(unit, payloads, joined);
+      end if;
       if rival.by_key and unit#>'{terms,2}' = '1' then
         update unique_key set until_ms = greatest(until_ms, _now() + coalesce((unit#>>'{terms,1}')::bigint, ttl_ms))
         where queue = queue_name and key = unit#>>'{terms,0}' and until_ms is not null;
       end if;
       perform _emit(queue_name, 'duplicated', rival.duplicate_of);
-      return _described(rival.duplicate_of);
+      return original;
     end if;
     problem := _refusal(unit, prior);
     if problem is not null then
@@ -236,7 +242,8 @@ begin
       if added > 0 then
         perform _count_added(queue_name, added);
       end if;
-      queue_name := (_need_queue(unit->>'queue')).name;
+      -- Python has created it for an application, whose snapshot may be too old to show that
+      queue_name := case when joined then unit->>'queue' else (_need_queue(unit->>'queue')).name end;
       added := 0;
     end if;
     if flow is not null then

@@ -133,6 +133,13 @@ declare
 begin
   taken := '{}';
   again := false;
+  if prefetch and most > 1 then
+    if q.group_concurrency is not null
+        or exists (select from lane where queue = q.name and coalesce(concurrency, max_starts) is not null) then
+      -- prefetched jobs would count as running
+      most := 1;
+    end if;
+  end if;
   while cardinality(taken) < most and not again loop
     if not grouped then
       locked := _next_plain(q.name, most - cardinality(taken), past);
@@ -140,10 +147,6 @@ begin
       exit when only_group = '' or not _has_group_work(q.name);
       perform _lock_lanes(q);
       has_lanes := true;
-      if prefetch and (q.group_concurrency is not null or exists (
-          select from lane where queue = q.name and coalesce(concurrency, max_starts) is not null)) then
-        most := 1;
-      end if;
       continue;
     else
       turns := array(
@@ -219,8 +222,7 @@ begin
     if q.limited then
       perform _lock_lanes(q);
       select * into own from lane where queue = queue_name and name = '';
-      -- prefetched jobs would count as running
-      most := least(most, _room(own), case when prefetch and _has_settings(own) then 1 end);
+      most := least(most, _room(own));
     end if;
     perform _promote_due(queue_name, greatest(most, 512 * least(most + 1, 16)));
     took := _take(q, most, only_group, tokens, lease, holder, prefetch, past);

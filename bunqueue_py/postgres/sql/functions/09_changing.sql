@@ -170,7 +170,7 @@ end $$;
 -- Has a pending job run `delay` from now. Returns whether that changes anything.
 create or replace function _reschedule(j job, delay bigint) returns boolean language plpgsql as $$
 begin
-  if j.run_at_ms = _now() + delay or (delay = 0 and j.run_at_ms <= _now()) then
+  if j.run_at_ms = _now() + delay or (delay = 0 and _seen_state(j.state, j.priority, j.run_at_ms) <> 'delayed') then
     return false;
   end if;
   perform _save(_make_pending(_add_step(j, case when delay = 0 then 'promoted' else 'delayed' end), _now() + delay));

@@ -38,7 +38,7 @@ begin
     select e.*, gen_random_uuid(), hook.id, 0, _now() from event e
     where id > base and exists (
       select from jsonb_array_elements(hook.interests) pair where pair->>0 = e.type and pair->>1 in (e.queue, ''))
-    order by id limit hook.room;
+    order by e.id limit hook.room;
     if found then
       perform _note('deliveries', ''::text);
     elsif hook.room = 0 then
@@ -54,7 +54,7 @@ begin
   return query
   select job::text, id::text, case when heard then result end,
     case when heard then json_build_array(type, queue, at_ms, number, details)::text end
-  from event, lateral (select wanted->type ?| array[queue, ''] heard) h where id > past order by id limit most;
+  from event, lateral (select wanted->type ?| array[queue, ''] heard) h where id > past order by event.id limit most;
 end $$;
 
 create or replace function add_webhook(hook_id text, new_spec json, wanted jsonb) returns void language sql as $$
@@ -89,7 +89,7 @@ declare
   d delivery;
 begin
   perform _commit_lazily();
-  update delivery set due_ms = _now() + lease, tries = tries + 1 where key = (
+  update delivery set due_ms = _now() + lease, tries = tries + 1, is_claimed = true where key = (
     select head.key from webhook w, lateral (
       select key, due_ms, id from delivery where webhook = w.id and due_ms <= _now()
       order by due_ms, id limit 1 for update skip locked) head
@@ -110,7 +110,7 @@ declare
 begin
   perform _commit_lazily();
   if wait is not null then
-    update delivery set due_ms = _now() + wait where key = delivery_key and tries = try;
+    update delivery set due_ms = _now() + wait, is_claimed = false where key = delivery_key and tries = try;
     return null;
   elsif error is not null then
     -- before the rows, as `enable_webhook` takes it

@@ -2,11 +2,15 @@
 -- there may be more.
 
 -- The newest completed job beyond those to keep, as [entered_ms, arrival]; null if there is none.
-create or replace function completed_bound(kept bigint) returns text language sql stable as $$
-  select array[entered_ms, arrival]::text from queue q, lateral (
-    select entered_ms, arrival from listed where queue = q.name and state = 'completed'
-    order by entered_ms desc, arrival desc limit kept + 1) newest
-  order by entered_ms desc, arrival desc offset kept limit 1
+create or replace function completed_bound(kept bigint, kept_bytes bigint default null)
+returns text language sql stable as $$
+  select array[entered_ms, arrival]::text from (
+    select entered_ms, arrival, count(*) over so_far jobs, sum(size) over so_far bytes
+    from queue q, lateral (
+      select entered_ms, arrival, octet_length(data) + coalesce(octet_length(result), 0) size
+      from listed where queue = q.name and state = 'completed' order by entered_ms desc, arrival desc limit kept + 1) newest
+    window so_far as (order by entered_ms desc, arrival desc rows unbounded preceding)
+  ) summed where jobs > kept or bytes > kept_bytes limit 1
 $$;
 
 create or replace function delete_completed(bound bigint[]) returns boolean language sql as $$
@@ -60,9 +64,11 @@ begin
     where completed + failed > 0 and kept_days > 0 group by 1, 2
     on conflict (queue, at_ms) do update set completed = m.completed + excluded.completed, failed = m.failed + excluded.failed)
   -- this also brings back a queue that was deleted while a job was being added to it
-  insert into queue as q (name, used_ms, added, completed, failed)
+  insert into queue as q (name, unused_since_ms, added, completed, failed)
   select queue, max(at_ms), sum(added), sum(completed), sum(failed) from old group by 1 order by 1
-  on conflict (name) do update set used_ms = greatest(q.used_ms, excluded.used_ms), added = q.added + excluded.added,
+  on conflict (name) do update set
+    unused_since_ms = case when q.unused_since_ms is not null then greatest(q.unused_since_ms, excluded.unused_since_ms) end,
+    added = q.added + excluded.added,
     completed = q.completed + excluded.completed, failed = q.failed + excluded.failed;
 end $$;
 
@@ -77,14 +83,13 @@ begin
     and not exists (select from lane where queue = q.name)
     and not exists (select from schedule where queue = q.name)
     and not exists (select from worker where queue = q.name)
-    and not exists (select from unique_key where queue = q.name)
-    and not exists (select from tally where queue = q.name);
+    and not exists (select from unique_key where queue = q.name);
 end $$;
 
 -- The queues for which `tidy_queue` has something to do.
 create or replace function untidy_queues(empty_after bigint) returns text[] language sql as $$
   select array(
-    select name from queue q where used_ms <= _now() - empty_after
+    select name from queue q where unused_since_ms <= _now() - empty_after or _is_unused(q) = (unused_since_ms is null)
       or exists (select from lane where queue = q.name) or exists (select from lane_change where queue = q.name))
 $$;
 
@@ -105,11 +110,11 @@ begin
     and not exists (select from job where queue = queue_name and grp = lane.name and state <= 'prioritized');
   update queue set limited = false
   where name = queue_name and limited and not exists (select from lane where queue = queue_name and name = '');
-  if q.used_ms <= _now() - empty_after then
-    if _is_unused(q) then
-      delete from queue where name = queue_name;
-    else
-      update queue set used_ms = _now() where name = queue_name;
-    end if;
+  if not _is_unused(q) then
+    update queue set unused_since_ms = null where name = queue_name and unused_since_ms is not null;
+  elsif q.unused_since_ms is null then
+    update queue set unused_since_ms = _now() where name = queue_name;
+  elsif q.unused_since_ms <= _now() - empty_after and not exists (select from tally where queue = queue_name) then
+    delete from queue where name = queue_name;
   end if;
 end $$;

@@ -20,7 +20,8 @@ create table queue (
   -- `StallSettings` and `DlqSettings` by field; null for the defaults
   stalls jsonb,
   dlq jsonb,
-  used_ms bigint not null,
+  -- as far as clean-up has seen; null while it is in use
+  unused_since_ms bigint,
   event_number bigint not null default 0,
   -- without what is still in `tally`
   added bigint not null default 0,
@@ -308,7 +309,9 @@ create table delivery (
   key uuid primary key default gen_random_uuid(),
   webhook label not null,
   tries int not null default 0,
-  due_ms bigint not null
+  -- the next try, or the end of the lease of this one
+  due_ms bigint not null,
+  is_claimed boolean not null default false
 );
 create index delivery_due on delivery (webhook, due_ms, id);
 

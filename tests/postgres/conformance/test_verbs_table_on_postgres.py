@@ -1,0 +1,5 @@
+"""On PostgreSQL: see conftest.py."""
+
+from tests.unit_suite import load
+
+globals().update(load("test_verbs_table"))
