@@ -5,6 +5,7 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -52,6 +53,15 @@ def pytest_configure(config: pytest.Config) -> None:
     """Picks Hypothesis' profile, before a test module has made its settings."""
     if config.option.markexpr == "slow" and SLOW == "long":
         settings.load_profile(config.getoption("--hypothesis-profile") or "search")
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    skipped = terminalreporter.stats.get("skipped", ())
+    if left_out := [report for report in skipped if "no PostgreSQL" in str(report.longrepr)]:
+        terminalreporter.write_line(
+            f"Left out: {len(left_out)} tests in tests/postgres, which need `postgres` on the path "
+            "or an address in BUNQUEUE_TEST_POSTGRES"
+        )
 
 
 def pytest_unconfigure() -> None:

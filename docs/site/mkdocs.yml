@@ -72,6 +72,7 @@ nav:
       - production.md
       - where_to_start_workers.md
       - several_processes.md
+      - postgres.md
       - durability.md
       - reliability.md
       - stalls.md
@@ -115,6 +116,7 @@ nav:
       - internals/state_machine.md
       - internals/locking.md
       - internals/storage.md
+      - internals/postgres.md
       - internals/verbs.md
       - internals/recipes.md
       - Decisions:

@@ -141,7 +141,7 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
         opened(tmp_path / "no-such-folder" / "jobs.db")
 
 
-ADDRESS = "postgresql://ann:secret@db/x"
+ADDRESS = "mysql://ann:secret@db/x"
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,22 @@
+"""The code of docs/postgres.md runs."""
+
+import psycopg
+import pytest
+
+from tests.acceptance.test_docs import ROOT, run_page
+
+
+@pytest.mark.slow
+def test_the_code_of_the_page_runs(address, sql, schema, tmp_path):
+    pytest.importorskip("sqlalchemy")
+    own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
+    page = (ROOT / "docs/postgres.md").read_text(encoding="utf-8")
+    page = page.replace("no-run: needs a server", "").replace("db/app", own.partition("://")[2])
+    sql(f"create database {schema} template template0")
+    try:
+        with psycopg.connect(own, autocommit=True) as connection:
+            connection.execute("create table orders (id int)")
+            run_page("docs/postgres.md", page, tmp_path)
+            assert connection.execute("select from orders, bunqueue.job").rowcount == 2
+    finally:
+        sql(f"drop database {schema} with (force)")
