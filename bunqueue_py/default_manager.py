@@ -14,7 +14,7 @@ from .manager import QueueManager, checked_storage
 from .postgres.storage import PostgresStorage
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput
-from .sync import in_child_of_worker
+from .sync import child_is_ready, in_child_of_worker
 from .types import Duration
 
 DATA_PATH = "BUNQUEUE_DATA_PATH"
@@ -29,13 +29,14 @@ def get_default_manager() -> QueueManager:
     """Returns the default manager of this process, and opens it on first use.
 
     Its settings are those given to `configure()`. Without that call, it keeps its jobs in the file
-    that the environment variable `BUNQUEUE_DATA_PATH` names, or if that is unset or empty, in
-    memory. `BUNQUEUE_SHARE` is its `share`: `1`, or `join`. Raises the same errors as
+    or database that the environment variable `BUNQUEUE_DATA_PATH` names, or if that is unset or
+    empty, in memory. `BUNQUEUE_SHARE` is its `share`: `1`, or `join`. Raises the same errors as
     `QueueManager`.
     """
     global _manager
     with _lock:
-        if _manager is None:
+        # in a worker's process, the one that an import has opened refuses all calls
+        if _manager is None or (child_is_ready.is_set() and _manager.backend.is_inert):
             if _settings is not None:
                 storage, share, config = _settings
                 _manager = QueueManager(storage, config=config, share=share)

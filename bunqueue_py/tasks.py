@@ -29,6 +29,7 @@ from .model.import_path import import_path, is_out_of_reach
 from .model.options import JobOptions, JobSpec, check_known, checked_name, checked_queue_name
 from .model.schedule import option_parts
 from .model.timing import checked_timing
+from .postgres.storage import PostgresStorage
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput
 from .types import Duration
@@ -175,9 +176,9 @@ class TaskDecorator(Protocol):
 class Tasks:
     """The tasks of an application.
 
-    `where`: a `QueueManager`; or a path or storage, which is opened at the first use, with `config`
-    and `share`; or `None` for the default manager. `queue` and the job options are defaults for all
-    tasks.
+    `where`: a `QueueManager`; or a path, address or storage, which is opened at the first use, with
+    `config` and `share`; or `None` for the default manager. `queue` and the job options are
+    defaults for all tasks.
 
     >>> with QueueManager() as manager:
     ...     tasks = Tasks(manager, attempts=5)
@@ -191,7 +192,7 @@ class Tasks:
 
     def __init__(
         self,
-        where: QueueManager | MemoryStorage | Storage | PathInput | None = None,
+        where: QueueManager | MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
         *,
         queue: str = "default",
         config: ManagerConfig | None = None,
@@ -232,8 +233,8 @@ class Tasks:
             self._given_manager = before
 
     def close(self, timeout: Duration | None = None) -> bool:
-        """Closes the file, if this object was given one; see `QueueManager.close`. The end of the
-        program does it, too."""
+        """Closes the manager, if this object has opened it; see `QueueManager.close`. The end of
+        the program does it, too."""
         return self._lazy_manager is None or self._lazy_manager.close(timeout)
 
     @overload

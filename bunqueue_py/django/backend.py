@@ -36,7 +36,7 @@ _JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
 # A job that a killed process had fetched ahead would lose its only attempt.
 _WORKER_DEFAULTS = {"prefetch": 1}
 
-#: by file. Django makes a `Backend` for each thread and each asynchronous request
+#: by `path`. Django makes a `Backend` for each thread and each asynchronous request
 _managers: dict[object, LazyManager] = {}
 
 
@@ -63,8 +63,8 @@ class Backend(BaseTaskBackend):
             return manager
         if path is None or manager is not None:
             raise ImproperlyConfigured(
-                'bunqueue_py needs in OPTIONS either a "path", such as BASE_DIR / "jobs.db", '
-                'or a QueueManager as "manager"'
+                'bunqueue_py needs in OPTIONS either a "path", such as BASE_DIR / "jobs.db" or '
+                '"postgresql://db/shop", or a QueueManager as "manager"'
             )
         key = os.fspath(path) if isinstance(path, os.PathLike) else path
         return _managers.get(key) or _managers.setdefault(

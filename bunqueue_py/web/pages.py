@@ -124,6 +124,7 @@ def queues_page(visit: Visit) -> Values:
         "slots": sum(queue.concurrency or 0 for queue in queues),
         "completed": _sum_minutes(queue.completed_by_minute for queue in queues),
         "failed": _sum_minutes(queue.failed_by_minute for queue in queues),
+        "in_postgres": health and visit.manager.backend.is_remote,
         "storage": health and health.storage,
         "problems": () if health is None else health.problems[:3],
         "failing": sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))[:3],
