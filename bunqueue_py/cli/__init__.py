@@ -17,6 +17,8 @@ from . import commands, services
 from .output import NO, UNAVAILABLE, WRONG_USE, say
 
 INTERRUPTED = 130
+# not the example "user:password@" of our own messages
+_PASSWORD = re.compile(r"(://[^\s:/@]*:)(?!password@)\S+(?=@)|(password=)[^\s&]+")
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 
@@ -36,7 +38,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         return INTERRUPTED
     except BunqueueError as error:
-        say(f"bunqueue-py: {error}")
+        say(f"bunqueue-py: {_without_password(str(error))}")
         if isinstance(error, (ValidationError, SerializationError)):
             return WRONG_USE
         return UNAVAILABLE if isinstance(error, StorageError) else NO
@@ -56,7 +58,12 @@ def _parse(arguments: list[str]) -> Namespace:
 
 class _Parser(ArgumentParser):
     def error(self, message: str) -> NoReturn:
-        super().error(visible(message))
+        super().error(visible(_without_password(message)))
+
+
+def _without_password(message: str) -> str:
+    """An address that is given in the wrong place is quoted like any other bad argument."""
+    return _PASSWORD.sub(r"\1\2***", message)
 
 
 def _seconds(text: str) -> float:
@@ -75,14 +82,18 @@ def _number(text: str) -> int:
 def _parser() -> ArgumentParser:
     # without defaults, so that these may stand before or after the command
     common = _Parser(add_help=False, argument_default=SUPPRESS)
-    common.add_argument("--at", metavar="FILE", help=f"the queues' file; by default ${DATA_PATH}")
+    common.add_argument(
+        "--at",
+        metavar="PLACE",
+        help=f"a file, or postgresql://...[?schema=NAME]; by default ${DATA_PATH}",
+    )
     common.add_argument("--json", action="store_true", help="print JSON")
     common.add_argument(
         "--serializer", metavar="MODULE:NAME", help="the application's serializer, if it has one"
     )
     parser = _Parser(
         prog="bunqueue-py",
-        description="Look at the queues in a file, and steer them.",
+        description="Look at the queues in a file or in PostgreSQL, and steer them.",
         epilog="Exit codes: 0 done, 1 the answer is no, 2 wrong use, 3 the queue cannot be had.",
         parents=[common],
     )
@@ -155,6 +166,13 @@ def _parser() -> ArgumentParser:
     option("queues", nargs="+", metavar="QUEUE")
     option = command("resume", commands.resume_queues, "end a pause")
     option("queues", nargs="+", metavar="QUEUE")
+
+    option = command(
+        "move", commands.move_queues, "copy a file's queues into PostgreSQL", has_file=False
+    )
+    option("file", metavar="FILE", help="no process may have it open; it stays as it is")
+    option("address", metavar="ADDRESS", help="postgresql://...[?schema=NAME]")
+    option("--json", action="store_true", default=SUPPRESS, help="print JSON")
 
     option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
     option("target", metavar="MODULE:NAME", help="a Tasks object, its workers(...), or a Worker")

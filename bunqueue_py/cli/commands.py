@@ -27,6 +27,7 @@ from ..errors import (
 from ..model.failure import one_line
 from ..model.figures import QueueOverview
 from ..model.search import SearchTerms
+from ..postgres.storage import is_postgres_address
 from .output import (
     DONE,
     NO,
@@ -38,7 +39,7 @@ from .output import (
     print_table,
     say,
 )
-from .place import Place
+from .place import Place, database_at, find_place
 
 WATCH_SECONDS = 2
 MAX_FOUND = 1_000_000
@@ -54,7 +55,7 @@ STATES = {
 
 
 def show_status(given: Namespace) -> int:
-    place = Place(given)
+    place = find_place(given)
     if not given.watch:
         queues = _read_queues(given, place)
         _print_queues(given, place, queues)
@@ -136,14 +137,14 @@ def _require_queues(names: Sequence[str], known: Sequence[str]) -> None:
     for name in names:
         if name not in known:
             some = ", ".join([*known[:10], *["..."] * (len(known) > 10)]) or "none"
-            raise BunqueueError(f"there is no queue {name!r}; the file has {some}")
+            raise BunqueueError(f"there is no queue {name!r}; the queues are: {some}")
 
 
 # -- jobs and job ----------------------------------------------------------------------------------
 
 
 def show_jobs(given: Namespace) -> int:
-    with Place(given).reading() as manager:
+    with find_place(given).reading() as manager:
         now = manager.now
         found = manager.find_jobs(
             given.queue,
@@ -178,7 +179,7 @@ def show_jobs(given: Namespace) -> int:
 
 
 def show_job(given: Namespace) -> int:
-    with Place(given).reading() as manager:
+    with find_place(given).reading() as manager:
         job, now = _look_up(manager, given.job), manager.now
         log, values = job.logs().entries, {}
         for title, attribute in (("data", "data"), ("result", "return_value")):
@@ -260,7 +261,7 @@ def _look_up(manager: ManagerCalls, text: str) -> Job:
 def add_job(given: Namespace) -> int:
     if given.timeout is not None and not given.wait:
         raise ValidationError("--timeout needs --wait")
-    place = Place(given)
+    place = find_place(given)
     data = _parse_json(_read_stdin() if given.data == "-" else given.data)
     names = ("delay", "priority", "attempts", "custom_id")
     options = {name: getattr(given, name) for name in names if getattr(given, name) is not None}
@@ -317,7 +318,7 @@ def retry_jobs(given: Namespace) -> int:
         return _change_each(given, [newest_id], Job.retry, "retried")
     if not (given.yes or confirm("Retry them?")):
         return NO
-    with Place(given).changing() as manager:
+    with find_place(given).changing() as manager:
         done = manager.dlq_retry_all(given.all, spread=given.spread or 0, **filters)
     return _report(given, "retried", done)
 
@@ -332,14 +333,14 @@ def remove_jobs(given: Namespace) -> int:
     filters, _ = _select_dead_letters(given)
     if not (given.yes or confirm("Remove them for good?")):
         return NO
-    with Place(given).changing() as manager:
+    with find_place(given).changing() as manager:
         done = manager.dlq_purge(given.all, **filters)
     return _report(given, "removed", done)
 
 
 def _remove_found(given: Namespace) -> int:
     states = STATES[given.state]
-    with Place(given).reading() as manager:
+    with find_place(given).reading() as manager:
         _require_queues([given.all], manager.queues())
         found = manager.find_jobs(
             given.all, states, limit=MAX_FOUND, look_at=MAX_FOUND, **_search_terms(given)
@@ -377,7 +378,7 @@ def _select_dead_letters(given: Namespace) -> tuple[dict[str, Any], str]:
     """Says which dead letters the options select. Returns filters that find those and no later
     ones, and the id of the newest."""
     filters: dict[str, Any] = {**_search_terms(given)}
-    with Place(given).reading() as manager:
+    with find_place(given).reading() as manager:
         _require_queues([given.all], manager.queues())
         age = to_ms(given.older_than or 0, "--older-than")
         until = manager.now - timedelta(milliseconds=age) if age else None
@@ -395,7 +396,7 @@ def _change_each(
     given: Namespace, names: Sequence[str], change: Callable[[Job], bool], verb: str
 ) -> int:
     done, code = 0, DONE
-    with Place(given).changing() as manager:
+    with find_place(given).changing() as manager:
         for name in names:
             try:
                 done += change(_look_up(manager, name))
@@ -425,7 +426,7 @@ def resume_queues(given: Namespace) -> int:
 
 
 def _change_queues(given: Namespace, change: Callable[[ManagerCalls, str], None], verb: str) -> int:
-    with Place(given).changing() as manager:
+    with find_place(given).changing() as manager:
         _require_queues(given.queues, manager.queues())
         for name in given.queues:
             change(manager, name)
@@ -433,4 +434,27 @@ def _change_queues(given: Namespace, change: Callable[[ManagerCalls, str], None]
         print_json({verb: given.queues})
     else:
         say(f"{verb} {', '.join(given.queues)}")
+    return DONE
+
+
+# -- move ------------------------------------------------------------------------------------------
+
+
+def move_queues(given: Namespace) -> int:
+    if given.at or given.serializer:
+        raise ValidationError("move takes no --at, and no --serializer: it decodes no data")
+    if is_postgres_address(given.file) or not is_postgres_address(given.address):
+        raise ValidationError("move goes from a file to a database: move jobs.db postgresql://...")
+    storage = database_at(given.address)
+    from ..postgres.moving import move
+
+    moved = move(given.file, storage)
+    if given.json:
+        print_json(moved._asdict())
+    else:
+        say(
+            f"moved {counted(moved.jobs, 'job')}, {counted(moved.schedules, 'schedule')} and "
+            f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
+        )
+    say("the file is as it was: run no workers on it any more, or its jobs run twice")
     return DONE

@@ -1,10 +1,11 @@
-"""`Place`: the file that a command is about, and the ways to reach its queues."""
+"""`Place`: the file or database that a command is about, and the ways to reach its queues."""
 
 from __future__ import annotations
 
 import os
 import sys
 from argparse import Namespace
+from importlib import import_module
 from typing import Any, NoReturn
 
 from ..config import ManagerConfig
@@ -13,6 +14,7 @@ from ..errors import SerializationError, StorageError, ValidationError
 from ..join.channel import HAS_SOCKETS
 from ..manager import QueueManager
 from ..model.import_path import import_object
+from ..postgres.storage import PostgresStorage, is_postgres_address
 from ..readonly import ReadonlyManager
 from ..serializers import JsonSerializer, Serializer
 from ..storage.sqlite.connection import read_header
@@ -24,7 +26,7 @@ from ..storage.sqlite.storage import SqliteStorage
 from .output import say
 
 ANSWER_TIMEOUT = 10
-"""Seconds after which a command gives up on an owner that stands still."""
+"""Seconds after which a command gives up on an owner or a server that stands still."""
 
 
 def import_from_here(path: str) -> Any:
@@ -44,7 +46,7 @@ def import_from_here(path: str) -> Any:
 
 
 class _MissingSerializer:
-    """Has the name of the file's serializer, so that all but data and results can be used. The
+    """Has the name of the stored serializer, so that all but data and results can be used. The
     command does not unpickle anything unless it is asked to."""
 
     def __init__(self, name: str) -> None:
@@ -52,20 +54,84 @@ class _MissingSerializer:
 
     def dumps(self, value: object) -> NoReturn:
         raise SerializationError(
-            f"the file uses the serializer {self.name!r}: name it with --serializer MODULE:NAME"
+            f"the queues use the serializer {self.name!r}: name it with --serializer MODULE:NAME"
         )
 
     def loads(self, data: bytes) -> NoReturn:
         self.dumps(data)
 
 
-class Place:
-    """An existing file of queues. Raises `StorageError` for any other, and creates none."""
+def _config_for(given: Namespace, stored_serializer: object) -> ManagerConfig:
+    serializer: Serializer = JsonSerializer()
+    if given.serializer is not None:
+        serializer = import_from_here(given.serializer)
+    elif stored_serializer not in (None, serializer.name):
+        serializer = _MissingSerializer(str(stored_serializer))
+    # The application's settings are not stored. With the defaults, a command that opens a file
+    # would delete what the application keeps.
+    return ManagerConfig(
+        serializer=serializer,
+        keep_completed=None,
+        keep_logs_jobs=1_000_000,
+        completed_metrics_days=366,
+        max_timeline=1_000,
+    )
 
-    def __init__(self, given: Namespace) -> None:
-        path = os.environ.get(DATA_PATH) if given.at is None else given.at
-        if not path:
-            raise ValidationError(f"name the queues' file with --at FILE, or set {DATA_PATH}")
+
+def find_place(given: Namespace) -> Place:
+    """Raises `StorageError` unless there are queues at that place, and creates none."""
+    where = os.environ.get(DATA_PATH) if given.at is None else given.at
+    if not where:
+        raise ValidationError(
+            f"name the queues with --at postgresql://... or --at FILE, or set {DATA_PATH}"
+        )
+    return DatabasePlace(where, given) if is_postgres_address(where) else FilePlace(where, given)
+
+
+def database_at(address: str) -> PostgresStorage:
+    """Without duties: they go by the application's settings, which a command does not know."""
+    try:
+        import_module("..postgres.connection", __package__)
+    except ImportError as error:
+        raise ValidationError(str(error)) from None
+    return PostgresStorage(address, timeout=ANSWER_TIMEOUT, duties=False)
+
+
+class DatabasePlace:
+    """An existing schema of queues."""
+
+    not_joined = None
+
+    def __init__(self, address: str, given: Namespace) -> None:
+        self._storage = database_at(address)
+        self._config = _config_for(given, self._require_schema())
+
+    def _require_schema(self) -> str:
+        """Returns the name of its serializer."""
+        from ..postgres.connection import Address
+        from ..postgres.schema import stored_serializer
+
+        name = stored_serializer(self._storage)
+        if name is None:
+            raise StorageError(
+                f"{Address(self._storage._address)} has no queues in schema "
+                f"{self._storage.schema!r}: start the application once, or name its schema with "
+                "?schema=... in the address"
+            )
+        return name
+
+    def changing(self) -> QueueManager:
+        # `web` and `--watch` may outlast the schema, and a manager would create it again
+        self._require_schema()
+        return QueueManager(self._storage, config=self._config)
+
+    reading = changing
+
+
+class FilePlace:
+    """An existing file of queues."""
+
+    def __init__(self, path: str, given: Namespace) -> None:
         self.path = os.path.realpath(absolute(path, "--at"))
         name, self._version = Reader(self.path).read(
             lambda connection: (
@@ -73,20 +139,7 @@ class Place:
                 read_header(connection).version,
             )
         )
-        serializer: Serializer = JsonSerializer()
-        if given.serializer is not None:
-            serializer = import_from_here(given.serializer)
-        elif name not in (None, serializer.name):
-            serializer = _MissingSerializer(str(name))
-        # The application's settings are not in the file. With the defaults, a command that opens it
-        # would delete what the application keeps.
-        self._config = ManagerConfig(
-            serializer=serializer,
-            keep_completed=None,
-            keep_logs_jobs=1_000_000,
-            completed_metrics_days=366,
-            max_timeline=1_000,
-        )
+        self._config = _config_for(given, name)
         #: why `reading` could not join an owner the last time
         self.not_joined: str | None = None
 
@@ -116,3 +169,6 @@ class Place:
         if self._version < VERSION:
             say(f"the file was migrated; older releases need {self.path}.v{self._version}.bak")
         return manager
+
+
+Place = FilePlace | DatabasePlace

@@ -11,7 +11,7 @@ from ..durations import shown
 from ..errors import ValidationError
 from ..tasks import Tasks, TaskWorkers
 from .output import DONE, print_json, print_lines, say
-from .place import Place, import_from_here
+from .place import find_place, import_from_here
 
 
 def run_workers(given: Namespace) -> int:
@@ -33,7 +33,7 @@ def run_workers(given: Namespace) -> int:
 
 
 def serve_dashboard(given: Namespace) -> int:
-    place = Place(given)
+    place = find_place(given)
     try:
         from ..web.server import LocalServer
 
