@@ -59,6 +59,7 @@ from .ops.dead_letters import LetterStats
 from .ops.dependents import EDGES_KIND, links_of
 from .ops.effects import LOG_KIND, read_log_line
 from .ops.tally import MINUTES_KIND, read_hour
+from .postgres.storage import PostgresStorage, is_postgres_address
 from .serializers import JsonSerializer, Serializer
 from .shard.dirty import minutes_name
 from .shard.finished import dead_letter_info
@@ -113,6 +114,11 @@ def open_readonly(
     if serializer is not None:
         ManagerConfig(serializer=serializer)  # checks the serializer
     check_clock(clock)
+    if isinstance(path, PostgresStorage) or is_postgres_address(path):
+        raise ValidationError(
+            "open_readonly() takes a file, not an address (postgresql://...): "
+            "use QueueManager(PostgresStorage(address, duties=False))"
+        )
     reader = Reader(os.path.realpath(absolute(path, "path")))
     written = reader.read(lambda connection: read_meta(connection, "serializer"))
     if serializer is None:

@@ -133,7 +133,7 @@ class _Schema:
         if not isinstance(found.get("version"), int):
             raise StorageError(
                 f"{self._place} belongs to something else, and was not touched: name another with "
-                "PostgresStorage(address, schema=...)"
+                "?schema=... in the address"
             )
         if found["version"] > VERSION:
             raise newer_schema_error(self._place, found["version"])

@@ -20,7 +20,8 @@ class PostgresStorage:
     """Keeps the jobs in a PostgreSQL database, for any number of processes and machines.
     `QueueManager("postgresql://...")` is short for this with its defaults.
 
-    `address`: a URL, as `psql` takes it. `schema`: has all tables, and is created if it is missing.
+    `address`: a URL, as `psql` takes it. `schema`: has all tables, and is created if it is missing;
+    by default what the address has as `?schema=`, or "bunqueue".
     `connections` (1 to 1,000): how many calls this process can make at once. `timeout` (up to
     300 s): how long a call is tried before it raises `StorageError`. `listen_address`: behind a
     pooler, a way to the same database on which LISTEN works. `duties=False`: leaves deadlines,
@@ -34,15 +35,21 @@ class PostgresStorage:
         self,
         address: str,
         *,
-        schema: str = "bunqueue",
+        schema: str | None = None,
         connections: int = 8,
         timeout: Duration = 30,
         listen_address: str | None = None,
         duties: bool = True,
     ) -> None:
-        self._address = _checked_address(address, "address")
+        self._address, named = _split_schema(_checked_address(address, "address"))
+        if schema is None:
+            schema = named[0] if named else "bunqueue"
+        if any(name != schema for name in named):
+            raise ValidationError("name one schema: in the address, or as schema=")
         self._listen_address = (
-            None if listen_address is None else _checked_address(listen_address, "listen_address")
+            None
+            if listen_address is None
+            else _split_schema(_checked_address(listen_address, "listen_address"))[0]
         )
         if not isinstance(schema, str) or not re.fullmatch("(?!pg_)[a-z_][a-z0-9_]{0,62}", schema):
             raise ValidationError(
@@ -63,6 +70,15 @@ class PostgresStorage:
 def is_postgres_address(value: object) -> bool:
     """Whether the value is a text that begins like the URL of a PostgreSQL database."""
     return isinstance(value, str) and _SCHEME.match(value) is not None
+
+
+def _split_schema(address: str) -> tuple[str, list[str]]:
+    """Takes `schema=` out of the options, since libpq does not know it."""
+    base, _, query = address.rpartition("?")
+    options = query.split("&")
+    named = [each.removeprefix("schema=") for each in options if each.startswith("schema=")]
+    rest = "&".join(each for each in options if not each.startswith("schema="))
+    return (f"{base}?{rest}" if named else address), named
 
 
 def _checked_address(value: str, option: str) -> str:

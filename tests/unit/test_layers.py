@@ -66,7 +66,7 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     # the one whose jobs are in a database
     "postgres": BELOW_FRONT | {"client-front", "engine_base", "outbox"},
     # the one that reads the file of another process
-    "readonly": BELOW_FRONT | {"client-front"},
+    "readonly": BELOW_FRONT | {"client-front", "postgres"},
     # owners of a file serve other processes, which reach them through an engine of their own
     "join": BELOW_FRONT | {"client-front", "local_engine"},
     "manager": BELOW_FRONT

@@ -312,6 +312,9 @@ create table delivery (
 );
 create index delivery_due on delivery (webhook, due_ms, id);
 
+-- The queues that came from a file. Outlasts their jobs, or a second move would run them again.
+create table moved_queue (name label primary key);
+
 -- A job on its way to Python. `tag` is its token after a claim, and its cursor in a listing.
 create type sent_job as (id text, tag text, data bytea, fields text);
 
