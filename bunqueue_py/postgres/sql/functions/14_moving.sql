@@ -58,7 +58,7 @@ declare
   q queue;
 begin
   for q in select * from json_populate_recordset(null::queue, given) loop
-    insert into queue (name, used_ms) values (q.name, _now()) on conflict do nothing;
+    insert into queue (name) values (q.name) on conflict do nothing;
     if not found then
       -- a worker that is there already must not see the jobs without their pause and limits
       perform _lock_settings(q.name);
