@@ -18,14 +18,14 @@ from ..durations import moment_to_ms, ms_to_moment, shown
 from ..errors import BunqueueError, ValidationError
 from ..manager import QueueManager
 from ..model.events import JobEvent, event_of
-from ..model.job import ACTIVE
 from ..model.options import JobOptions, checked_bool, checked_int, checked_name, checked_queue_name
+from ..postgres.storage import PostgresStorage
 from ..storage.base import MemoryStorage, Storage
 from ..storage.sqlite.paths import PathInput
 from ..types import FailureReason, JobState
 from . import hints
 from .clock import START, SeededIds, VirtualClock
-from .history import AddedJobs, CrashReport, RunReport, Timeline, matches
+from .history import AddedJobs, CrashReport, EventHistory, RunReport, Timeline, matches
 from .simulation import Simulation
 from .stepping import HANG, SteppedClock
 
@@ -57,6 +57,9 @@ class Harness:
     `seed`: of ids and jitter. `immediate=True` runs each job as it is added; one that a handler
     adds runs after that handler. For one thread; a context manager.
 
+    With a `postgresql://` address it makes a schema of its own, and drops it when it closes. The
+    schema of a `PostgresStorage` is kept.
+
     Raises `ValidationError`, and `StorageError` if the storage cannot be opened.
 
     >>> with Harness() as h:
@@ -69,7 +72,7 @@ class Harness:
 
     def __init__(
         self,
-        storage: MemoryStorage | Storage | PathInput | None = None,
+        storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
         start: datetime = START,
         seed: int = 0,
         immediate: bool = False,
@@ -115,8 +118,8 @@ class Harness:
         return self._clock.now
 
     def join(self) -> QueueManager:
-        """The manager of another process that shares the file of this one, as with `share=True`.
-        Its workers are stepped, too.
+        """The manager of another process that shares the file of this one, as with `share=True`, or
+        its database. Its workers are stepped, too.
 
         >>> with Harness() as h:
         ...     web = h.join()
@@ -126,10 +129,8 @@ class Harness:
         ...     job.result()
         6
         """
-        from .joined import JoinedManager
-
         self._check_open()
-        return JoinedManager(self._simulation)
+        return self._simulation.engine.join()
 
     def queue(self, name: str) -> Queue:
         """The queue of that name."""
@@ -189,7 +190,13 @@ class Harness:
 
     def set_wall_clock(self, moment: datetime) -> None:
         """Sets the wall clock alone, forward or back. It moves jobs with `run_at` and schedulers
-        with `cron`, and nothing else. They run in the next call that runs jobs."""
+        with `cron`, and nothing else. They run in the next call that runs jobs. Raises
+        `ValidationError` on PostgreSQL."""
+        if self.manager.backend.is_remote:
+            raise ValidationError(
+                "PostgreSQL has one clock for everything, so the wall clock cannot be set alone: "
+                "use advance(), or Harness(start=...)"
+            )
         self._clock.set_wall_clock(moment)
 
     # -- trouble -----------------------------------------------------------------------------
@@ -242,7 +249,8 @@ class Harness:
 
         Queues and jobs made before go on, and so do the workers of `worker()`, with their handlers
         and listeners; subscriptions of `manager.events` do not. On memory storage everything is
-        lost: the report says so, and so do later assertions. Not from within a handler.
+        lost: the report says so, and so do later assertions. On PostgreSQL active jobs stay so
+        until their locks expire. Not from within a handler.
         """
         simulation = self._simulation
         self._check_open()
@@ -251,31 +259,30 @@ class Harness:
                 "a handler cannot play the death of its own process and go on: let it return "
                 "hang(), and call crash_and_restart() in the test, after run_until_idle()"
             )
-        kept = simulation.manager.storage
+        kept = simulation.engine.state.storage
         if kept is not None and not hasattr(kept, "_abandon"):
             raise BunqueueError(f"{shown(kept)} cannot be played dead: use a path")
-        before = [i for i, r in simulation.state.index.items() if r.state <= ACTIVE]
+        before = simulation.engine.job_ids()
         simulation.crash()
-        index = simulation.state.index
-        return CrashReport(list(index), [i for i in before if i not in index], kept is None)
+        after = simulation.engine.job_ids()
+        lost = [job_id for job_id, live in before.items() if live and job_id not in after]
+        return CrashReport(list(after), lost, simulation.manager.storage is None)
 
     # -- checking ----------------------------------------------------------------------------
 
     @property
     def events(self) -> list[JobEvent]:
         """Every event so far, in order, also from before a crash."""
-        loads = self._simulation.state.loads
-        history = self._simulation.history
+        loads = self._simulation.engine.decode
+        history = self._history()
         self._events += [event_of(raw, loads) for raw in history.since(len(self._events))]
         return list(self._events)
 
     def timeline(self, job: Job | str) -> Timeline:
         """Every event of that job; `print` it to read it."""
         job_id = _id_of(job)
-        loads = self._simulation.state.loads
-        return Timeline(
-            event_of(raw, loads) for raw in self._simulation.history if raw[2] == job_id
-        )
+        loads = self._simulation.engine.decode
+        return Timeline(event_of(raw, loads) for raw in self._history() if raw[2] == job_id)
 
     def added(self, queue: Queue | str, name: str | None = None, data: Any = None) -> list[Job]:
         """The jobs that were added to that queue during this test, even if they are gone: with that
@@ -284,8 +291,7 @@ class Harness:
         queue_name = _name_of_queue(queue)
         if name is not None:
             checked_name(name, "name")
-        simulation = self._simulation
-        ids = simulation.history.added(queue_name)
+        ids = self._history().added(queue_name)
         # a scheduler's job that was deleted before it ran was never recorded
         every = [job for job in map(self._known, ids) if job is not None]
         found = [
@@ -335,12 +341,16 @@ class Harness:
         job = self._simulation.manager.get_job(job_id)
         if job is not None:
             return str(job.state), job.failed_reason
-        for kind, _, about, _, _, carried in reversed(self._simulation.history):
+        for kind, _, about, _, _, carried in reversed(self._history()):
             if about != job_id or kind not in ("completed", "failed", "retried", "dlq_retried"):
                 continue
             reason = None if carried is None else carried.get("reason")
             return kind, None if reason is None else str(reason)
         return "unknown", None
+
+    def _history(self) -> EventHistory:
+        self._simulation.engine.read_events()
+        return self._simulation.history
 
     def _latest(self, job_id: str) -> Job:
         return self._simulation.manager.get_job(job_id) or self._simulation.jobs[job_id]
@@ -350,7 +360,7 @@ class Harness:
 
     def _reported(self, run: Callable[[], object]) -> RunReport:
         simulation = self._simulation
-        runs, first = simulation.runs, len(simulation.history)
+        runs, first = simulation.runs, len(self._history())
         run()
         ended: dict[str, list[Job]] = {"completed": [], "failed": []}
         for kind, _, job_id, _, _, carried in simulation.history.since(first):
@@ -359,7 +369,7 @@ class Harness:
                 ended[kind].append(self._latest(job_id))
         waits: list[Job] = []
         waiting = 0
-        for name in sorted(simulation.state.queues):
+        for name in simulation.queue_names():
             counts = simulation.manager.counts(name)
             waiting += counts.total - counts.completed - counts.failed
             waits += simulation.manager.get_jobs(name, _WAITS, limit=MAX_WAITS - len(waits))

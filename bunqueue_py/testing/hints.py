@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 from ..client.job import Job
 from ..durations import ms_to_moment
 from ..errors import BunqueueError
-from ..ops.dependents import links_of
 from ..types import JobState
 
 if TYPE_CHECKING:
@@ -35,7 +34,7 @@ def describe_queues(sim: Simulation) -> str:
     now = sim.clock.timeline_ms()
     lines = [f"What is in the queues at {ms_to_moment(now).isoformat()}:"]
     manager = sim.manager
-    for name in sorted(sim.state.queues):
+    for name in sim.queue_names():
         counts = manager.counts(name)
         counted = [
             f"{n} {state.replace('_', '-')}"
@@ -99,7 +98,7 @@ def _state_text(sim: Simulation, job: Job) -> str:
     now = sim.clock.timeline_ms()
     state = job.state
     if state is JobState.DELAYED:
-        wait = _due_ms(sim, job) - now
+        wait = sim.engine.due_ms(job) - now
         why = f" (last error: {_short(job.error)})" if job.error else ""
         return f"is delayed, due in {timedelta(milliseconds=wait)}{why}"
     if state is JobState.FAILED:
@@ -110,16 +109,6 @@ def _state_text(sim: Simulation, job: Job) -> str:
         return "has completed"
     error = f" (last error: {_short(job.error)})" if job.error else ""
     return f"is {state}{error}"
-
-
-def _due_ms(sim: Simulation, job: Job) -> int:
-    """When a delayed job is due, by the timeline. The moment of a job with `run_at` follows the
-    wall clock."""
-    record = sim.state.index.get(job.id)
-    now, wall = sim.clock.timeline_ms(), sim.clock.wall_ms()
-    if record is not None and record.queue.anchored.holds(record):
-        return record.run_at_ms - wall + now
-    return job._run_at_ms
 
 
 def _workers_text(crews: Sequence[SteppedCrew]) -> str:
@@ -184,7 +173,7 @@ def no_job_error(sim: Simulation, queue: str) -> BunqueueError:
     if way is None:
         way = (
             "It is paused: resume() it"
-            if _paused(sim, queue)
+            if sim.manager.is_paused(queue)
             else "Add a job before pulling, or pull(timeout=0)"
         )
     return _endless_wait_error(
@@ -220,7 +209,7 @@ def next_step(sim: Simulation, job: Job) -> str:
     crews = [crew for crew in sim.crews if crew.queue == queue]
     if job.state is JobState.ACTIVE:
         return _active_step(sim, job, crews)
-    if _paused(sim, queue):
+    if sim.manager.is_paused(queue):
         return f"{queue!r} is paused: resume() it first"
     if not crews:
         return (
@@ -245,16 +234,10 @@ def next_step(sim: Simulation, job: Job) -> str:
 
 def _group_hint(sim: Simulation, job: Job, now: int) -> str | None:
     """What the group of a ready job waits for, if it may not start one now."""
-    queue = sim.state.queues.get(job.queue)
-    if job.group is None or queue is None or queue.groups is None:
+    held = None if job.group is None else sim.engine.held_group(job.queue, job.group)
+    if held is None:
         return None
-    with queue.lock:
-        groups = queue.groups
-        group = groups.by_name.get(job.group)
-        if group is None or groups.may_start(group, now):
-            return None
-        opens = None if group.limits is None else group.limits.opens_ms(now)
-        paused, active = group.paused, group.active
+    paused, opens, active = held
     if paused:
         return f"Its group {job.group!r} is paused: groups[{job.group!r}].resume() first"
     if opens is not None:
@@ -269,9 +252,7 @@ def _waits_for_others(sim: Simulation, job: Job) -> str:
     """Which job a gated job waits for in the end, and what would bring that further."""
     seen = {job.id}
     while True:
-        record = sim.state.index.get(job.id)
-        links = None if record is None else links_of(record)
-        waited = [] if links is None else links.waited_for()
+        waited = sim.engine.waited_for(job.id)
         others = [sim.manager.get_job(other) for other in waited if other not in seen]
         other = next((found for found in others if found is not None), None)
         if other is None:
@@ -289,17 +270,17 @@ def _waits_for_others(sim: Simulation, job: Job) -> str:
 def _until_due(sim: Simulation, job: Job) -> str:
     if job.state is not JobState.DELAYED:
         return "run_until_idle()"
-    return advance_call(_due_ms(sim, job) - sim.clock.timeline_ms())
+    return advance_call(sim.engine.due_ms(job) - sim.clock.timeline_ms())
 
 
 def _active_step(sim: Simulation, job: Job, crews: Sequence[SteppedCrew]) -> str:
-    record = sim.state.index.get(job.id)
-    delivery = None if record is None else record.delivery
     if not any(held == job for crew in crews for held in crew.unfinished):
+        if (job.id, job.attempts_made) in sim.orphans:
+            return "Its worker has died: advance() past its lock, or expire_lock(job)"
         return "It was pulled by hand: ack() or fail() it, or advance() past its lock"
-    timeout = None if delivery is None else delivery.timeout_ms
+    timeout = job._options.timeout_ms
     if timeout is not None:
-        wait = timeout - sim.clock.timeline_ms()
+        wait = job._entered_ms + timeout - sim.clock.timeline_ms()
         return f"Its handler has not ended: {advance_call(wait)} reaches its timeout"
     return (
         "Its handler has not ended and it has no timeout: expire_lock(job), lose_worker(worker) or "
@@ -307,21 +288,10 @@ def _active_step(sim: Simulation, job: Job, crews: Sequence[SteppedCrew]) -> str
     )
 
 
-def _paused(sim: Simulation, queue: str) -> bool:
-    state = sim.state.queues.get(queue)
-    return state is not None and state.paused
-
-
 def _advance_to_next(sim: Simulation, queue: str) -> str | None:
     """The call of `advance` to the next moment at which the queue has a job, if there is one."""
-    state = sim.state.queues.get(queue)
-    if state is None or state.paused:
-        return None
-    now, wall = sim.clock.timeline_ms(), sim.clock.wall_ms()
-    with state.lock:
-        due = state.next_due(now, wall)
-        if due is not None and due <= now:
-            due = state.opens_ms(now) if state.limits or state.groups else None
-    if due is None or due <= now:
+    now = sim.clock.timeline_ms()
+    due = sim.engine.next_start_ms(queue, now, sim.clock.wall_ms())
+    if due is None:
         return None
     return f"{advance_call(due - now)} reaches the next moment at which one may start"

@@ -17,7 +17,7 @@ from ..stores.workers import WorkerStatus
 from .stepping import CONFIG, SteppedCrew
 
 if TYPE_CHECKING:
-    from .simulation import Simulation
+    from .local import SteppedLocalEngine
 
 
 class SteppedJoinedEngine(JoinedEngine):
@@ -25,10 +25,11 @@ class SteppedJoinedEngine(JoinedEngine):
 
     crew_class = SteppedCrew
 
-    def __init__(self, manager: Any, simulation: Simulation) -> None:
-        owner = simulation.manager._local
-        self.simulation = simulation
-        self.queues = owner.state.queues
+    def __init__(self, manager: Any, owner: SteppedLocalEngine) -> None:
+        self.simulation = owner.simulation
+        # what its crews ask of a `SteppedEngine`
+        self.has_job, self.ready_count = owner.has_job, owner.ready_count
+        self.next_start_ms, self.lose = owner.next_start_ms, owner.lose
         super().__init__(manager, owner.serializer, owner.clock, lambda _: None, threaded=False)
         self.link = MemoryLink(owner, self.take_notice)
         self.calls.use(self.link)
@@ -72,10 +73,9 @@ class JoinedManager(QueueManager):
 
     _engine: SteppedJoinedEngine
 
-    def __init__(self, simulation: Simulation) -> None:
-        self._simulation = simulation
-        super().__init__(config=CONFIG, clock=simulation.clock, background=False)
-        simulation.joined.append(self._engine)
+    def __init__(self, owner: SteppedLocalEngine) -> None:
+        self._owner = owner
+        super().__init__(config=CONFIG, clock=owner.clock, background=False)
 
     def _make_engine(  # type: ignore[override]
         self,
@@ -87,4 +87,4 @@ class JoinedManager(QueueManager):
         threaded: bool,
         **options: Any,
     ) -> SteppedJoinedEngine:
-        return SteppedJoinedEngine(self, self._simulation)
+        return SteppedJoinedEngine(self, self._owner)

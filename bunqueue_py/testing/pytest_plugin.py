@@ -1,12 +1,13 @@
 """Fixtures for pytest. To use them, put `pytest_plugins = ["bunqueue_py.testing.pytest_plugin"]`
 into the `conftest.py` at the root.
 
-Each test gets a harness of its own, on memory or on a file in its own `tmp_path`. Nothing is shared
-between tests or between the processes of pytest-xdist.
+Each test gets a harness of its own, on memory, on a file in its own `tmp_path`, or on a schema of
+its own. Nothing is shared between tests or between the processes of pytest-xdist.
 """
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from ..errors import BunqueueError
+from ..postgres.storage import is_postgres_address
 from .harness import Harness
 
 _GRACE = 1.0
@@ -33,6 +36,26 @@ def bunqueue_sqlite(tmp_path: Path) -> Iterator[Harness]:
     bunqueue_py running."""
     with no_thread_left(), Harness(tmp_path / "jobs.db") as harness:
         yield harness
+
+
+@pytest.fixture
+def bunqueue_postgres() -> Iterator[Harness]:
+    """A `Harness` on a temporary schema of the database that the environment variable
+    `BUNQUEUE_TEST_POSTGRES` names; without that, the test is skipped. Fails the test if it leaves a
+    thread of bunqueue_py running."""
+    address = os.environ.get("BUNQUEUE_TEST_POSTGRES")
+    if not address:
+        pytest.skip("BUNQUEUE_TEST_POSTGRES does not name a database")
+    if not is_postgres_address(address):
+        pytest.fail("BUNQUEUE_TEST_POSTGRES must begin with postgresql://", pytrace=False)
+    with no_thread_left():
+        try:
+            harness = Harness(address)
+        except BunqueueError as error:
+            # pytest's traceback would show the arguments of each call, and so the password
+            raise pytest.fail.Exception(str(error), pytrace=False) from None
+        with harness:
+            yield harness
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..client.engine import ManagedWorker
 from ..client.job import Job
@@ -19,20 +19,14 @@ from ..errors import (
     StorageLockedError,
 )
 from ..model.failure import describe
-from ..model.job import Delivery
-from ..ops import control
-from ..ops.sections import check_gate
-from ..shard.deadlines import LEASE, STALL, TIMEOUT, TTL, Entry, is_stale
-from ..shard.shard import BROKEN, OPEN
-from ..state import State
+from ..ops import control, query
 from ..stores.tasks import NEVER
+from ..types import JobState
 from . import hints
 from .clock import SeededIds
 from .history import EventHistory, JobHistory
-from .stepping import EndlessWaitError, SteppedClock, SteppedCrew, SteppedManager
-
-if TYPE_CHECKING:
-    from .joined import SteppedJoinedEngine
+from .manager import SteppedManager
+from .stepping import EndlessWaitError, SteppedClock, SteppedCrew, SteppedEngine
 
 RUNAWAY = 100_000
 """More runs than this at one moment, or in one call of `drain`, count as endless."""
@@ -64,15 +58,13 @@ class Simulation:
         self._listeners: tuple[Listeners, ...] = ()
         #: what `crash` starts again: worker, queue, handler and options
         self.restartable: list[tuple[Worker, str, Any, dict[str, Any]]] = []
-        #: the engines of `Harness.join`
-        self.joined: list[SteppedJoinedEngine] = []
+        #: the runs whose workers have died: the job's id, and its failed attempts until then
+        self.orphans: set[tuple[str, int]] = set()
         self.runs = 0
         #: how many handlers are on the stack now
         self.handlers_running = 0
         self.crashed_in_memory_at: int | None = None
         self._running = False
-        #: whether nothing but time has passed since `TaskLoop.look_ahead`
-        self._looked_ahead = False
         #: the exceptions for the next runs in each queue
         self.planned: dict[str, deque[Any]] = {}
         #: raised by a handler to end the test, not only the run
@@ -89,12 +81,14 @@ class Simulation:
                 f"{storage!r} is owned by another manager, and a Harness cannot wait for that to "
                 "end, since its clock stands still: close that one first"
             ) from None
+        #: `crash` replaces it
+        self.engine: SteppedEngine = self.manager._engine
         clock.simulation = self
 
-    @property
-    def state(self) -> State:
-        """The state of the current engine; `crash` replaces it."""
-        return self.manager._state
+    def queue_names(self) -> list[str]:
+        """The sorted names of all queues."""
+        names: list[str] = self.manager.backend.do(query.queue_names)
+        return names
 
     @property
     def in_handler(self) -> bool:
@@ -162,42 +156,14 @@ class Simulation:
     def run_background(self) -> bool:
         """Does what background threads would do now: heartbeats, due tasks, events for listeners.
         Returns whether there was anything to do."""
-        clock, state = self.clock, self.manager._state
-        now, wall = clock.timeline_ms(), clock.wall_ms()
-        did, delivered = self.manager._local.relay.step() > 0, 0
-        if wall - now != state.schedules.offset_ms and state.schedules.moved(now, wall):
-            state.alarm.set(now)
-        if state.beat.due_ms <= now:
-            # before the due tasks: a lease that is renewed now does not expire now
-            self._looked_ahead = False
-            self.manager._beat.run_pass()
-            did = True
-        if state.alarm.due_ms <= now:
-            self.run_due_tasks()
-            did = True
-        # the listeners below, or the caller, may do anything
-        self._looked_ahead = False
-        for engine in self.joined:
-            did = engine.step() or did
-        if len(state.events.registrations) > 1:
+        engine = self.engine
+        did, delivered = engine.run_background(), 0
+        if len(engine.state.events.registrations) > 1:
             delivered = self.manager.events.drain()
         for listeners in self._listeners:
             if listeners.mailbox is not None:
                 delivered += listeners.mailbox.drain()
         return did or delivered > 0
-
-    def run_due_tasks(self) -> None:
-        """Runs the background tasks that are due, and writes what they changed to the storage."""
-        manager = self.manager
-        looked_ahead, self._looked_ahead = self._looked_ahead, False
-        # after an exception only a whole pass repairs the shard
-        if looked_ahead and not manager._state.shards.shards[0].gate:
-            manager._loop.run_ahead()
-        else:
-            manager._loop.run_pass()
-        storage = manager._state.storage
-        if storage is not None:
-            storage.step()
 
     def run_ready(self, most: int, *, raise_errors: bool = False) -> int:
         """Runs ready jobs until there are none, while time stands still; returns the number of
@@ -286,21 +252,7 @@ class Simulation:
                 due = moment
             if not busy and crew.is_busy:
                 busy = True
-        manager = self.manager
-        state = manager._state
-        if not busy:
-            # without active jobs there are no heartbeats
-            state.beat.move(NEVER)
-        # the alarms may be set for jobs that have ended since: `look_ahead` finds the real moments
-        if state.alarm.due_ms < due:
-            moment = manager._loop.look_ahead()
-            if moment < due:
-                due = moment if moment > now else now + 1
-            self._looked_ahead = True
-        if state.beat.due_ms < due:
-            due = min(due, max(manager._beat.look_ahead(), now + 1))
-        if busy:
-            due = min([due, *[max(engine.alarm.due_ms, now + 1) for engine in self.joined]])
+        due = self.engine.next_background_ms(now, due, busy)
         return None if due >= NEVER else due
 
     def advance_to(
@@ -312,29 +264,28 @@ class Simulation:
         while True:
             stop = self.next_moment()
             if stop is None or stop > target:
-                self._looked_ahead = False
                 break
             self.clock.move_to(stop)
             room = RUNAWAY if most is None else most - ran
             ran += self.run_ready(room, raise_errors=raise_errors)
         self.clock.move_to(target)
+        self.engine.time_passed()
         return ran
 
     def drain(self, *, raise_errors: bool) -> None:
         """Moves the clock on as long as that brings an unfinished job further."""
         left = RUNAWAY - self.run_ready(RUNAWAY, raise_errors=raise_errors)
         while True:
-            busy = [name for name, queue in self.state.queues.items() if not queue.is_idle]
-            stop = self._next_useful_moment() if busy else None
-            if stop is None:
+            busy = self.engine.busy_queue()
+            if busy is None or (stop := self._next_useful_moment()) is None:
                 return
             if left <= 0:
-                raise self._endless(busy[0])
+                raise self._endless(busy)
             # a stop counts like a run, so that this ends even if no job ever runs
             try:
                 left -= 1 + self.advance_to(stop, left, raise_errors=raise_errors)
             except _Runaway:
-                raise self._endless(busy[0]) from None
+                raise self._endless(busy) from None
 
     def _next_useful_moment(self) -> int | None:
         """The next moment that brings a job further. The leases that workers renew, and the
@@ -343,14 +294,7 @@ class Simulation:
         crews = self.crews
         held = {job.token for crew in crews for job in crew.unfinished}
         best = min((m for m in (crew.next_ms(now, wall) for crew in crews) if m), default=NEVER)
-        for shard in self.state.shards.shards:
-            with shard.lock:
-                head = shard.deadlines.first()
-                if head is None or head[0] >= best:
-                    continue
-                entries = [head] if _matters(head, held) else shard.deadlines.entries()
-                first = min((e[0] for e in entries if _matters(e, held)), default=NEVER)
-                best = min(best, first)
+        best = self.engine.next_deadline_ms(best, held)
         return None if best >= NEVER else max(best, now + 1)
 
     # -- waiting -----------------------------------------------------------------------------
@@ -363,7 +307,9 @@ class Simulation:
             self.run_background()
             if done():
                 return True
-            if not self.handlers_running or not self._run_one_job():
+            if self.handlers_running and self._run_one_job():
+                continue
+            if not any(crew.send_outcomes() for crew in self.crews):
                 return False
 
     def _run_one_job(self) -> bool:
@@ -373,37 +319,21 @@ class Simulation:
 
     def expire_lock(self, job_id: str) -> None:
         """Makes the lock of an active job expire now, with all consequences."""
-        state = self.state
-        record = state.index.get(job_id)
-        if record is None:
+        job = self.manager.get_job(job_id)
+        if job is None:
             raise JobNotFoundError(f"there is no job {job_id!r}", job_id=job_id)
-        queue = record.queue
-        shard = queue.shard
-        with queue.lock:
-            check_gate(state, shard)
-            delivery = record.delivery
-            if delivery is not None and delivery.lease_ms is not None:
-                now = state.now()
-                shard.gate = BROKEN
-                if delivery.deadline_ms is not None:
-                    shard.deadlines.count_stale()
-                delivery.expires_ms = delivery.deadline_ms = now
-                shard.deadlines.push(now, LEASE, delivery)
-                shard.gate = OPEN
         label = hints.label_of(self, job_id)
-        if delivery is None:
+        if job.state is not JobState.ACTIVE:
             raise JobStateError(
                 f"{label} {hints.describe_state(self, job_id)}: only an active job has a lock. "
                 "pull() it, or let its handler return hang(), or call this from within",
                 job_id=job_id,
             )
-        if delivery.lease_ms is None:
+        if not self.engine.expire_lock(job_id):
             raise JobStateError(
                 f"{label} was pulled without a lock: advance() past its stall timeout instead",
                 job_id=job_id,
             )
-        # before the heartbeats, which would renew it
-        self.run_due_tasks()
         self.run_background()
 
     def lose(self, worker: Worker) -> None:
@@ -413,9 +343,9 @@ class Simulation:
         with worker._lock:
             worker._stopping = True
             worker._ended.set()
-        self.manager._engine.lose(worker)
+        crew._engine.lose(worker)
         if worker._options.group_concurrency is not None:
-            self.manager.backend.do(control.set_worker_group_concurrency, crew.queue, crew, None)
+            crew._engine.do(control.set_worker_group_concurrency, crew.queue, crew, None)
 
     def crash(self) -> None:
         """Simulates that the process dies and is started again, with the workers that the harness
@@ -424,14 +354,18 @@ class Simulation:
             entry for entry in self.restartable if not entry[0].is_closed or _crew(entry[0]).lost
         ]
         for worker in tuple(self.workers):
-            _crew(worker).lose()
+            crew = _crew(worker)
+            if crew._engine.is_remote and crew._engine is not self.engine:
+                continue  # another process, which needs only the database
+            crew.lose()
             worker._stopping = True
             worker._ended.set()
-        self.workers.clear()
+            self.workers.remove(worker)
         self._find_crews()
         if self.manager.storage is None:
             self.crashed_in_memory_at = self.clock.timeline_ms()
         self.manager.crash()
+        self.engine = self.manager._engine
         self.restartable = again
         for worker, queue, handler, options in again:
             listeners = worker._listeners.by_event
@@ -440,14 +374,6 @@ class Simulation:
                 for fn, once in fns:
                     (worker.once if once else worker.on)(event, fn)
             worker.start()
-
-
-def _matters(entry: Entry, held: set[str | None]) -> bool:
-    """Whether the deadline brings an unfinished job further."""
-    _, _, kind, subject = entry
-    if kind not in (LEASE, TIMEOUT, TTL, STALL) or is_stale(entry):
-        return False
-    return not (kind == LEASE and isinstance(subject, Delivery) and subject.token in held)
 
 
 def _crew(worker: Worker) -> SteppedCrew:

@@ -1,41 +1,33 @@
 """The engine, its workers and their handlers without threads: the same code, run step by step on
-the thread of the test. The engine can also be "killed", and started again in place."""
+the thread of the test."""
 
 from __future__ import annotations
 
 import asyncio
-import atexit
-from collections.abc import Callable, Coroutine, Iterable
+from abc import abstractmethod
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from ..background.duties import worker_died
 from ..client.crew import Crew
 from ..client.crew_base import CrewSetup, Slot
 from ..client.engine import ManagedWorker
 from ..client.job import Job
 from ..client.worker_options import Handler
-from ..clock import Clock, Ids
 from ..config import ManagerConfig
+from ..engine_base import EngineBase
 from ..errors import BunqueueError
-from ..local_engine import LocalEngine
 from ..manager import QueueManager
 from ..model.events import Inbox, Mailbox, RawEvent
-from ..model.flow_node import FlowNode, FlowPlan
 from ..model.rows import CURRENT_JOB
-from ..model.schedule import Scheduler
-from ..shard.queue_state import QueueState
-from ..shard.shard import CLOSED
-from ..storage.base import Storage
-from ..storage.sqlite.storage import SqliteStorage
-from ..stores.workers import WorkerStatus
+from ..stores.workers import WorkerEntry, WorkerStatus
 from ..sync import spawn
-from ..types import Duration, JobState
-from . import hints
-from .clock import SeededIds, VirtualClock
+from .clock import VirtualClock
 
 if TYPE_CHECKING:
+    from .local import SteppedLocalEngine
+    from .postgres import SteppedPostgresEngine
     from .simulation import Simulation
 
 
@@ -209,7 +201,7 @@ class SteppedCrew(Crew):
     thread would be, and heartbeats go on for its job.
     """
 
-    _engine: SteppedEngine
+    _engine: SteppedLocalEngine | SteppedPostgresEngine
 
     def __init__(self, setup: CrewSetup, call: Handler) -> None:
         if setup.options.prefetch is None:
@@ -260,46 +252,21 @@ class SteppedCrew(Crew):
 
     def may_run(self) -> bool:
         """Whether `step` would probably find a job."""
-        queue = self._engine.queues.get(self._queue)
-        if queue is None:
+        if self._paused is not None or self.stopping or not self._engine.has_job(self._queue):
             return False
-        timed, ready = _is_timed(queue), queue.ready
-        if not (timed or ready.lane.records or ready.heaped or ready.lanes is not None):
+        window = self._window
+        if window is not None and window.room(self._engine.clock.timeline_ms()) <= 0:
             return False
-        if queue.paused or self._paused is not None or self.stopping or self._free() is None:
-            return False
-        if not timed and self._window is None and ready.lanes is None:
-            # all entries of the lane may be stale
-            return ready.heaped > 0 or len(ready.lane.records) > ready.lane.stale
-        clock = self._engine.clock
-        now, wall = clock.timeline_ms(), clock.wall_ms()
-        if self._window is not None and self._window.room(now) <= 0:
-            return False
-        with queue.lock:
-            if queue.room(now) <= 0:
-                return False
-            if queue.ready_count:
-                return True
-            due = queue.next_due(now, wall)
-            return due is not None and due <= now
+        return self._free() is not None
 
     def next_ms(self, now: int, wall: int) -> int | None:
         """The next moment after `now` at which passing time may give it a job."""
-        queue = self._engine.queues.get(self._queue)
-        if queue is None or (self._window is None and not _is_timed(queue)):
+        if self._paused is not None or self.stopping:
             return None
-        if queue.paused or self.is_paused or self.stopping:
-            return None
-        with queue.lock:
-            due = queue.next_due(now, wall)
-            is_due = due is not None and due <= now
-            window = self._window
-            if window is not None and window.room(now) <= 0 and (is_due or queue.ready_count):
-                return window.next_ms()
-            if is_due and (queue.limits is not None or queue.groups is not None):
-                # a limit holds the due jobs back
-                due = queue.opens_ms(now)
-        return due if due is not None and due > now else None
+        window = self._window
+        if window is not None and window.room(now) <= 0 and self._engine.has_job(self._queue):
+            return window.next_ms()
+        return self._engine.next_start_ms(self._queue, now, wall)
 
     def step(self) -> bool:
         """Runs one round of a free slot, if there is one; returns whether a job ran."""
@@ -323,23 +290,28 @@ class SteppedCrew(Crew):
             if simulation.runs > before:
                 break
             # if many delayed jobs are due, each round moves only some to the ready ones
-            last, seen = seen, self._ready()
+            last, seen = seen, self._engine.ready_count(self._queue)
             if seen <= last:
                 break
         if self.stopping and not self.running:
             self._ended()
         return simulation.runs > before
 
+    def send_outcomes(self) -> bool:
+        """Acks the prefetched jobs that have run, as the next heartbeat would. Returns whether
+        there were any."""
+        holding = [slot for slot in self.slots if slot.held]
+        for slot in holding:
+            self._flush(slot)
+        return bool(holding)
+
     def lose(self) -> None:
         """Simulates that its process dies."""
         self.lost = self.status.lost = self.stopping = True
+        self.simulation.orphans.update((job.id, job.attempts_made) for job in self.unfinished)
         for slot in self.slots:
             slot.queued.clear()
             slot.held.clear()
-
-    def _ready(self) -> int:
-        queue = self._engine.queues.get(self._queue)
-        return 0 if queue is None else queue.ready_count
 
     def _free(self) -> Slot | None:
         for slot in self.slots:
@@ -388,32 +360,23 @@ class SteppedCrew(Crew):
             raise HandlerHangs
 
 
-def _is_timed(queue: QueueState) -> bool:
-    """Whether passing time may give the queue a job. For most queues it cannot."""
-    if queue.delayed.members or queue.anchored.members:
-        return True
-    return queue.groups is not None or queue.limits is not None
+class HeldGroup(NamedTuple):
+    """A group that may start no job now. `opens_ms`: when time alone changes that."""
+
+    paused: bool
+    opens_ms: int | None
+    active: int
 
 
-class SteppedEngine(LocalEngine):
-    """The engine of a `SteppedManager`. Taking jobs never waits, and the simulation knows the
-    workers."""
+class SteppedEngine(EngineBase):
+    """What a simulation needs of an engine besides its verbs, wherever the jobs are."""
 
-    crew_class = SteppedCrew
-    #: the same in every process, since events carry the ids of workers
-    worker_id_prefix = "harness"
+    crew_class: type[Any] | None = SteppedCrew
+    simulation: Simulation
 
-    def __init__(self, simulation: Simulation, *of_a_manager: Any) -> None:
-        super().__init__(*of_a_manager, threaded=False)
-        self.simulation = simulation
-        self.queues = self.state.queues
-
-    def _warn_of_lost_jobs(self) -> None:
-        """No warning: a test may end with unfinished jobs."""
-
-    def claim(self, *args: Any, **options: Any) -> list[Job]:
-        """Takes the jobs that are ready now."""
-        return super().claim(*args, **{**options, "timeout_ms": 0})
+    @abstractmethod
+    def count_opening(self) -> int:
+        """Returns 1 on a new storage, and more for each later harness on it."""
 
     def attach(
         self,
@@ -431,151 +394,93 @@ class SteppedEngine(LocalEngine):
         super().detach(worker)
         self.simulation.worker_left(worker)
 
+    # -- jobs --------------------------------------------------------------------------------
+
+    @abstractmethod
+    def has_job(self, queue: str) -> bool:
+        """Whether a claim would probably find a job now. Never False if it would."""
+
+    @abstractmethod
+    def ready_count(self, queue: str) -> int:
+        """The number of ready jobs, without due ones that are still kept among the delayed."""
+
+    @abstractmethod
+    def busy_queue(self) -> str | None:
+        """A queue with an unfinished job, if there is one."""
+
+    @abstractmethod
+    def job_ids(self) -> dict[str, bool]:
+        """For each job, whether it is pending or active."""
+
+    @abstractmethod
+    def waited_for(self, job_id: str) -> list[str]:
+        """The ids of the jobs that it still waits for."""
+
+    @abstractmethod
+    def held_group(self, queue: str, name: str) -> HeldGroup | None:
+        """`None` if the group may start a job now."""
+
+    # -- time --------------------------------------------------------------------------------
+
+    @abstractmethod
+    def due_ms(self, job: Job) -> int:
+        """When a delayed job is due, by the timeline."""
+
+    @abstractmethod
+    def next_start_ms(self, queue: str, now: int, wall: int) -> int | None:
+        """The next moment after `now` at which passing time may let a job of the queue start."""
+
+    @abstractmethod
+    def next_deadline_ms(self, latest: int, renewed: set[str | None]) -> int:
+        """The next deadline of an unfinished job, or `latest` if that is earlier. The leases with
+        the tokens in `renewed` do not count."""
+
+    @abstractmethod
+    def next_background_ms(self, now: int, latest: int, beating: bool) -> int:
+        """The next moment after `now` for `run_background`, or `latest` if that is earlier.
+        `beating`: a worker holds a job. The caller then moves the clock, and does nothing else
+        before it calls `run_background` or `time_passed`."""
+
+    @abstractmethod
+    def run_background(self) -> bool:
+        """Does the heartbeats and tasks that are due, also those of joined managers. Returns
+        whether there was anything to do."""
+
+    @abstractmethod
+    def time_passed(self) -> None:
+        """The clock has stopped short of `next_background_ms`."""
+
+    # -- other processes, and trouble --------------------------------------------------------
+
+    @abstractmethod
+    def join(self) -> QueueManager:
+        """See `Harness.join`."""
+
+    @abstractmethod
+    def read_events(self) -> None:
+        """Gives the history the events that others have caused."""
+
+    @abstractmethod
+    def expire_lock(self, job_id: str) -> bool:
+        """Ends the run of an active job as its expired lock would. False if it has no lock."""
+
+    @abstractmethod
+    def crash(self) -> None:
+        """Ends as if its process had died."""
+
+    @abstractmethod
+    def _worker_lost(self, entry: WorkerEntry) -> None:
+        """Notes that the worker is silent from now on."""
+
     def lose(self, worker: ManagedWorker) -> None:
         """Simulates that the worker's process dies: its jobs are not given back."""
         attached = self._attached.pop(id(worker), None)
         if attached is not None:
             _, task, entry = attached
             self.beats.remove(task)
-            worker_died(self.state, entry)
+            self._worker_lost(entry)
         self.simulation.worker_left(worker)
 
 
 CONFIG = ManagerConfig(shards=1)
 """One shard, so that the order of things does not depend on the machine's number of CPUs."""
-
-_ENDED = (JobState.COMPLETED, JobState.FAILED, JobState.UNKNOWN)
-
-
-class SteppedManager(QueueManager):
-    """A manager without threads. After `crash`, queues and jobs made before go on with what the
-    storage has kept."""
-
-    _engine: SteppedEngine
-    _handler_package = __package__
-
-    def __init__(
-        self, simulation: Simulation, storage: Any, clock: VirtualClock, ids: SeededIds
-    ) -> None:
-        self._simulation = simulation
-        self._clock, self._ids = clock, ids
-        self._endless_waits = EndlessWaits()
-        self._boot(storage)
-        if isinstance(self.storage, SqliteStorage) and self.storage._opening > 1:
-            # the ids of an earlier harness on the same file must not come again
-            ids.start_at(self.storage._opening)
-
-    def _boot(self, storage: Any) -> None:
-        QueueManager.__init__(
-            self, storage, config=CONFIG, clock=self._clock, background=False, _ids=self._ids
-        )
-        if isinstance(self.storage, SqliteStorage):
-            self.storage._skip_syncing()
-        self._state.alarm.sleeps = self._state.beat.sleeps = False
-        self._state.events.add(EventRecorder(self._simulation.history.recent), None, None)
-
-    def _make_engine(
-        self,
-        config: ManagerConfig,
-        clock: Clock,
-        ids: Ids,
-        storage: Storage | None,
-        *,
-        threaded: bool,
-        **options: Any,
-    ) -> SteppedEngine:
-        return SteppedEngine(self._simulation, self, config, clock, ids, storage)
-
-    @property
-    def storage(self) -> Storage | None:
-        """The storage; `None` for memory."""
-        return self._state.storage
-
-    def crash(self) -> None:
-        """Simulates that the process dies and is started again: drops the memory, and opens the
-        storage again."""
-        storage = self._state.storage
-        atexit.unregister(self._at_exit)
-        if storage is not None:
-            # every call that has returned is committed
-            storage.step()
-        for shard in self._state.shards.shards:
-            shard.gate = CLOSED
-        if storage is not None:
-            storage._abandon()  # type: ignore[attr-defined]
-        self._boot(storage)
-
-    # -- calls that wait or add jobs ---------------------------------------------------------
-
-    def push(self, queue: Any, data: Any = None, **options: Any) -> Job:
-        job = super().push(queue, data, **options)
-        self._simulation.jobs_added([job])
-        return job
-
-    def push_batch(self, queue: Any, specs: Iterable[Any]) -> list[Job]:
-        try:
-            jobs = super().push_batch(queue, specs)
-        except BunqueueError as error:
-            self._simulation.jobs_added(getattr(error, "accepted", ()))
-            raise
-        self._simulation.jobs_added(jobs)
-        return jobs
-
-    def add_flows(self, plan: FlowPlan, *, chain: bool = False) -> list[Job]:
-        jobs = super().add_flows(plan, chain=chain)
-        self._simulation.jobs_added(jobs)
-        return jobs
-
-    def add_child(self, job: Job | str, node: FlowNode) -> Job:
-        child = super().add_child(job, node)
-        self._simulation.jobs_added([child])
-        return child
-
-    def scheduler_upsert(self, queue: Any, schedule_id: str, **options: Any) -> Scheduler:
-        super().scheduler_upsert(queue, schedule_id, **options)
-        # a scheduler may add a job at once
-        self._simulation.jobs_added(())
-        found = self.scheduler_get(queue, schedule_id)
-        assert found is not None
-        return found
-
-    def pull(self, queue: Any, timeout: Duration | None = 0, **options: Any) -> Job | None:
-        try:
-            return super().pull(queue, timeout, **options)
-        except EndlessWaitError:
-            raise hints.no_job_error(self._simulation, getattr(queue, "name", queue)) from None
-
-    def pull_batch(
-        self, queue: Any, max_jobs: int, timeout: Duration | None = 0, **options: Any
-    ) -> list[Job]:
-        try:
-            return super().pull_batch(queue, max_jobs, timeout, **options)
-        except EndlessWaitError:
-            raise hints.no_job_error(self._simulation, getattr(queue, "name", queue)) from None
-
-    def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
-        try:
-            return super().wait_for(job_id, timeout)
-        except EndlessWaitError:
-            raise hints.no_result_error(self._simulation, job_id) from None
-
-    async def wait_for_async(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
-        """See `QueueManager.wait_for_async`. If a handler calls it, other workers with a free slot
-        run jobs meanwhile. Raises if no other task of the event loop could ever run the job."""
-
-        def ended() -> bool:
-            return self.get_state(job_id) in _ENDED
-
-        if not ended():
-            self._simulation.run_while_waiting(ended)
-        waits = super().wait_for_async(job_id, timeout)
-        return await self._endless_waits.wait_for(
-            waits,
-            None if ended() else lambda: hints.no_result_error(self._simulation, job_id),
-        )
-
-    def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
-        try:
-            super().wait_until_empty(queue, timeout)
-        except EndlessWaitError:
-            raise hints.not_empty_error(self._simulation, getattr(queue, "name", queue)) from None

@@ -711,9 +711,9 @@ def test_closing_the_manager_does_not_wait_for_a_waiting_handler(
     def refuse(thread: threading.Thread) -> None:
         raise AssertionError(f"{thread.name} was started")
 
-    monkeypatch.setattr(threading.Thread, "start", refuse)
     seen: list[Any] = []
     with make() as h:
+        monkeypatch.setattr(threading.Thread, "start", refuse)
         q = h.queue("q")
 
         def work(job: Any) -> None:
@@ -970,17 +970,17 @@ def test_drain_checks_each_irrelevant_deadline_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Kept jobs with an age, and jobs with a ttl: neither is looked through at every stop."""
-    from bunqueue_py.testing import simulation
+    from bunqueue_py.testing import local
 
     looked = 0
-    matters = simulation._matters
+    matters = local._matters
 
     def counted(*args: Any) -> bool:
         nonlocal looked
         looked += 1
         return matters(*args)
 
-    monkeypatch.setattr(simulation, "_matters", counted)
+    monkeypatch.setattr(local, "_matters", counted)
     with Harness() as h:
         q = h.queue("q")
         h.worker(q, lambda job: None)

@@ -22,6 +22,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import CrashReport, Harness, hang
+from tests.checks import check
 from tests.storage_check import check_storage
 
 Make = Callable[..., Harness]
@@ -176,7 +177,7 @@ def test_expiring_the_lock_of_a_job_without_one_is_refused() -> None:
             h.expire_lock("no such id")
         with pytest.raises(ValidationError):
             h.expire_lock(7)  # type: ignore[arg-type]
-        h.manager._state.shards.shards[0].deadlines.check()
+        check(h.manager)
 
 
 # -- lost workers ----------------------------------------------------------------------------------

@@ -1,0 +1,238 @@
+"""The engine of a harness on memory or on a file."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from ..background.duties import worker_died
+from ..client.job import Job
+from ..local_engine import LocalEngine
+from ..manager import QueueManager
+from ..model.job import ACTIVE, Delivery
+from ..ops.dependents import links_of
+from ..ops.sections import check_gate
+from ..shard.deadlines import LEASE, STALL, TIMEOUT, TTL, Entry, is_stale
+from ..shard.queue_state import QueueState
+from ..shard.shard import BROKEN, CLOSED, OPEN
+from ..storage.sqlite.storage import SqliteStorage
+from ..stores.tasks import NEVER
+from ..stores.workers import WorkerEntry
+from .stepping import HeldGroup, SteppedEngine
+
+if TYPE_CHECKING:
+    from .joined import SteppedJoinedEngine
+    from .simulation import Simulation
+
+
+class SteppedLocalEngine(SteppedEngine, LocalEngine):
+    """Answers the simulation from the jobs in its memory."""
+
+    #: the same in every process, since events carry the ids of workers
+    worker_id_prefix = "harness"
+
+    def __init__(self, simulation: Simulation, *of_a_manager: Any) -> None:
+        super().__init__(*of_a_manager, threaded=False)
+        self.simulation = simulation
+        self._queues = self.state.queues
+        self._joined: list[SteppedJoinedEngine] = []
+        #: whether nothing but time has passed since `TaskLoop.look_ahead`
+        self._looked_ahead = False
+
+    def count_opening(self) -> int:
+        storage = self.state.storage
+        return storage._opening if isinstance(storage, SqliteStorage) else 1
+
+    def _warn_of_lost_jobs(self) -> None:
+        """No warning: a test may end with unfinished jobs."""
+
+    # -- jobs --------------------------------------------------------------------------------
+
+    def claim(self, *args: Any, **options: Any) -> list[Job]:
+        """Takes the jobs that are ready now."""
+        return super().claim(*args, **{**options, "timeout_ms": 0})
+
+    def has_job(self, queue: str) -> bool:
+        found = self._queues.get(queue)
+        if found is None or found.paused:
+            return False
+        ready = found.ready
+        if ready.lanes is None and not _is_timed(found):
+            # all entries of the lane may be stale
+            return ready.heaped > 0 or len(ready.lane.records) > ready.lane.stale
+        now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
+        with found.lock:
+            if found.room(now) <= 0:
+                return False
+            if found.ready_count:
+                return True
+            due = found.next_due(now, wall)
+            return due is not None and due <= now
+
+    def ready_count(self, queue: str) -> int:
+        found = self._queues.get(queue)
+        return 0 if found is None else found.ready_count
+
+    def busy_queue(self) -> str | None:
+        return next((name for name, queue in self._queues.items() if not queue.is_idle), None)
+
+    def job_ids(self) -> dict[str, bool]:
+        return {job_id: record.state <= ACTIVE for job_id, record in self.state.index.items()}
+
+    def waited_for(self, job_id: str) -> list[str]:
+        record = self.state.index.get(job_id)
+        links = None if record is None else links_of(record)
+        return [] if links is None else links.waited_for()
+
+    def held_group(self, queue: str, name: str) -> HeldGroup | None:
+        found, now = self._queues.get(queue), self.state.now()
+        if found is None or found.groups is None:
+            return None
+        with found.lock:
+            group = found.groups.by_name.get(name)
+            if group is None or found.groups.may_start(group, now):
+                return None
+            opens = None if group.limits is None else group.limits.opens_ms(now)
+            return HeldGroup(group.paused, opens, group.active)
+
+    # -- time --------------------------------------------------------------------------------
+
+    def due_ms(self, job: Job) -> int:
+        record = self.state.index.get(job.id)
+        if record is not None and record.queue.anchored.holds(record):
+            # `run_at` follows the wall clock
+            return record.run_at_ms - self.clock.wall_ms() + self.clock.timeline_ms()
+        return job._run_at_ms
+
+    def next_start_ms(self, queue: str, now: int, wall: int) -> int | None:
+        found = self._queues.get(queue)
+        if found is None or not _is_timed(found) or found.paused:
+            return None
+        with found.lock:
+            due = found.next_due(now, wall)
+            is_due = due is not None and due <= now
+            if is_due and (found.limits is not None or found.groups is not None):
+                # a limit holds the due jobs back
+                due = found.opens_ms(now)
+        return due if due is not None and due > now else None
+
+    def next_deadline_ms(self, latest: int, renewed: set[str | None]) -> int:
+        for shard in self.state.shards.shards:
+            with shard.lock:
+                head = shard.deadlines.first()
+                if head is None or head[0] >= latest:
+                    continue
+                entries = [head] if _matters(head, renewed) else shard.deadlines.entries()
+                first = min((e[0] for e in entries if _matters(e, renewed)), default=NEVER)
+                latest = min(latest, first)
+        return latest
+
+    def next_background_ms(self, now: int, latest: int, beating: bool) -> int:
+        state, due = self.state, latest
+        if not beating:
+            state.beat.move(NEVER)
+        # the alarms may be set for jobs that have ended since: `look_ahead` finds the real moments
+        if state.alarm.due_ms < due:
+            moment = self.loop.look_ahead()
+            if moment < due:
+                due = moment if moment > now else now + 1
+            self._looked_ahead = True
+        if state.beat.due_ms < due:
+            due = min(due, max(self.beats.look_ahead(), now + 1))
+        if beating:
+            due = min([due, *[max(engine.alarm.due_ms, now + 1) for engine in self._joined]])
+        return due
+
+    def run_background(self) -> bool:
+        clock, state = self.clock, self.state
+        now, wall = clock.timeline_ms(), clock.wall_ms()
+        did = self.relay.step() > 0
+        if wall - now != state.schedules.offset_ms and state.schedules.moved(now, wall):
+            state.alarm.set(now)
+        if state.beat.due_ms <= now:
+            # before the due tasks: a lease that is renewed now does not expire now
+            self._looked_ahead = False
+            self.beats.run_pass()
+            did = True
+        if state.alarm.due_ms <= now:
+            self._run_due_tasks()
+            did = True
+        # listeners, or the caller, may do anything
+        self._looked_ahead = False
+        for engine in self._joined:
+            did = engine.step() or did
+        return did
+
+    def _run_due_tasks(self) -> None:
+        """Also writes what they changed to the storage."""
+        state = self.state
+        looked_ahead, self._looked_ahead = self._looked_ahead, False
+        # after an exception only a whole pass repairs the shard
+        if looked_ahead and not state.shards.shards[0].gate:
+            self.loop.run_ahead()
+        else:
+            self.loop.run_pass()
+        if state.storage is not None:
+            state.storage.step()
+
+    def time_passed(self) -> None:
+        self._looked_ahead = False
+
+    # -- other processes, and trouble --------------------------------------------------------
+
+    def join(self) -> QueueManager:
+        from .joined import JoinedManager
+
+        manager = JoinedManager(self)
+        self._joined.append(manager._engine)
+        return manager
+
+    def read_events(self) -> None:
+        """Every event begins in this engine, so the history has it already."""
+
+    def expire_lock(self, job_id: str) -> bool:
+        state = self.state
+        record = state.index[job_id]
+        shard = record.queue.shard
+        with record.queue.lock:
+            check_gate(state, shard)
+            delivery = record.delivery
+            if delivery is None or delivery.lease_ms is None:
+                return False
+            now = state.now()
+            shard.gate = BROKEN
+            if delivery.deadline_ms is not None:
+                shard.deadlines.count_stale()
+            delivery.expires_ms = delivery.deadline_ms = now
+            shard.deadlines.push(now, LEASE, delivery)
+            shard.gate = OPEN
+        # before the heartbeats, which would renew it
+        self._run_due_tasks()
+        return True
+
+    def crash(self) -> None:
+        storage = self.state.storage
+        if storage is not None:
+            # every call that has returned is committed
+            storage.step()
+        for shard in self.state.shards.shards:
+            shard.gate = CLOSED
+        if storage is not None:
+            storage._abandon()  # type: ignore[attr-defined]
+
+    def _worker_lost(self, entry: WorkerEntry) -> None:
+        worker_died(self.state, entry)
+
+
+def _is_timed(queue: QueueState) -> bool:
+    """Whether passing time may give the queue a job. For most queues it cannot."""
+    if queue.delayed.members or queue.anchored.members:
+        return True
+    return queue.groups is not None or queue.limits is not None
+
+
+def _matters(entry: Entry, held: set[str | None]) -> bool:
+    """Whether the deadline brings an unfinished job further."""
+    _, _, kind, subject = entry
+    if kind not in (LEASE, TIMEOUT, TTL, STALL) or is_stale(entry):
+        return False
+    return not (kind == LEASE and isinstance(subject, Delivery) and subject.token in held)

@@ -1,0 +1,168 @@
+"""The manager of a harness. Its engine can be "killed", and started again in place."""
+
+from __future__ import annotations
+
+import atexit
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from ..client.job import Job
+from ..clock import Clock, Ids
+from ..config import ManagerConfig
+from ..errors import BunqueueError
+from ..manager import QueueManager
+from ..model.flow_node import FlowNode, FlowPlan
+from ..model.schedule import Scheduler
+from ..postgres.storage import PostgresStorage, is_postgres_address
+from ..storage.base import Storage
+from ..storage.sqlite.storage import SqliteStorage
+from ..types import Duration, JobState
+from . import hints
+from .clock import SeededIds, VirtualClock
+from .local import SteppedLocalEngine
+from .stepping import CONFIG, EndlessWaitError, EndlessWaits, EventRecorder
+
+if TYPE_CHECKING:
+    from .postgres import Processes, SteppedPostgresEngine
+    from .simulation import Simulation
+
+
+_ENDED = (JobState.COMPLETED, JobState.FAILED, JobState.UNKNOWN)
+
+
+class SteppedManager(QueueManager):
+    """A manager without threads. After `crash`, queues and jobs made before go on with what the
+    storage has kept."""
+
+    _engine: SteppedLocalEngine | SteppedPostgresEngine
+    _handler_package = __package__
+
+    def __init__(
+        self, simulation: Simulation, storage: Any, clock: VirtualClock, ids: SeededIds
+    ) -> None:
+        self._simulation = simulation
+        self._clock, self._ids = clock, ids
+        self._endless_waits = EndlessWaits()
+        self._processes: Processes | None = None
+        if is_postgres_address(storage) or isinstance(storage, PostgresStorage):
+            from . import postgres
+
+            self._processes = postgres.Processes(simulation, storage, ids)
+            storage = self._processes.storage
+        self._boot(storage)
+        # the ids of an earlier harness on the same storage must not come again
+        if (opening := self._engine.count_opening()) > 1:
+            ids.start_at(opening)
+
+    def _boot(self, storage: Any) -> None:
+        QueueManager.__init__(
+            self, storage, config=CONFIG, clock=self._clock, background=False, _ids=self._ids
+        )
+        if isinstance(self.storage, SqliteStorage):
+            self.storage._skip_syncing()
+        engine = self._engine
+        engine.state.alarm.sleeps = engine.state.beat.sleeps = False
+        engine.listen(EventRecorder(self._simulation.history.recent), None, None)
+
+    def _make_engine(
+        self,
+        config: ManagerConfig,
+        clock: Clock,
+        ids: Ids,
+        storage: Storage | None,
+        *,
+        threaded: bool,
+        **options: Any,
+    ) -> SteppedLocalEngine:
+        return SteppedLocalEngine(self._simulation, self, config, clock, ids, storage)
+
+    def _make_postgres_engine(self, *settings: Any, **options: Any) -> SteppedPostgresEngine:
+        assert self._processes is not None
+        return self._processes.make_engine(self, is_main=True)
+
+    @property
+    def storage(self) -> Storage | PostgresStorage | None:
+        """The storage; `None` for memory."""
+        return self._engine.state.storage if self._processes is None else self._processes.storage
+
+    def crash(self) -> None:
+        """Simulates that the process dies and is started again: drops the memory, and opens the
+        storage again."""
+        atexit.unregister(self._at_exit)
+        self._engine.crash()
+        self._boot(self.storage)
+
+    # -- calls that wait or add jobs ---------------------------------------------------------
+
+    def push(self, queue: Any, data: Any = None, **options: Any) -> Job:
+        job = super().push(queue, data, **options)
+        self._simulation.jobs_added([job])
+        return job
+
+    def push_batch(self, queue: Any, specs: Iterable[Any]) -> list[Job]:
+        try:
+            jobs = super().push_batch(queue, specs)
+        except BunqueueError as error:
+            self._simulation.jobs_added(getattr(error, "accepted", ()))
+            raise
+        self._simulation.jobs_added(jobs)
+        return jobs
+
+    def add_flows(self, plan: FlowPlan, *, chain: bool = False) -> list[Job]:
+        jobs = super().add_flows(plan, chain=chain)
+        self._simulation.jobs_added(jobs)
+        return jobs
+
+    def add_child(self, job: Job | str, node: FlowNode) -> Job:
+        child = super().add_child(job, node)
+        self._simulation.jobs_added([child])
+        return child
+
+    def scheduler_upsert(self, queue: Any, schedule_id: str, **options: Any) -> Scheduler:
+        super().scheduler_upsert(queue, schedule_id, **options)
+        # a scheduler may add a job at once
+        self._simulation.jobs_added(())
+        found = self.scheduler_get(queue, schedule_id)
+        assert found is not None
+        return found
+
+    def pull(self, queue: Any, timeout: Duration | None = 0, **options: Any) -> Job | None:
+        try:
+            return super().pull(queue, timeout, **options)
+        except EndlessWaitError:
+            raise hints.no_job_error(self._simulation, getattr(queue, "name", queue)) from None
+
+    def pull_batch(
+        self, queue: Any, max_jobs: int, timeout: Duration | None = 0, **options: Any
+    ) -> list[Job]:
+        try:
+            return super().pull_batch(queue, max_jobs, timeout, **options)
+        except EndlessWaitError:
+            raise hints.no_job_error(self._simulation, getattr(queue, "name", queue)) from None
+
+    def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
+        try:
+            return super().wait_for(job_id, timeout)
+        except EndlessWaitError:
+            raise hints.no_result_error(self._simulation, job_id) from None
+
+    async def wait_for_async(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
+        """See `QueueManager.wait_for_async`. If a handler calls it, other workers with a free slot
+        run jobs meanwhile. Raises if no other task of the event loop could ever run the job."""
+
+        def ended() -> bool:
+            return self.get_state(job_id) in _ENDED
+
+        if not ended():
+            self._simulation.run_while_waiting(ended)
+        waits = super().wait_for_async(job_id, timeout)
+        return await self._endless_waits.wait_for(
+            waits,
+            None if ended() else lambda: hints.no_result_error(self._simulation, job_id),
+        )
+
+    def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
+        try:
+            super().wait_until_empty(queue, timeout)
+        except EndlessWaitError:
+            raise hints.not_empty_error(self._simulation, getattr(queue, "name", queue)) from None

@@ -1,0 +1,321 @@
+"""The engine of a harness on PostgreSQL."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from itertools import count
+from typing import TYPE_CHECKING, Any
+
+from ..client.job import Job
+from ..clock import elapsed, new_secret
+from ..errors import StorageError, ValidationError
+from ..manager import QueueManager
+from ..postgres.connection import Address, Disconnected, ServerError
+from ..postgres.engine import PostgresEngine
+from ..postgres.reading import group_of, is_paused, limits_of
+from ..postgres.storage import PostgresStorage
+from ..shard.waiters import LoopWaiter
+from ..stores.tasks import NEVER
+from ..stores.workers import WorkerEntry
+from ..types import ANY, GroupChoice
+from .clock import SeededIds
+from .stepping import CONFIG, HeldGroup, SteppedEngine
+
+if TYPE_CHECKING:
+    from .simulation import Simulation
+
+DROP_LOCK_MS = 5_000
+"""How long dropping a schema waits for a transaction that uses it."""
+
+
+class Processes:
+    """The simulated processes on one schema, and what outlasts the crash of one."""
+
+    def __init__(
+        self, simulation: Simulation, storage: PostgresStorage | str, ids: SeededIds
+    ) -> None:
+        self.simulation, self.ids = simulation, ids
+        self.is_temporary = isinstance(storage, str)
+        if isinstance(storage, str):
+            storage = PostgresStorage(storage, schema=f"bunqueue_harness_{new_secret()[:16]}")
+        if not storage._duties:
+            raise ValidationError(
+                "a Harness needs duties=True: no other process follows its clock, so deadlines "
+                "and schedules would never be due"
+            )
+        self.storage = storage
+        #: those that are open
+        self.engines: list[SteppedPostgresEngine] = []
+        self.worker_names, self.worker_ids = count(1), count(1)
+
+    def make_engine(self, manager: QueueManager, *, is_main: bool) -> SteppedPostgresEngine:
+        """`is_main`: it is the harness's own, and all others close with it."""
+        self.engines.append(SteppedPostgresEngine(manager, self, is_main=is_main))
+        return self.engines[-1]
+
+    def drop_schema(self) -> StorageError | None:
+        address, schema = Address(self.storage._address), self.storage.schema
+        deadline = elapsed.monotonic() + self.storage._timeout_ms / 1000
+        drop = f'set local lock_timeout = {DROP_LOCK_MS}; drop schema if exists "{schema}" cascade'
+        try:
+            with closing(address.connect()) as connection:
+                connection.run(drop, None, lambda: elapsed.monotonic() > deadline)
+        except (StorageError, Disconnected, ServerError) as error:
+            return StorageError(
+                f"the temporary schema {schema!r} of {address} was not dropped: "
+                f"{address.explain(error)}. A transaction that has added jobs must end before the "
+                "Harness closes"
+            )
+        return None
+
+
+class _JoinedManager(QueueManager):
+    def __init__(self, processes: Processes) -> None:
+        self._processes = processes
+        clock = processes.simulation.clock
+        super().__init__(processes.storage, config=CONFIG, clock=clock, background=False)
+
+    def _make_postgres_engine(self, *settings: Any, **options: Any) -> SteppedPostgresEngine:
+        return self._processes.make_engine(self, is_main=False)
+
+
+class _UntimedWaiter(LoopWaiter):
+    """Does not poll: with a timer, its event loop would never count as idle (`EndlessWaits`)."""
+
+    async def sleep(self, timeout_ms: int | None) -> None:
+        await self._event.wait()
+
+
+class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
+    """Answers the simulation by asking the database. It remembers no answer, since a transaction of
+    the test may commit jobs at any time."""
+
+    #: the same in every run, since events carry the ids of workers
+    worker_id_prefix = "harness"
+
+    def __init__(self, manager: QueueManager, processes: Processes, *, is_main: bool) -> None:
+        self.simulation = simulation = processes.simulation
+        PostgresEngine.__init__(
+            self,
+            manager,
+            CONFIG,
+            simulation.clock,
+            processes.ids,
+            processes.storage,
+            threaded=False,
+        )
+        self._processes, self._is_main = processes, is_main
+        self._worker_ids = processes.worker_ids
+        self._last_pass_ms: int | None = None
+        #: the length of the history when waiters and handlers were last told of changes
+        self._announced = 0
+        self._changed_ms = self.state.now()
+
+    def count_opening(self) -> int:
+        # the sequence is free for this, since a harness names its workers itself
+        return int(self.db.value("nextval('$.worker_numbers')"))
+
+    def new_worker_name(self) -> str:
+        self.check_open()
+        return f"worker-{next(self._processes.worker_names)}"
+
+    def async_handle(self, group: GroupChoice = ANY) -> LoopWaiter:
+        # there is no thread to pass the call to
+        return _UntimedWaiter(lambda ring: ring(), group)
+
+    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
+        processes = self._processes
+        processes.engines.remove(self)
+        try:
+            for engine in tuple(processes.engines) if self._is_main else ():
+                engine.state.manager.close()
+        finally:
+            ended, problem = super().close(deadline)
+            if self._is_main and processes.is_temporary:
+                problem = processes.drop_schema() or problem
+        return ended, problem
+
+    # -- jobs --------------------------------------------------------------------------------
+
+    def claim(self, *args: Any, **options: Any) -> list[Job]:
+        """Takes the jobs that are ready now."""
+        return super().claim(*args, **{**options, "timeout_ms": 0})
+
+    def has_job(self, queue: str) -> bool:
+        limited = self.db.value(
+            "select limited from $.queue where name = $1 and paused_ms is null and ("
+            " exists (select from $.listed where queue = $1 and state <= 'prioritized')"
+            " or exists (select from $.job"
+            "  where queue = $1 and state = 'delayed' and run_at_ms <= $._now()))",
+            queue,
+        )
+        if not limited:
+            return limited is not None
+        limits = limits_of(self, queue)
+        is_full = limits.concurrency is not None and limits.active >= limits.concurrency
+        return limits.opens_ms is None and not is_full
+
+    def ready_count(self, queue: str) -> int:
+        query = "select count(*) from $.listed where queue = $1 and state <= 'prioritized'"
+        return int(self.db.value(query, queue))
+
+    def busy_queue(self) -> str | None:
+        name: str | None = self.db.value(
+            "select name from $.queue where not $.is_idle(name) order by number limit 1"
+        )
+        return name
+
+    def job_ids(self) -> dict[str, bool]:
+        rows = self.db.table("select id, state <= 'active' live from $.job order by id")
+        return {row["id"]: row["live"] for row in rows}
+
+    def waited_for(self, job_id: str) -> list[str]:
+        query = (
+            "array(select other from $.edge where job = $1 and status = 'unmet' order by number)"
+        )
+        return list(self.db.value(query, job_id))
+
+    def held_group(self, queue: str, name: str) -> HeldGroup | None:
+        limits, paused = limits_of(self, queue, name), group_of(self, queue, name).paused
+        bound = limits.concurrency or self.db.value(
+            "select group_concurrency from $.queue where name = $1", queue
+        )
+        if paused or limits.opens_ms is not None or (bound and limits.active >= bound):
+            return HeldGroup(paused, limits.opens_ms, limits.active)
+        return None
+
+    # -- time --------------------------------------------------------------------------------
+
+    def due_ms(self, job: Job) -> int:
+        return job._run_at_ms
+
+    def next_start_ms(self, queue: str, now: int, wall: int) -> int | None:
+        due: int | None = self.db.repeatable("next_start", queue)
+        if due is None or is_paused(self, queue):
+            return None
+        # if due jobs were left, the queue's limit may hold them back
+        return due if due > now else limits_of(self, queue).opens_ms
+
+    def next_deadline_ms(self, latest: int, renewed: set[str | None]) -> int:
+        due = self.db.value(
+            "select min(case when state = 'active' and $1::jsonb ? token"
+            " then started_ms + (options->>'timeout_ms')::bigint else due_ms end) "
+            "from $.job where due_ms > $._now() and state <= 'active'",
+            list(renewed),
+        )
+        return latest if due is None else min(latest, int(due))
+
+    def next_background_ms(self, now: int, latest: int, beating: bool) -> int:
+        if self.is_closed:  # by a handler
+            return latest
+        stored = self.db.value(
+            "least((select min(due_ms) from $.job where due_ms > $._now()),"
+            " (select min(planned_ms) from $.schedule where planned_ms > $._now()))"
+        )
+        moments = [latest, NEVER if stored is None else stored]
+        periods = self.state.periods
+        for engine in self._processes.engines:
+            checks = engine.checks.due
+            due_times = [task.due_time for task in engine.loop.tasks]
+            moments += [due.due_ms for due in due_times if due is not None and due is not checks]
+            if checks.due_ms < min(moments) and (beating or self._may_change_health(now)):
+                moments.append(checks.due_ms)
+            if beating:
+                moments.append(engine.beats.look_ahead())
+            else:
+                engine.state.beat.move(NEVER)
+            moments += [
+                entry.lost_ms + after
+                for entry in engine.state.workers.entries()
+                for after in (periods.worker_stale_after, periods.worker_removed_after)
+                if entry.lost_ms is not None and entry.lost_ms + after > now
+            ]
+        return max(min(moments), now + 1)
+
+    def _may_change_health(self, now: int) -> bool:
+        """Health is checked every few seconds while anything listens. An idle year must not stop
+        for each of these checks."""
+        return now <= self._changed_ms + self.state.periods.check_interval or any(
+            map(self.has_job, self.simulation.queue_names())
+        )
+
+    def run_background(self) -> bool:
+        if self.is_closed:  # by a handler
+            return False
+        now, engines = self.state.now(), self._processes.engines
+        # before the due tasks: a lease that is renewed now does not expire now
+        beating = [engine for engine in engines if engine.state.beat.due_ms <= now]
+        for engine in beating:
+            engine.beats.run_pass()
+        self.time_passed()
+        # a pass does only so much, and nothing for a job that a transaction has locked
+        while self._is_overdue() and self._run_tasks():
+            pass
+        for engine in engines:
+            if engine.state.alarm.due_ms <= now:
+                engine.loop.run_pass()
+            engine.feed.read()
+        before, self._announced = self._announced, len(self.simulation.history)
+        changed = self._announced > before
+        if changed:
+            self._changed_ms = now
+            # in place of LISTEN and polling
+            for engine in engines:
+                engine.runs.check()
+                engine.signals.wake_all()
+        delivered = sum(engine.deliver_events() for engine in tuple(engines) if engine is not self)
+        return changed or bool(beating or delivered)
+
+    def _is_overdue(self) -> bool:
+        return bool(
+            self.db.value(
+                "least((select min(due_ms) from $.job), (select min(planned_ms) from $.schedule))"
+                " <= $._now()"
+            )
+        )
+
+    def time_passed(self) -> None:
+        """One pass at each stop of the clock stands for the pulses of every second."""
+        if self._last_pass_ms != self.state.now() and not self.is_closed:
+            self._last_pass_ms = self.state.now()
+            self._run_tasks()
+            for engine in self._processes.engines:
+                engine.signals.wake_all()  # their time may be up
+
+    def _run_tasks(self) -> int:
+        # after a jump of the clock, the others would be taken for dead
+        for engine in self._processes.engines:
+            if engine is not self:
+                engine.session.report()
+        return super()._run_tasks()
+
+    # -- other processes, and trouble --------------------------------------------------------
+
+    def join(self) -> QueueManager:
+        return _JoinedManager(self._processes)
+
+    def read_events(self) -> None:
+        if not self.is_closed:
+            self.feed.read()
+
+    def expire_lock(self, job_id: str) -> bool:
+        expired = self.db._send(
+            "update $.job set beat_ms = $._now() - lease_ms, due_ms = $._now() "
+            "where id = $1 and state = 'active' and lease_ms is not null returning id",
+            [job_id],
+        )
+        # before the heartbeats, which would renew it
+        self._run_tasks()
+        return bool(expired)
+
+    def crash(self) -> None:
+        """Its jobs stay active until their locks expire. Its workers leave the list at once."""
+        self.feed.read()
+        self.db.on_notes = lambda notes: None
+        self.db.change("end_session", self.session.id, "silent")
+        self.is_closed = True
+        self._processes.engines.remove(self)
+        self.db.close()
+
+    def _worker_lost(self, entry: WorkerEntry) -> None:
+        entry.lost_ms = self.state.now()
