@@ -34,6 +34,9 @@ _DEFAULTS = {
     "keepalives_idle": 10,
     "keepalives_interval": 5,
     "keepalives_count": 3,
+    # keepalives cover only idle connections. This also keeps a call that was given up from
+    # arriving minutes later
+    "tcp_user_timeout": 15_000,
 }
 _BINARY = pq.Format.BINARY
 _SUCCESS = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
@@ -114,6 +117,9 @@ class Connection(psycopg.Connection[Any]):
 
     #: what its session has been told of a virtual clock
     virtual_now: int | None = None
+    #: in a pool: when it was opened, and whether it is out of the pool now
+    opened_at = 0.0
+    is_lent = False
 
     _is_direct: bool | None = None
 

@@ -6,13 +6,14 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache
 from math import inf
 from typing import Any
 
 from .. import errors
+from ..client.hurry import is_hurried
 from ..clock import Clock, SystemIds, elapsed
 from ..errors import BunqueueError, ManagerClosedError, StorageError, StorageFullError
 from .connection import (
@@ -29,11 +30,13 @@ from .storage import PostgresStorage
 
 CLOSING_S = 2.0
 """How long a call may take while the manager closes."""
+HURRIED_S = 5.0
+"""How long a `hurried` call may take, unless another one has already found the server away."""
 
 _OURS, _DISK_FULL = "BQ001", "53100"
 _COLLISIONS = frozenset({"40001", "40P01", "23505", "55P03"})
 """Serialization failure, deadlock, unique violation, lock timeout: the call has not been done."""
-_WRONG_SERVER = ("08", "57P", "25006", "53300")
+_WRONG_SERVER = ("08", "57P", "25006", "25P03", "53300")
 """The connection has failed, or its server shuts down, has become a replica, or is full."""
 
 _patience: ContextVar[float] = ContextVar("bunqueue_py patience")
@@ -44,8 +47,9 @@ Note = Sequence[Any]
 
 @contextmanager
 def patience(seconds: float) -> Iterator[None]:
-    """Gives the calls in the block that long, in place of the storage's `timeout`."""
-    before = _patience.set(seconds)
+    """Gives the calls in the block that long each, in place of the storage's `timeout`. Of nested
+    blocks, the shortest time counts."""
+    before = _patience.set(min(seconds, _patience.get(inf)))
     try:
         yield
     finally:
@@ -75,8 +79,14 @@ class Database:
         self._closed = threading.Event()
         self._connect_error: str | None = None
         self._at_hand: dict[str, Connection] = {}
+        #: lent connections that Ctrl-C has kept from being given back
+        self._dropped: list[Connection] = []
+        #: when the last try began that lost its connection. Older ones may be dead without a sign
+        self._lost_at = -inf
+        #: the same, as of the end of the last outage: tries on older connections wait no longer
+        self._outage_at = -inf
         self._pool = ConnectionPool(
-            connection_class=self._noting_errors(),
+            connection_class=self._connection_class(),
             kwargs=self.address.options,
             min_size=1,
             max_size=storage._connections,
@@ -87,8 +97,8 @@ class Database:
             open=False,
         )
 
-    def _noting_errors(self) -> type[Connection]:
-        """The pool only logs why it cannot connect, and a call that fails should say it."""
+    def _connection_class(self) -> type[Connection]:
+        dropped = self._dropped
 
         class Pooled(Connection):
             @classmethod
@@ -96,10 +106,14 @@ class Database:
                 try:
                     made = super().connect(*args, **options)
                 except psycopg.Error as error:
-                    self._connect_error = str(error)
+                    self._connect_error = str(error)  # the pool only logs it
                     raise
-                self._connect_error = None
+                self._connect_error, made.opened_at = None, elapsed.monotonic()
                 return made
+
+            def __del__(self, *_: Any) -> None:
+                if self.is_lent:
+                    dropped.append(self)
 
         return Pooled
 
@@ -113,7 +127,7 @@ class Database:
     def close(self) -> None:
         self._closed.set()
         if (connection := self._at_hand.pop("last", None)) is not None:
-            self._pool.putconn(connection)
+            connection.close()
         self._pool.close(timeout=0.5)
 
     # -- calls -------------------------------------------------------------------------------
@@ -166,6 +180,11 @@ class Database:
 
     # -- tries -------------------------------------------------------------------------------
 
+    def check_hurry(self) -> None:
+        """Raises `StorageError` if the caller is `hurried` and the server is known to be away."""
+        if (trouble := self.trouble) is not None and is_hurried():
+            raise StorageError(trouble[1])
+
     def _send(
         self,
         statement: str,
@@ -175,6 +194,7 @@ class Database:
         size: int = 0,
         if_resent: Sequence[Any] | None = None,
     ) -> Rows:
+        self.check_hurry()
         began, extra = elapsed.monotonic(), size / 1000
         allowed = _patience.get(self.timeout_s)
         in_doubt, pause = False, 0.002
@@ -184,9 +204,15 @@ class Database:
         def is_late() -> bool:
             grace = 0 if self._has_given_up else CLOSING_S + extra
             limit = min(end_of_try, max(began, self._closing_since) + grace)
+            if is_hurried():
+                limit = min(limit, began + (0 if self.trouble else HURRIED_S))
             return elapsed.monotonic() >= limit or self._closed.is_set()
 
+        def ends_try() -> bool:
+            return connection.opened_at < self._outage_at or is_late()
+
         while True:
+            tried_at = elapsed.monotonic()
             try:
                 connection = self._borrow()
             except (PoolTimeout, psycopg.OperationalError):
@@ -194,14 +220,18 @@ class Database:
             else:
                 try:
                     return self._try(
-                        connection, statement, values, receipt if in_doubt else None, is_late
+                        connection, statement, values, receipt if in_doubt else None, ends_try
                     )
                 except Disconnected as error:
                     problem, in_doubt, values = str(error), True, if_resent or values
+                    self._lost_at = max(self._lost_at, tried_at)
                 except ServerError as error:
                     if error.code not in _COLLISIONS:
                         raise self._error_of(error) from None
                     problem = str(error)
+                except BaseException:  # Ctrl-C between two statements: its state is unknown
+                    connection.close()
+                    raise
                 finally:
                     self._give_back(connection)
             end_of_try = began + allowed + extra
@@ -211,17 +241,31 @@ class Database:
             pause = min(pause * 2, 0.2)
 
     def _borrow(self) -> Connection:
-        try:
-            return self._at_hand.pop("last")
-        except KeyError:
-            return self._pool.getconn(0.25)
+        while True:
+            connection = self._at_hand.pop("last", None) or self._from_pool()
+            if connection.opened_at > self._lost_at:
+                return connection
+            connection.close()
+            self._give_back(connection)
+
+    def _from_pool(self) -> Connection:
+        while self._dropped:
+            with suppress(IndexError):  # another thread took the last one
+                self._to_pool(self._dropped.pop())
+        connection = self._pool.getconn(0.25)
+        connection.is_lent = True
+        return connection
+
+    def _to_pool(self, connection: Connection) -> None:
+        connection.is_lent = False
+        self._pool.putconn(connection)
 
     def _give_back(self, connection: Connection) -> None:
         """Keeps one connection out of the pool, which uses them in turn: a server process that has
         just worked answers sooner."""
         kept = self._pool.max_size > 1 and not connection.closed and not self._closed.is_set()
         if not kept or self._at_hand.setdefault("last", connection) is not connection:
-            self._pool.putconn(connection)
+            self._to_pool(connection)
 
     def _try(
         self,
@@ -245,7 +289,8 @@ class Database:
             rows = [] if receipt is None else self._try(connection, query, receipt, None, gives_up)
             if not rows:
                 raise
-        self.trouble = None
+        if self.trouble is not None:
+            self.trouble, self._has_given_up, self._outage_at = None, False, self._lost_at
         return rows
 
     def _run(

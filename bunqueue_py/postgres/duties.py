@@ -134,7 +134,9 @@ class Duties:
 
     def _note_pulse(self, server_ms: int, uptime_ms: int) -> None:
         """Workers could send no heartbeats while the server was away, so they get time for one."""
-        had_gap = self._pulse_ms is not None and server_ms - self._pulse_ms > GAP_MS
+        # a process that has just begun tells an outage by the silence of the others
+        before = self._pulse_ms or self._db.value("select min(seen_ms) from $.session")
+        had_gap = before is not None and server_ms - before > GAP_MS
         self._gaps = self._gaps + 1 if had_gap else 0
         self._pulse_ms, self._heard_ms = server_ms, self._state.now()
         left = MIN_LEFT_MS if 0 < self._gaps <= MAX_EXTENSIONS else MIN_LEFT_MS - int(uptime_ms)

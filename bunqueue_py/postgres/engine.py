@@ -30,7 +30,7 @@ from ..model.checks import checked_queue_name
 from ..model.events import Inbox
 from ..model.figures import HealthReport
 from ..model.options import OptionsCache
-from ..ops import run_end
+from ..ops import control, run_end, workers
 from ..shard.waiters import LoopWaiter, Waiter
 from ..state import build_state
 from ..storage.sqlite.paths import PathInput
@@ -50,6 +50,9 @@ from .verbs import VERBS
 from .webhooks import StoredWebhooks
 
 _log = logging.getLogger("bunqueue_py.postgres")
+
+_OF_CLOSING = frozenset({workers.announce_closing, control.set_worker_group_concurrency})
+"""The verbs that a worker needs in order to close, also under a newer schema."""
 
 _inherited: list[PostgresEngine] = []
 """The engines of a parent process. If collected, their pools would wait for its threads."""
@@ -218,7 +221,8 @@ class PostgresEngine(EngineBase):
     # -- calls -------------------------------------------------------------------------------
 
     def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        self.check_open()
+        if self.outdated is None or verb not in _OF_CLOSING:
+            self.check_open()
         return VERBS[verb](self, *args, **options)
 
     def transaction(self, connection: Any) -> Transaction:

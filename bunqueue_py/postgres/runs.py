@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cachetools import LRUCache
 
+from ..client.hurry import hurried
 from ..client.job import Job
 from ..errors import BunqueueError, StorageError
 from ..model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
 from ..model.failure import Failure, undecodable_of
-from ..model.rows import DATA, OPTIONS, with_data
+from ..model.rows import OPTIONS
 from ..ops import admit, run_end, workers
 from ..ops.tally import note_run
 from ..types import ANY, FailureReason, GroupChoice, Outcome
 from .adding import MAX_CALL_BYTES, Unit, Units
+from .connection import LOOK_S, Rows
 from .reading import get_job
 from .rows import jobs_from, options_from, record_of
 from .verbs import answers, changes_by
@@ -97,9 +99,8 @@ class Runs:
         past, wait_ms, notes = json.loads(last[3])
         with self._lock:
             self._places[queue] = past, until
-        jobs = jobs_from(engine.state, rows, claimed=True)
+        jobs = jobs_from(engine.state, self._with_long_jobs(rows), claimed=True)
         if jobs:
-            self._read_long_data(jobs)
             if isinstance(owner, DeliveryOwner) or engine.state.timings is not None:
                 self._runs.update({job.token: _Run(job._id, owner, job) for job in jobs})
             if timeouts := [ms for job in jobs if (ms := job._row[OPTIONS].timeout_ms)]:
@@ -108,13 +109,14 @@ class Runs:
             engine.db.on_notes(notes)
         return jobs, wait_ms
 
-    def _read_long_data(self, jobs: list[Job]) -> None:
-        lacking = {job._id: job for job in jobs if job._row[DATA] is None}
-        for job_id, _, data, _ in (
-            self._engine.db.rows("get_jobs", list(lacking)) if lacking else ()
-        ):
-            job = lacking[job_id.decode()]
-            job._row = with_data(job._row, data)
+    def _with_long_jobs(self, rows: Rows) -> Rows:
+        """Reads the jobs of which a claim has sent only id and token. They may be gone by now."""
+        lacking = [row[0].decode() for row in rows if row[3] is None]
+        if not lacking:
+            return rows
+        found = {row[0]: row[2:] for row in self._engine.db.rows("get_jobs", lacking)}
+        whole = [row[:2] + found.get(row[0], row[2:]) for row in rows]
+        return [row for row in whole if row[3] is not None]
 
     # -- acks --------------------------------------------------------------------------------
 
@@ -129,8 +131,8 @@ class Runs:
                 first = len(self._acks) == 1
                 if len(self._acks) >= self._last_sharers:
                     self._all_here.set()
-            if not first:
-                mine.sent.wait()
+            while not first and not mine.sent.wait(LOOK_S):
+                self._engine.db.check_hurry()
             if mine.error is not None:
                 raise mine.error
             if mine.outcomes is None:
@@ -141,13 +143,21 @@ class Runs:
             assert mine.outcomes is not None
             return mine.outcomes
         finally:
-            with self._lock:
-                done = [a for a in batch if a is mine or a.outcomes is not None or a.error]
-                self._acks = [a for a in self._acks if a not in done]
-                if len(self._acks) < self._last_sharers:
-                    self._all_here.clear()
-                for acks in (*done, *self._acks[:1]):
-                    acks.sent.set()
+            try:
+                self._hand_over(mine, batch)
+            except BaseException:  # Ctrl-C: all later acks would wait for this one
+                self._hand_over(mine, batch)
+                raise
+
+    def _hand_over(self, mine: _Acks, batch: list[_Acks]) -> None:
+        """Wakes the threads whose acks are answered, and the one that makes the next call."""
+        with self._lock:
+            done = [a for a in batch if a is mine or a.outcomes is not None or a.error]
+            self._acks = [a for a in self._acks if a not in done]
+            if len(self._acks) < self._last_sharers:
+                self._all_here.clear()
+            for acks in (*done, *self._acks[:1]):
+                acks.sent.set()
 
     def _send_acks(self, batch: list[_Acks]) -> None:
         items = [item for acks in batch for item in acks.items]
@@ -263,7 +273,7 @@ class Runs:
             run.job_id: token for token, run in self._runs.copy().items() if run.owner == worker
         }
         if held:
-            with suppress(BunqueueError):  # then their leases run out
+            with suppress(BunqueueError), hurried():  # then their leases run out
                 self._engine.db.repeatable("release_runs", held, False)
 
 

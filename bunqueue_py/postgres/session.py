@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from ..background.loop import BackgroundTask, PassResult, TaskLoop
+from ..client.hurry import hurried
 from ..clock import new_secret
 from ..errors import BunqueueError, ManagerClosedError
 from ..model.events import EVENT_TYPES, Inbox
@@ -57,6 +58,7 @@ class Session:
 
     def report(self) -> None:
         engine = self._engine
+        engine.check_version()
         with self._lock:
             now = engine.state.now()
             workers = [_figures(entry, now) for entry in engine.state.workers.entries()]
@@ -71,7 +73,7 @@ class Session:
 
     def try_to_report(self) -> None:
         """Reports now if the server answers. Otherwise the next pulse does."""
-        with suppress(BunqueueError):
+        with suppress(BunqueueError), hurried(lambda: self._engine.runs_threads):
             self.report()
 
     def workers(self) -> list[dict[str, Any]]:

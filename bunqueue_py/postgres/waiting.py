@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from ..client.hurry import hurried
 from ..client.job import Job
 from ..errors import BunqueueError, JobFailedError, WaitTimeoutError
 from ..ops import explain, wait
@@ -39,6 +40,19 @@ def _sleep_ms(engine: PostgresEngine, hint_ms: int | None, deadline: int | None)
     return sleep_ms if deadline is None else max(0, min(sleep_ms, deadline - engine.state.now()))
 
 
+def _ending(engine: PostgresEngine, look: Look, waiter: Waiter, deadline: int | None) -> Look:
+    """The same look, but it waits for a server that is away only while the wait lasts."""
+
+    def is_over() -> bool:
+        return waiter.cancelled or (deadline is not None and engine.state.now() >= deadline)
+
+    def ending() -> tuple[Any, int | None]:
+        with hurried(is_over):
+            return look()
+
+    return ending
+
+
 def _wait(
     engine: PostgresEngine, look: Look, signal: Signal, waiter: Waiter, timeout_ms: int | None
 ) -> Any:
@@ -46,6 +60,7 @@ def _wait(
     if timeout_ms == 0:
         return None if waiter.cancelled else look()[0]
     deadline = None if timeout_ms is None else engine.state.now() + timeout_ms
+    look = _ending(engine, look, waiter, deadline)
     with engine.signals.waking(waiter, signal):
         while True:
             engine.signals.rearm(waiter)
@@ -61,6 +76,7 @@ async def _wait_async(
     engine: PostgresEngine, look: Look, signal: Signal, waiter: LoopWaiter, timeout_ms: int | None
 ) -> Any:
     deadline = None if timeout_ms is None else engine.state.now() + timeout_ms
+    look = _ending(engine, look, waiter, None if timeout_ms == 0 else deadline)
     with engine.signals.waking(waiter, signal):
         while True:
             engine.signals.rearm(waiter)
@@ -134,6 +150,7 @@ class _OutcomeWait:
         self._was_there = True
         return None, SOON_MS if tag == b"busy" else None
 
+    @hurried()
     def timeout_error(self) -> WaitTimeoutError:
         engine = self._engine
         job = reading.get_job(engine, self._job_id)
@@ -181,7 +198,7 @@ def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None)
         # nothing announces this, since every ack would have to check
         return engine.db.read("is_idle", queue), min(200, 5 + (engine.state.now() - began) // 20)
 
-    if look()[0]:
+    if _ending(engine, look, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
         return
     held_up = _held_up(engine, explain.Caller.here(engine.state, blocking=True), queue, None)
     _warn(engine, held_up)
