@@ -11,6 +11,8 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 VARIABLE = "BUNQUEUE_TEST_POSTGRES"
 
 
@@ -22,26 +24,29 @@ def find_programs():
     return found and Path(found).resolve().parent
 
 
-class Server:
-    """`settings` go into its configuration, such as `fsync="off"`."""
+needs_programs = pytest.mark.skipif(
+    not find_programs(), reason="starts a server of its own, and PostgreSQL is not installed"
+)
 
-    def __init__(self, **settings):
+
+class Server:
+    """`settings` go into its configuration, such as `fsync="off"`. With a `primary`, it is a
+    replica of that server."""
+
+    def __init__(self, primary=None, **settings):
         # not pytest's folder: its path is too long for a socket, and closed to other users
         self.folder = Path(tempfile.mkdtemp(prefix="bunqueue-pg-"))
         self.data = self.folder / "data"
+        self.log = self.folder / "log"
         self.address = f"postgresql://postgres@/postgres?host={self.folder}"
         #: the server refuses to run as root
         self.user = "nobody" if os.geteuid() == 0 else None
         if self.user:
             shutil.chown(self.folder, self.user)
-        self.run(
-            "initdb",
-            "--username=postgres",
-            "--auth=trust",
-            "--encoding=UTF8",
-            "--locale=C",
-            "--no-sync",
-        )
+        if primary is None:
+            self.run("initdb", "-Upostgres", "--auth=trust", "-EUTF8", "--locale=C", "--no-sync")
+        else:
+            self.run("pg_basebackup", "-d", primary.address, "-R", "--checkpoint=fast", "--no-sync")
         settings = {"listen_addresses": "", "unix_socket_directories": self.folder, **settings}
         with (self.data / "postgresql.conf").open("a") as file:
             file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
@@ -58,11 +63,19 @@ class Server:
         assert not (check and done.returncode), done.stdout + done.stderr
 
     def start(self):
-        self.run("pg_ctl", "start", "--log", self.folder / "log")
+        self.run("pg_ctl", "start", "--log", self.log)
 
     def stop(self, mode="immediate"):
         """`immediate` is a crash: nothing more is written."""
         self.run("pg_ctl", "stop", "--mode", mode, check=False)
+
+    def sql(self, statement):
+        """Returns the rows, if there are any."""
+        import psycopg  # `is_available` is also asked where that is missing
+
+        with psycopg.connect(self.address, autocommit=True) as connection:
+            cursor = connection.execute(statement)
+            return cursor.description and cursor.fetchall()
 
     def __enter__(self):
         self.start()

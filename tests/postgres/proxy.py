@@ -1,0 +1,65 @@
+"""`Proxy`: a network between a manager and a `Server` that fails on demand."""
+
+import select
+import socket
+import tempfile
+import threading
+from contextlib import suppress
+from socketserver import ThreadingUnixStreamServer
+
+SOCKET = ".s.PGSQL.5432"
+_PREPARED_CALL = b"B"
+_COMMITTED = b"Z\0\0\0\5I"
+
+
+class Proxy(ThreadingUnixStreamServer):
+    request_queue_size = 128
+
+    def __init__(self, server):
+        self._folder = tempfile.TemporaryDirectory(prefix="bunqueue-proxy-")
+        super().__init__(f"{self._folder.name}/{SOCKET}", None)
+        self.address = f"postgresql://postgres@/postgres?host={self._folder.name}"
+        #: so many of the next calls are committed, and then lose their connection
+        self.replies_to_lose = 0
+        self._target = str(server.folder / SOCKET)
+        self._cut = threading.Event()
+        self._is_closed = False
+
+    def cut(self):
+        """Forwards nothing any more, and tells neither side."""
+        self._cut.set()
+
+    def mend(self):
+        """New connections work. The others stay silent, as if a firewall had forgotten them."""
+        self._cut = threading.Event()
+
+    def finish_request(self, client, _):
+        cut, withheld = self._cut, None
+        with socket.socket(socket.AF_UNIX) as server, suppress(OSError):
+            server.connect(self._target)
+            while not self._is_closed:
+                for source in select.select([client, server], [], [], 0.05)[0]:
+                    data = source.recv(65536)
+                    if not data:
+                        return
+                    if cut.is_set():
+                        continue
+                    if source is client:
+                        if self.replies_to_lose and data.startswith(_PREPARED_CALL):
+                            self.replies_to_lose -= 1
+                            withheld = b""
+                        server.sendall(data)
+                    elif withheld is None:
+                        client.sendall(data)
+                    elif (withheld := withheld + data).endswith(_COMMITTED):
+                        return
+
+    def __enter__(self):
+        threading.Thread(target=self.serve_forever, args=(0.02,)).start()
+        return self
+
+    def __exit__(self, *error):
+        self._is_closed = True
+        self.shutdown()
+        self.server_close()
+        self._folder.cleanup()

@@ -1,0 +1,186 @@
+"""Opening a database: what is refused, and that nothing is touched or given away then."""
+
+# ruff: noqa: TID251 - servers and other processes run in real time
+
+import logging
+import subprocess
+import sys
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from bunqueue_py import (
+    ManagerConfig,
+    PickleSerializer,
+    PostgresStorage,
+    Queue,
+    QueueManager,
+    SchemaVersionError,
+    StorageError,
+    ValidationError,
+    Worker,
+)
+from tests.postgres.proxy import Proxy
+from tests.postgres.server import Server, needs_programs
+from tests.threads.waiting import TIMEOUT, Gate, until
+
+pytestmark = [pytest.mark.slow, needs_programs]
+
+PASSWORD = "tangerine"
+
+
+@pytest.fixture(scope="module")
+def server():
+    server = Server(fsync="off")
+    (server.data / "pg_hba.conf").write_text("local all postgres trust\nlocal all all md5\n")
+    with server:
+        server.sql(f"create role ann login password '{PASSWORD}'")
+        yield server
+
+
+@pytest.fixture
+def refused(caplog):
+    """`refused(storage, text)`: opening raises soon, and the password is shown nowhere."""
+    for logger in (None, "psycopg"):
+        caplog.set_level(logging.DEBUG, logger)
+
+    def check(storage, text, kind=StorageError, **options):
+        began = time.monotonic()
+        with pytest.raises(kind, match=text) as caught:
+            QueueManager(storage, **options)
+        assert time.monotonic() - began < 10
+        assert caught.value.__context__ is None
+        assert PASSWORD not in "".join(traceback.format_exception(caught.value)) + caplog.text
+
+    return check
+
+
+def as_ann(place, password=PASSWORD):
+    return place.address.replace("postgres@", f"ann:{password}@")
+
+
+def objects_of(sql, schema):
+    """The tables and functions of the schema, each with the transaction that last changed it."""
+    return sql(
+        "select oid, xmin::text from pg_class where relnamespace = %(s)s::regnamespace union all "
+        "select oid, xmin::text from pg_proc where pronamespace = %(s)s::regnamespace order by 1",
+        {"s": schema},
+    ).fetchall()
+
+
+def test_a_wrong_address_or_password_is_one_error(server, refused):
+    refused(as_ann(server) + "/nowhere", "No such file")
+    refused(as_ann(server).replace("/postgres?", "/shop?"), '"shop" does not exist')
+    refused(as_ann(server, PASSWORD + "s"), "password authentication failed")
+    refused(f"{server.address}&user=ann&password={PASSWORD}s", "password authentication failed")
+    refused(as_ann(server) + "&sslmode=maybe", "sslmode")
+    refused(as_ann(server) + "&colour=red", "is not like", ValidationError)
+    for unescaped in (f"{PASSWORD}%", f"a/{PASSWORD}", f"{PASSWORD}/a", f"1/{PASSWORD}"):
+        refused(as_ann(server, unescaped), "write @ as %40", ValidationError)
+
+
+def test_a_server_that_never_answers_is_an_error(server, refused):
+    with Proxy(server) as proxy:
+        proxy.cut()
+        refused(as_ann(proxy), "timeout|no answer")
+
+
+def test_a_role_needs_the_rights_that_the_error_names_and_no_others(server, refused):
+    refused(as_ann(server), "permission denied for database")
+    QueueManager(server.address).close()
+    for grant in (
+        "usage on schema",
+        "select on all tables in schema",
+        "insert, update, delete on all tables in schema",
+        "usage on all sequences in schema",
+    ):
+        refused(as_ann(server), "permission denied")
+        server.sql(f"grant {grant} bunqueue to ann")
+    with QueueManager(as_ann(server)) as manager, Worker("q", lambda job: 7, manager=manager):
+        assert manager.push("q", group="g", custom_id="c").result(TIMEOUT) == 7
+        assert PASSWORD not in f"{manager!r} {manager.health()} {manager.stats()}"
+    with QueueManager(as_ann(server), background=False) as manager:
+        manager.run_pending()
+        assert manager.health().ok
+        assert manager.verify().ok
+
+
+def test_the_owner_of_an_empty_schema_needs_no_right_on_the_database(server):
+    server.sql("create schema anns authorization ann")
+    with QueueManager(PostgresStorage(as_ann(server), schema="anns")) as manager:
+        assert manager.push("q").id == manager.pull("q").id
+
+
+def test_the_missing_extra_is_named(server):
+    program = (
+        "import sys; sys.modules['psycopg'] = None\n"
+        "import bunqueue_py; bunqueue_py.QueueManager(sys.argv[1])"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program, as_ann(server)], capture_output=True, text=True
+    )
+    assert done.stderr.endswith("pip install 'bunqueue-py[postgres]'\n")
+    assert PASSWORD not in done.stderr
+
+
+@pytest.mark.parametrize("table", ["job", "bunqueue_schema"])
+def test_a_foreign_schema_is_not_touched(sql, schema, storage, refused, table):
+    sql(f"create schema {schema}; create table {schema}.{table} as select 'cook' title")
+    before = objects_of(sql, schema)
+    refused(storage, "belongs to something else")
+    assert objects_of(sql, schema) == before
+    assert sql(f"table {schema}.{table}").fetchall() == [("cook",)]
+
+
+def test_another_serializer_and_a_newer_schema_are_refused(sql, schema, storage, refused):
+    QueueManager(storage).close()
+    before = objects_of(sql, schema)
+    refused(
+        storage,
+        "the same one",
+        config=ManagerConfig(serializer=PickleSerializer(allow_unsafe=True)),
+    )
+    sql(f"update {schema}.bunqueue_schema set version = 1000")
+    refused(storage, "version 1000.*upgrade bunqueue-py", SchemaVersionError)
+    assert objects_of(sql, schema) == before
+
+
+def test_after_an_upgrade_by_another_process_a_manager_can_only_close(sql, schema, storage):
+    gate = Gate()
+    with QueueManager(storage) as manager:
+        worker = Worker("q", gate, manager=manager, group_concurrency=1).start()
+        manager.push("q")
+        gate.await_begun()
+        sql(f"update {schema}.bunqueue_schema set version = 1000")
+        try:
+            until(lambda: "upgrade" in str(manager.health().problems), "health says why")
+            with pytest.raises(SchemaVersionError):
+                manager.push("q")
+            worker.close(force=True)
+        finally:
+            gate.open.set()
+    assert sql(f"select state from {schema}.job").fetchall() == [("active",)]
+
+
+@pytest.mark.parametrize("isolation", ["read committed", "serializable"])
+def test_managers_open_an_empty_database_at_once_and_keep_a_limit(server, isolation):
+    name = isolation.split()[-1]
+    server.sql(f"create database {name}")
+    server.sql(f"alter database {name} set default_transaction_isolation = '{isolation}'")
+    together = threading.Barrier(4, timeout=TIMEOUT)
+
+    def use(_):
+        together.wait()
+        with QueueManager(server.address.replace("/postgres?", f"/{name}?")) as manager:
+            manager.set_concurrency("q", 5)
+            added = [Queue("q", manager).add("n", custom_id=f"c{i}") for i in range(20)]
+            together.wait()
+            return sum(not job.duplicate for job in added), len(manager.pull_batch("q", 3))
+
+    with ThreadPoolExecutor(4) as pool:
+        added, pulled = zip(*pool.map(use, range(4)), strict=True)
+    assert (sum(added), sum(pulled)) == (20, 5)
+    assert "could not serialize" not in server.log.read_text()
