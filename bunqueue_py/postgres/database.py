@@ -13,9 +13,9 @@ from math import inf
 from typing import Any
 
 from .. import errors
-from ..client.hurry import is_hurried
 from ..clock import Clock, SystemIds, elapsed
 from ..errors import BunqueueError, ManagerClosedError, StorageError, StorageFullError
+from ..model.hurry import is_hurried
 from .connection import (
     Address,
     Connection,

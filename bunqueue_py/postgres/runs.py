@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cachetools import LRUCache
 
-from ..client.hurry import hurried
 from ..client.job import Job
 from ..errors import BunqueueError, StorageError
 from ..model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
 from ..model.failure import Failure, undecodable_of
+from ..model.hurry import hurried
 from ..model.rows import OPTIONS
 from ..ops import admit, run_end, workers
 from ..ops.tally import note_run

@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from ..background.loop import BackgroundTask, PassResult, TaskLoop
-from ..client.hurry import hurried
 from ..clock import new_secret
 from ..errors import BunqueueError, ManagerClosedError
 from ..model.events import EVENT_TYPES, Inbox
+from ..model.hurry import hurried
 from ..stores.subscriptions import Subscription
 from ..stores.tasks import Alarm
 from ..stores.workers import WorkerEntry

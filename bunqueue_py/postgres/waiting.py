@@ -9,9 +9,9 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ..client.hurry import hurried
 from ..client.job import Job
 from ..errors import BunqueueError, JobFailedError, WaitTimeoutError
+from ..model.hurry import hurried
 from ..ops import explain, wait
 from ..ops.archive import not_found_error
 from ..shard.waiters import LoopWaiter, Waiter
