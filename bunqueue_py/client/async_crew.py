@@ -13,9 +13,10 @@ from contextvars import Context, copy_context
 from typing import Any
 
 from ..clock import new_event_loop
-from ..errors import BunqueueError, ManagerClosedError, RateLimited, ValidationError
+from ..errors import BunqueueError, ManagerClosedError, RateLimited, StorageError, ValidationError
 from ..model.cancel import CLOSING
 from ..model.events import LogThrottle
+from ..model.hurry import hurried
 from ..model.rows import CURRENT_JOB
 from ..ops import run_end, workers
 from ..sync import ExitForkedChild, ThreadPool, spawn
@@ -28,6 +29,8 @@ GRACE_MS = 250
 """How long a cancelled task may take to end."""
 MAX_CLAIM = 256
 """Maximum number of jobs claimed at once."""
+RESEND_MS = 500
+"""How soon an ack is sent again that has not reached the storage."""
 CHECK_S = 0.25
 """How often a waiting `close()` checks whether the event loop is closed."""
 
@@ -75,6 +78,8 @@ class AsyncCrew(CrewBase):
         self._open: set[HandlerCall] = set()
         #: completed jobs, to be acked together at the end of this turn of the loop
         self._held: list[Finished] = []
+        #: acks that have not reached the storage, for the heartbeat thread to send again
+        self._unacked: deque[list[Finished]] = deque()
         #: the ids of unfinished jobs that went back to the queue when the worker closed
         self._given_back: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
@@ -557,6 +562,7 @@ class AsyncCrew(CrewBase):
         self._calls.pop(token, None)
         return call.left.pop(token, None) is not None
 
+    @hurried()
     def _release(self, call: HandlerCall, job: Job, token: str) -> None:
         if self._take_over(call, token):
             try:
@@ -585,6 +591,11 @@ class AsyncCrew(CrewBase):
                 run_end.ack_batch, [(job._id, job.token, data) for job, data in batch]
             )
         except ManagerClosedError:
+            return
+        except StorageError as error:
+            self._unacked.append(batch)
+            self._engine.beat_at(self._engine.clock.timeline_ms() + RESEND_MS)
+            self._report(error)
             return
         except BaseException as error:  # the jobs run again when their locks expire
             self._report(error)
@@ -653,6 +664,8 @@ class AsyncCrew(CrewBase):
                 self._give_up()
             return 0, None
         renewed, due = super().beat()
+        if self._unacked:
+            self._ack([each for _ in range(len(self._unacked)) for each in self._unacked.popleft()])
         if renewed:
             self._check_loop(self._engine.clock.timeline_ms())
         return renewed, due

@@ -15,8 +15,10 @@ from ..errors import (
     ForkedManagerError,
     ManagerClosedError,
     RateLimited,
+    StorageError,
     ValidationError,
 )
+from ..model.hurry import hurried
 from ..model.limits import RateWindow
 from ..model.rows import OPTIONS
 from ..ops import run_end, workers
@@ -236,9 +238,12 @@ class Crew(CrewBase):
             engine, handle = slot.source
             try:
                 engine.cancel_wait(self._queue, handle)
-                self._return_queued(slot)
+                with hurried():
+                    self._return_queued(slot)
             except ManagerClosedError:
                 return
+            except StorageError as error:  # the jobs come back when their locks expire
+                self._report(error)
 
     def _started_jobs(self) -> list[Job]:
         """The jobs whose handlers have not returned."""
@@ -497,6 +502,7 @@ class Crew(CrewBase):
         except BaseException:
             # the handlers have done their work, so these jobs are acked with the next ones
             held.extendleft(reversed(batch))
+            self._engine.beat_at(self.status.next_beat_ms)
             raise
         self._after_ack(batch, outcomes, problem)
 
@@ -589,6 +595,7 @@ class BatchCrew(Crew):
         self.status.held = lambda: sum(map(len, self._unfinished.values()))
 
     def _round(self, slot: Slot) -> None:
+        self._flush(slot)  # acks that have failed
         paused = self._paused
         if paused is not None:
             self._pass_turn(slot)

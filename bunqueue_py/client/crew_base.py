@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from ..errors import (
     DelayJob,
     JobInterrupted,
+    LockError,
     ManagerClosedError,
     RateLimited,
     StorageError,
@@ -354,9 +355,9 @@ class CrewBase:
         """Ends a run with an error. `work_done`: the handler has returned, but its result cannot be
         stored, so the job must not run again. `cause`: the reason, if it is not an error of the
         handler. May wait for the disk if the job is durable."""
-        if not work_done and self._postpones(job, error):
-            return
         try:
+            if not work_done and self._postpones(job, error):
+                return
             outcome, will_retry = self._engine.do(
                 run_end.fail,
                 job.id,
@@ -368,6 +369,8 @@ class CrewBase:
                 error_type=type_of_error(error),
                 cause=cause or FailureReason.UNKNOWN,
             )
+        except LockError:  # a crash of the database's server has lost the claim
+            return
         except StorageError as problem:
             if not problem.accepted:
                 raise

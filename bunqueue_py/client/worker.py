@@ -16,6 +16,7 @@ from typing_extensions import Self
 from ..durations import timeout_to_ms, to_ms
 from ..errors import BunqueueError, ManagerClosedError, ValidationError
 from ..model.events import DirectMailbox, LogThrottle, log
+from ..model.hurry import hurried
 from ..model.limits import MAX_PER_WINDOW
 from ..model.options import checked_int, checked_name
 from ..ops import control
@@ -434,7 +435,8 @@ class Worker(Emitter[WorkerEvent]):
             self._finish()
             return True
         self._crew.stop()
-        returned = self._note_unfinished(self._crew.wind_up(deadline))
+        with hurried():
+            returned = self._note_unfinished(self._crew.wind_up(deadline))
         if returned and not self._crew.runs_caller:
             # otherwise the last thread of the crew does it; until then heartbeats go on
             self._finish()

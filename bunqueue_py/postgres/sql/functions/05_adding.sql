@@ -220,6 +220,12 @@ begin
   if not joined and current_setting('synchronous_commit') = 'off' then
     perform _commit_durably();
   end if;
+  if not joined and units @? '$[1 to last] ? (exists(@.custom_id) || exists(@.terms))' then
+    -- two batches with the same custom ids or keys in another order would deadlock again and again
+    perform pg_advisory_xact_lock(id) from (
+      select distinct _lock_id('keys', u->>'queue') id from jsonb_array_elements(units) u
+      where u ?| '{custom_id,terms}' order by 1) locks;
+  end if;
   if units @? '$[*].group_limit' then
     perform pg_advisory_xact_lock(id)
     from (select distinct _group_lock_id(u) id from jsonb_array_elements(units) u where u ? 'group_limit' order by 1) locks;

@@ -211,7 +211,9 @@ declare
 begin
   if sent_before then
     perform _lock_settings(queue_name);
-    taken := array(select id from listed where queue = queue_name and state = 'active' and starts_with(token, tokens));
+    -- their leases have run while the reply was awaited
+    taken := renew_runs((select jsonb_object_agg(id, token) from listed
+      where queue = queue_name and state = 'active' and starts_with(token, tokens)));
   end if;
   perform _commit_lazily(), pg_advisory_xact_lock_shared(_lock_id('settings', queue_name));
   q := _need_queue(queue_name);
@@ -234,9 +236,10 @@ begin
   end if;
   if taken <> '{}' then
     -- The commit comes after the reply. One that does not fit the socket's buffer would keep the locks
-    -- for as long as its reader stands still, so long data is read separately.
-    return query select id::text, token, case when octet_length(data) <= 65536 / cardinality(taken) then data end, fields
-    from shown where id = any(taken) order by arrival;
+    -- for as long as its reader stands still, so long jobs are read separately.
+    return query select id::text, token, case when fits then data end, case when fits then fields end
+    from (select id, token, data, fields from shown where id = any(taken) order by arrival offset 0) j,
+      lateral (select octet_length(data) + octet_length(fields) <= 98304 / cardinality(taken) fits) size;
   end if;
   return next (null, null, null, jsonb_build_array(past, wait, _settle()))::sent_job;
 end $$;
