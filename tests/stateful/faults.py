@@ -42,7 +42,7 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a scheduler's times that are the same begin anew",
         "ops/schedule.py",
-        r"if timing != schedule\.definition\.timing:",
+        r"if timing != old\.timing:",
         "if True:",
         SCHEDULES,
     ),
