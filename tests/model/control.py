@@ -269,9 +269,7 @@ class Control(Core):
     def configure_dlq(self, queue: str, settings: Dlq) -> None:
         """Other settings, for those that are there too."""
         self.queue(queue).dlq = settings
-        dead = self.of(queue, FAILED)
-        for job in dead[: max(0, len(dead) - settings.max_entries)]:
-            self.forget(job, remember=True)
+        self.trim_letters(self.queue(queue))
         for job in self.of(queue, FAILED):
             self.arm_letter(job)
 

@@ -317,10 +317,14 @@ class Core:
                 job.dead_since, job.auto_retries = self.now, 0
             self._move_to_end(job)
             self.arm_letter(job)
-            dead = self.of(job.queue.name, FAILED)
-            for oldest in dead[: max(0, len(dead) - job.queue.dlq.max_entries)]:
-                self.forget(oldest, remember=True)
+            self.trim_letters(job.queue)
         self._retain(job)
+
+    def trim_letters(self, queue: ModelQueue) -> None:
+        """Deletes the oldest dead letters beyond `max_entries`."""
+        dead = self.of(queue.name, FAILED)
+        for oldest in dead[: max(0, len(dead) - queue.dlq.max_entries)]:
+            self.forget(oldest, remember=True)
 
     def _move_to_end(self, job: ModelJob) -> None:
         """So that those in one state stand in the list in the order in which they entered it."""

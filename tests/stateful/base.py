@@ -68,7 +68,7 @@ class Base(RuleBasedStateMachine):
     def start(self, seed: int, listens: bool, batch: list[Chosen]) -> None:
         STATISTICS["runs"] += 1
         self.clock = VirtualClock()
-        self.model = Model(self.clock, KEEP_RESULTS)
+        self.model = self.new_model()
         self.seeded = SeededIds(seed)
         self.seeded.random = lambda: self.model.die
         self.listens = listens
@@ -83,6 +83,9 @@ class Base(RuleBasedStateMachine):
         for i, chosen in enumerate(batch):
             self.push_one(QUEUES[i % 3 == 2], chosen)
 
+    def new_model(self) -> Model:
+        return Model(self.clock, KEEP_RESULTS)
+
     def push_one(self, queue: str, chosen: Chosen) -> None:
         raise NotImplementedError
 
@@ -92,7 +95,9 @@ class Base(RuleBasedStateMachine):
             self.storage(),
             clock=self.clock,
             background=False,
-            config=ManagerConfig(keep_results=KEEP_RESULTS, shards=2, empty_queue_after=60),
+            config=ManagerConfig(
+                keep_results=self.model.keep_results, shards=2, empty_queue_after=60
+            ),
             _ids=self.seeded,
         )
         self.queues = {name: Queue(name, self.manager) for name in QUEUES}

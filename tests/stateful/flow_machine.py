@@ -25,6 +25,7 @@ from tests.model.flows import (
     FlowJob,
     FlowModel,
 )
+from tests.stateful.base import STATISTICS
 
 QUEUES = ("a", "b", "c")
 MOST = 40
@@ -57,17 +58,18 @@ class FlowMachine(RuleBasedStateMachine):
 
     @initialize()
     def start(self) -> None:
-        self.folder = TemporaryDirectory() if self.on_disk else None
-        path = None if self.folder is None else os.path.join(self.folder.name, "jobs.db")
-        self.harness = Harness(path)
+        STATISTICS["runs"] += 1
+        self.open()
         self.model = FlowModel()
         self.held: dict[str, Any] = {}
         #: left without anybody who needed them when the process died: it may know them or not
         self.forgotten: set[str] = set()
 
-    @property
-    def manager(self) -> Any:
-        return self.harness.manager
+    def open(self) -> None:
+        self.folder = TemporaryDirectory() if self.on_disk else None
+        path = None if self.folder is None else os.path.join(self.folder.name, "jobs.db")
+        self.harness = Harness(path)
+        self.manager: Any = self.harness.manager
 
     def teardown(self) -> None:
         if hasattr(self, "harness"):
@@ -290,10 +292,11 @@ class FlowMachine(RuleBasedStateMachine):
 
     @invariant()
     def agrees(self) -> None:
-        if not hasattr(self, "harness"):
+        if not hasattr(self, "manager"):
             return
+        STATISTICS["steps"] += 1
         check(self.manager)
-        assert not self.manager._state.dependencies.pending
+        assert self.manager._postgres or not self.manager._state.dependencies.pending
         assert self.manager.counts().total == len(self.model.jobs)
         for job in self.model.jobs.values():
             seen = self.manager.get_job(job.id)

@@ -156,8 +156,11 @@ class ScheduleMachine(RuleBasedStateMachine):
         for times in repeats:
             self.add(times, None, (None, 100_000 if isinstance(times, int) else 5_000_000))
 
+    def new_storage(self) -> Any:
+        return SqliteStorage(f"{self.folder.name}/jobs.db") if self.on_disk else None
+
     def open(self) -> None:
-        self.storage = SqliteStorage(f"{self.folder.name}/jobs.db") if self.on_disk else None
+        self.storage = self.new_storage()
         self.manager = QueueManager(
             self.storage,
             clock=self.clock,
@@ -169,9 +172,11 @@ class ScheduleMachine(RuleBasedStateMachine):
         self.manager.events.subscribe(
             self.hear, types=["cron_fired", "cron_skipped", "cron_missed"]
         )
-        backend: Any = self.manager.backend
-        backend.others_wait = lambda queue: self.model.has_worker
+        self.simulate_worker(self.manager.backend)
         self.step()
+
+    def simulate_worker(self, backend: Any) -> None:
+        backend.others_wait = lambda queue: self.model.has_worker
 
     def hear(self, event: Any) -> None:
         STATISTICS[f"event {event.type} {event.reason or ''}".strip()] += 1
