@@ -87,7 +87,9 @@ begin
     return;
   end if;
   select jsonb_object_agg(name, nextval('positions')) into turns
-  from (select name from unnest(names) with ordinality given (name, n) group by 1 order by min(n)) ordered;
+  from (
+    select name from unnest(names) with ordinality given (name, n)
+    group by 1 order by case when served then max(n) else min(n) end) ordered;
   update lane l set (turn, opens_ms) = (
     select case when _room(l, q.group_concurrency) > 0
       then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end, _opens(l)

@@ -124,6 +124,7 @@ declare
   grouped boolean := coalesce(only_group <> '', false);
   has_lanes boolean := false;
   expired int := 0;
+  expired_before int;
   locked candidate[];
   c candidate;
   ids text[];
@@ -161,6 +162,7 @@ begin
 
     ids := '{}';
     served := '{}';
+    expired_before := expired;
     foreach c in array locked loop
       if c.expired then
         perform _expire(_find(c.id));
@@ -173,7 +175,8 @@ begin
         -- its time would run while it waits for its handler
         most := greatest(1, cardinality(taken) + cardinality(ids));
       end if;
-      if cardinality(taken) + cardinality(ids) >= most then
+      -- Expired jobs count: beyond the number asked for, a job that is not locked may come first.
+      if cardinality(taken) + cardinality(ids) + expired - expired_before >= most then
         -- other claims may have passed over it
         perform _note('ready', q.name);
         exit;

@@ -100,7 +100,9 @@ $$;
 -- The failure of a run whose deadline has passed.
 create or replace function _overdue(j job) returns jsonb language sql stable as $$
   select case
-    when j.started_ms + (j.options->'timeout_ms')::bigint <= j.due_ms then
+    -- an earlier deadline that only makes it a suspect does not end the run
+    when j.started_ms + (j.options->'timeout_ms')::bigint
+        <= case when coalesce(j.lease_ms, j.suspected_until_ms) is null then _now() else j.due_ms end then
       _failure('timeout', format('ran longer than its timeout of %s s', (j.options->'timeout_ms')::float8 / 1000))
     when j.lease_ms is null then
       _failure('stalled', format('no heartbeat for %s s', (_now() - j.beat_ms)::float8 / 1000))
@@ -160,6 +162,11 @@ begin
     select * into j from job where id = plan->>0 for update skip locked;
     continue when (j.due_ms <= _now()) is not true or j.token is distinct from plan->>1;
     done := done + 1;
+    if j.state <= 'active' then
+      -- if it fails, these must not count among the jobs to keep
+      perform _delete_finished(too_old);
+      too_old := '{}';
+    end if;
     if j.state = 'active' then
       perform _end_overdue_run(j, (plan->2)::bigint, confirm_after);
     elsif j.state < 'active' and j.unreviewed then
@@ -168,10 +175,14 @@ begin
       perform _settle_waiting(j, _review(j.id, locking => true));
     elsif j.state < 'active' then
       perform _expire(j);
-    elsif _deletion_time(j) <= _now() then
-      too_old := too_old || j.id::text;
     else
-      perform _retry_automatically(j);
+      if (j.extras#>>'{letter,2}')::bigint = j.due_ms and ((j.extras#>>'{letter,1}')::bigint > _now()) is not false then
+        perform _retry_automatically(j);
+      end if;
+      -- `_delete_finished` leaves it out if it was just retried
+      if _deletion_time(j) <= _now() then
+        too_old := too_old || j.id::text;
+      end if;
     end if;
   end loop;
   perform _delete_finished(too_old);
