@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import socket
 from abc import ABC, abstractmethod
@@ -24,6 +25,8 @@ from .types import ANY, GroupChoice
 _T = TypeVar("_T")
 
 HOST = socket.gethostname()
+
+_log = logging.getLogger("bunqueue_py.manager")
 
 
 class EngineBase(ABC):
@@ -176,6 +179,15 @@ class EngineBase(ABC):
     def beat_at(self, due_ms: int) -> None:
         if due_ms < self.state.beat.due_ms:
             self.state.beat.set(due_ms)
+
+    def warn_of_inherited_workers(self) -> None:
+        """Called in a forked child."""
+        if self.attached():
+            _log.warning(
+                "%s: not in this process, which was forked after the start; workers run in the "
+                "parent only. A child that is to work opens its own manager and workers",
+                ", ".join(map(repr, self.attached())),
+            )
 
     def attached(self) -> list[ManagedWorker]:
         """The workers that run, which the manager closes before itself."""

@@ -433,11 +433,6 @@ def _disown_after_fork(engine: LocalEngine) -> None:
         persist.disown_shards(inherited.state)
         if inherited.state.storage is not None:
             inherited.state.storage.disown()
-        if inherited.attached():
-            _log.warning(
-                "%s: not in this process, which was forked after the start; workers run in the "
-                "parent only. A child that is to work opens its own manager and workers",
-                ", ".join(map(repr, inherited.attached())),
-            )
+        inherited.warn_of_inherited_workers()
 
     os.register_at_fork(after_in_child=disown)

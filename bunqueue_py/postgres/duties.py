@@ -222,16 +222,13 @@ class Duties:
         return PassResult(0, self._state.now())
 
     def _cleanup_steps(self) -> Iterator[object]:
-        db, config, empty_after = (
-            self._db,
-            self._state.config,
-            self._state.periods.empty_queue_after,
-        )
+        db, config = self._db, self._state.config
+        empty_after = self._state.periods.empty_queue_after
         yield db.repeatable("sum_tallies", config.completed_metrics_days)
         bound = (
             None
             if config.keep_completed is None
-            else db.read("completed_bound", config.keep_completed)
+            else db.read("completed_bound", config.keep_completed, config.max_completed_bytes)
         )
         while bound is not None and db.repeatable("delete_completed", bound):
             yield None

@@ -167,7 +167,6 @@ class PostgresEngine(EngineBase):
                 self.beats.stop,
                 self.feed.loop.stop,
                 self._threads.close,
-                self._courier.close,
                 self.webhooks.close,
             ):
                 ended = end(self._seconds_left(deadline)) and ended
@@ -180,6 +179,8 @@ class PostgresEngine(EngineBase):
             ended = self.signals.close(self._seconds_left(deadline)) and ended
             self.db.close()
             ended = self._close_listeners(self._seconds_left(deadline)) and ended
+            # last, since it tells event loops that their listeners have ended
+            ended = self._courier.close(self._seconds_left(deadline)) and ended
             self.state.failures.sum_up()
         return ended, None
 
@@ -376,6 +377,7 @@ def _replace_in_child(reference: weakref.ref[PostgresEngine]) -> None:
         return
     old.is_closed = old.is_forked = True
     _inherited.append(old)
+    old.warn_of_inherited_workers()
     manager, config = old.state.manager, old.state.config
     manager._start_anew(
         PostgresEngine(

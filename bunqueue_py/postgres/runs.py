@@ -380,8 +380,13 @@ def announce_closing(engine: PostgresEngine, job_id: str, token: str | None) -> 
         engine.runs.cancellation(job_id, token).set(CLOSING)
 
 
+@answers(workers.add_log)
+def add_log(engine: PostgresEngine, job_id: str, token: str | None, line: str, level: str) -> None:
+    is_kept = engine.state.config.keep_logs_jobs > 0
+    engine.db.change("add_log", job_id, token, line, level, is_kept)
+
+
 changes_by(workers.renew, "renew")
 changes_by(workers.release, "release")
 changes_by(workers.release_owner, "release_owner")
-changes_by(workers.add_log, "add_log")
 changes_by(run_end.wait_for_children, "wait_for_children", run_end.CHILDLESS)

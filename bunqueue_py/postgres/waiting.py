@@ -91,8 +91,23 @@ async def _wait_async(
 # -- jobs to take ----------------------------------------------------------------------------------
 
 
+def _give_back(engine: PostgresEngine, jobs: list[Job]) -> None:
+    if jobs:
+        with suppress(BunqueueError):  # then their leases run out
+            release_unstarted(engine, [(job.id, job.token) for job in jobs])
+
+
+def _claim(engine: PostgresEngine, claim: Claim, waiter: Waiter) -> tuple[list[Job], int | None]:
+    jobs, hint_ms = engine.runs.claim(claim)
+    if waiter.cancelled:
+        # they may have been added after `pause()` returned
+        _give_back(engine, jobs)
+        return [], 0
+    return jobs, hint_ms
+
+
 def take(engine: PostgresEngine, claim: Claim, waiter: Waiter, timeout_ms: int | None) -> list[Job]:
-    look = partial(engine.runs.claim, claim)
+    look = partial(_claim, engine, claim, waiter)
     return _wait(engine, look, ("ready", claim.queue), waiter, timeout_ms) or []
 
 
@@ -103,16 +118,11 @@ async def take_async(
     taken: list[Job] = []
     abandoned = False
 
-    def give_back() -> None:
-        if taken:
-            with suppress(BunqueueError):  # then their leases run out
-                release_unstarted(engine, [(job.id, job.token) for job in taken])
-
     def look() -> tuple[list[Job], int | None]:
-        jobs, hint_ms = engine.runs.claim(claim)
+        jobs, hint_ms = _claim(engine, claim, waiter)
         taken.extend(jobs)
         if abandoned:
-            give_back()
+            _give_back(engine, taken)
         return jobs, hint_ms
 
     try:
@@ -120,7 +130,7 @@ async def take_async(
     except BaseException:
         abandoned = True
         if taken:
-            engine.post(give_back)
+            engine.post(partial(_give_back, engine, taken))
         raise
 
 

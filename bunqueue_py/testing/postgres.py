@@ -37,7 +37,9 @@ class Processes:
         self.simulation, self.ids = simulation, ids
         self.is_temporary = isinstance(storage, str)
         if isinstance(storage, str):
-            storage = PostgresStorage(storage, schema=f"bunqueue_harness_{new_secret()[:16]}")
+            storage = PostgresStorage(storage)
+            # also in place of one that the address names, which is the application's
+            storage.schema = f"bunqueue_harness_{new_secret()[:16]}"
         if not storage._duties:
             raise ValidationError(
                 "a Harness needs duties=True: no other process follows its clock, so deadlines "

@@ -184,3 +184,25 @@ def test_managers_open_an_empty_database_at_once_and_keep_a_limit(server, isolat
         added, pulled = zip(*pool.map(use, range(4)), strict=True)
     assert (sum(added), sum(pulled)) == (20, 5)
     assert "could not serialize" not in server.log.read_text()
+
+
+def test_two_processes_open_an_empty_database_at_once(server):
+    server.sql("create database empty")
+    address = server.address.replace("/postgres?", "/empty?")
+    program = """
+import sys, bunqueue_py, bunqueue_py.postgres.engine
+print(flush=True)
+sys.stdin.read()
+with bunqueue_py.QueueManager(sys.argv[1]) as manager:
+    bunqueue_py.Queue("q", manager).add("n")
+"""
+    command = [sys.executable, "-c", program, address]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, **pipes) as one, subprocess.Popen(command, **pipes) as other:
+        for process in (one, other):
+            process.stdout.readline()
+        for process in (one, other):
+            process.stdin.close()
+    assert (one.returncode, other.returncode) == (0, 0)
+    with QueueManager(address) as manager:
+        assert Queue("q", manager).counts().waiting == 2

@@ -32,9 +32,9 @@ def exists(sql, schema):
 def test_an_address_gives_each_harness_a_schema_until_it_closes(address, sql, monkeypatch, request):
     monkeypatch.setenv(VARIABLE, address)
     other = request.getfixturevalue("bunqueue_postgres")
-    with Harness(address) as h:
+    with Harness(f"{address}{'&' if '?' in address else '?'}schema=shop") as h:
         schema = h.manager.storage.schema
-        assert schema not in ("bunqueue", other.manager.storage.schema)
+        assert schema not in ("shop", other.manager.storage.schema)
         job = h.queue("q").add("a")
         assert other.queue("q").counts().total == 0
         h.join().close()

@@ -318,14 +318,14 @@ begin
   return announced;
 end $$;
 
-create or replace function add_log(job_id text, run_token text, new_line text, new_level text)
+create or replace function add_log(job_id text, run_token text, new_line text, new_level text, is_kept boolean)
 returns void language plpgsql as $$
 declare
   n int;
 begin
   perform _running(job_id, run_token, 'log line');
   select coalesce(max(number) + 1, 0) into n from log_line where job = job_id;
-  insert into log_line values (job_id, n, new_level, _now(), new_line);
+  insert into log_line select job_id, n, new_level, _now(), new_line where is_kept;
   delete from log_line where job = job_id and number = n - 100;
 end $$;
 

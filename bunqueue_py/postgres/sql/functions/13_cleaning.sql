@@ -2,7 +2,7 @@
 -- there may be more.
 
 -- The newest completed job beyond those to keep, as [entered_ms, arrival]; null if there is none.
-create or replace function completed_bound(kept bigint, kept_bytes bigint default null)
+create or replace function completed_bound(kept bigint, kept_bytes bigint)
 returns text language sql stable as $$
   select array[entered_ms, arrival]::text from (
     select entered_ms, arrival, count(*) over so_far jobs, sum(size) over so_far bytes
