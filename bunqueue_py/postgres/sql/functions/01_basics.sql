@@ -112,7 +112,7 @@ create or replace function _dlq(q queue) returns jsonb language sql immutable as
 $$;
 
 -- Does what a call has left for its end, and returns its notes.
-create or replace function _settle() returns jsonb language plpgsql as $$
+create or replace function _settle(joined boolean default false) returns jsonb language plpgsql as $$
 declare
   queue_name text;
 begin
@@ -129,8 +129,9 @@ begin
         perform _note('ready', queue_name);
       end if;
       if _is_heard(queue_name, 'empty') then
-        -- or the last two jobs, ending at once, would each see the other one running
-        perform pg_advisory_xact_lock(_lock_id('empty', queue_name));
+        -- or the last two jobs, ending at once, would each see the other one running. An
+        -- application ends no run, and would keep the lock until it commits
+        perform pg_advisory_xact_lock(_lock_id('empty', queue_name)) where not joined;
         if is_idle(queue_name) then
           perform _emit(queue_name, 'empty');
         end if;

@@ -180,7 +180,7 @@ create or replace function find_problems() returns text[] language sql stable as
     ) rule (problem, broken) where broken
     union all
     select 'the deduplication key %L outlasts its job', key from unique_key
-    where not held and (_standing(job)).kind <> 'live'
+    where not held and (_standing(job)).kind <> 'live' and (queue, key) not in (table left_key)
     union all
     select distinct 'deleted job %s has left rows behind', job
     from (select job from edge union select job from log_line) rest where (_standing(job)).deleted

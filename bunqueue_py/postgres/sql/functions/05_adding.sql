@@ -7,30 +7,42 @@
 create or replace function _free_key(job_id text, queue_name text, terms jsonb)
 returns void language plpgsql strict as $$
 begin
-  delete from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held;
+  -- an application may keep the row locked, and the end of a job must not wait for that
+  perform from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held for update skip locked;
+  if found then
+    delete from unique_key where queue = queue_name and key = terms->>0;
+  else
+    insert into left_key
+    select queue, key from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held;
+  end if;
+end $$;
+
+create or replace function _is_taken(k unique_key) returns boolean language plpgsql stable as $$
+begin
+  return (k.until_ms > _now()) is not false and (k.held or (select state from job where id = k.job) <= 'active') is true;
 end $$;
 
 -- Takes a key that is free, or that belongs to `prior`.
 create or replace function _take_key(job_id text, queue_name text, terms jsonb, prior text)
 returns void language plpgsql as $$
 begin
-  delete from unique_key where queue = queue_name and key = terms->>0 and (job = prior or until_ms <= _now());
+  delete from unique_key where queue = queue_name and key = terms->>0 and (job = prior or not _is_taken(unique_key));
   insert into unique_key
   values (queue_name, terms->>0, job_id, (terms->>1)::bigint, _now() + (terms->>1)::bigint, (terms->3)::boolean);
 end $$;
 
 create or replace function key_owner(queue_name text, wanted text) returns text language plpgsql strict as $$
 begin
-  return (select job from unique_key where queue = queue_name and key = wanted and (until_ms > _now()) is not false);
+  return (select job from unique_key where queue = queue_name and key = wanted and _is_taken(unique_key));
 end $$;
 
 create or replace function release_key(queue_name text, wanted text) returns boolean language sql as $$
-  with freed as (delete from unique_key where queue = queue_name and key = wanted returning until_ms)
-  select exists (select from freed where (until_ms > _now()) is not false)
+  with freed as (delete from unique_key where queue = queue_name and key = wanted returning _is_taken(unique_key) taken)
+  select exists (select from freed where taken)
 $$;
 
--- The job of which the new one is a duplicate, or else the one whose key it takes, locked.
-create or replace function _rivals(unit jsonb, out duplicate_of text, out by_key boolean, out prior job)
+-- The job of which the new one is a duplicate, or else the one whose key it takes, locked unless it runs.
+create or replace function _rivals(unit jsonb, joined boolean, out duplicate_of text, out by_key boolean, out prior job)
 language plpgsql as $$
 declare
   owner_id text;
@@ -44,7 +56,14 @@ begin
     owner_id := key_owner(unit->>'queue', unit#>>'{terms,0}');
     prior := null;
     if owner_id is not null and unit#>'{terms,2}' = '2' then
-      select * into prior from job where id = owner_id and state <= 'active' for update;
+      select * into prior from job where id = owner_id and state <= 'active';
+      if prior.state < 'active' then
+        select * into prior from job where id = owner_id and state <= 'active' for update;
+        if joined and prior.state = 'active' then
+          -- it has started just now. `add_jobs_joined` begins again, which gives up the lock
+          raise unique_violation;
+        end if;
+      end if;
       continue when owner_id is distinct from key_owner(unit->>'queue', unit#>>'{terms,0}');
     end if;
     duplicate_of := case when prior.id is null then owner_id end;
@@ -151,11 +170,11 @@ declare
   original jsonb;
 begin
   if unit ?| '{custom_id,terms,group_limit,outside}' then
-    rival := _rivals(unit);
+    rival := _rivals(unit, joined);
     prior := rival.prior;
     if rival.duplicate_of is not null then
       original := _described(rival.duplicate_of);
-      if (_rivals(unit)).duplicate_of is distinct from rival.duplicate_of then
+      if (_rivals(unit, joined)).duplicate_of is distinct from rival.duplicate_of then
         -- it has ended just now
         return _admit(unit, payloads, joined);
       end if;
@@ -191,6 +210,20 @@ begin
     perform _fail_for_good(_find(job_id), problem);
   end if;
   return case when reviewed then _described(job_id) end;
+end $$;
+
+-- `_admit`, but a refusal gives up the lock on the job that stays.
+create or replace function _replace_joined(unit jsonb, payloads bytea) returns jsonb language plpgsql as $$
+declare
+  answer jsonb;
+begin
+  answer := _admit(unit, payloads, true);
+  if answer ? 'error' then
+    raise sqlstate 'BQ002';
+  end if;
+  return answer;
+exception when sqlstate 'BQ002' then
+  return answer;
 end $$;
 
 -- Deletes the finished job that has the custom id of the new one.
@@ -259,7 +292,8 @@ begin
         select jsonb_agg(jsonb_build_array(coalesce(aliases->(e->>0), e->0), e->1))
         from jsonb_array_elements(unit->'edges') e);
     end if;
-    answer := _admit(unit, payloads, joined);
+    answer := case when joined and unit#>'{terms,2}' = '2' then _replace_joined(unit, payloads)
+      else _admit(unit, payloads, joined) end;
     if answer is not null then
       answers := answers || jsonb_build_array(i, answer);
     end if;
@@ -330,7 +364,7 @@ begin
     begin
       answer := add_jobs(units, payloads, flow, true);
       perform pg_notify(channel, jsonb_build_array('', note)::text)
-      from jsonb_array_elements(_settle()) note where note->>0 in ('ready', 'events', 'outcome');
+      from jsonb_array_elements(_settle(joined => true)) note where note->>0 in ('ready', 'events', 'outcome');
       return answer;
     exception
       when sqlstate 'BQ001' then

@@ -130,7 +130,8 @@ declare
   ids text[];
   turns text[];
   served text[];
-  fruitless text[];
+  -- groups whose ready jobs other calls have locked
+  fruitless text[] := '{}';
 begin
   taken := '{}';
   again := false;
@@ -152,12 +153,12 @@ begin
     else
       turns := array(
         select name from lane where queue = q.name and turn is not null and (name = only_group) is not false
+          and name <> all(fruitless)
         order by turn limit most - cardinality(taken));
-      -- the same groups again: other calls have locked their jobs
-      again := coalesce(turns = fruitless, false);
-      exit when turns = '{}' or again;
+      again := turns = '{}' and fruitless <> '{}';
+      exit when turns = '{}';
       locked := _next_grouped(q, turns, most - cardinality(taken));
-      fruitless := case when locked = '{}' then turns end;
+      fruitless := fruitless || case when locked = '{}' then turns end;
     end if;
 
     ids := '{}';

@@ -266,6 +266,7 @@ end $$;
 
 create or replace function configure_dead_letters(queue_name text, settings jsonb) returns void language plpgsql as $$
 begin
+  perform pg_advisory_xact_lock_shared(_lock_id('settings', queue_name));  -- against `tidy_queue`
   perform _need_queue(queue_name), _note('dead', queue_name);
   update queue set dlq = settings where name = queue_name and dlq is distinct from settings;
   if found then

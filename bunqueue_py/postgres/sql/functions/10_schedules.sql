@@ -61,7 +61,7 @@ begin
         and number > coalesce((select number from scheduled_job where job = last_id), 0))) then
     return 'overlap';
   end if;
-  rival := _rivals(unit);
+  rival := _rivals(unit, false);
   if rival.duplicate_of is not null then
     return 'duplicate';
   end if;
@@ -89,6 +89,7 @@ begin
     perform _emit(s.queue, 'cron_missed', null, about || jsonb_build_object('count', firing->'missed'));
   end if;
   if (firing->'fires')::boolean then
+    set local lock_timeout = 100;
     reason := _reason_to_skip(s, firing, units->0);
     if reason is null then
       perform _emit(s.queue, 'cron_fired', job_id, about);
@@ -106,6 +107,9 @@ begin
     end if;
   end if;
   return put_schedule(s.queue, s.id, seen, s.definition, reached);
+exception when lock_not_available then
+  -- an application may keep its key or group locked. It stays due, and the other duties go on
+  return false;
 end $$;
 
 -- [[id, when it was added, state], ...], newest first.

@@ -136,13 +136,25 @@ begin
   end if;
 end $$;
 
+-- Returns the obstacle if the key stays locked, as by an application: all deadlines would wait for it.
+create or replace function _revive_with_key(j job) returns text language plpgsql set lock_timeout = 100 as $$
+begin
+  perform _revive(j, automatic => true);
+  return null;
+exception when lock_not_available then
+  return format('another transaction is using its deduplication key %L', j.terms->>0);
+end $$;
+
 create or replace function _retry_automatically(j job) returns void language plpgsql as $$
 declare
   obstacle text := _retry_obstacle(j);
 begin
-  if obstacle is null then
+  if obstacle is null and j.terms is not null then
+    obstacle := _revive_with_key(j);
+  elsif obstacle is null then
     perform _revive(j, automatic => true);
-  else
+  end if;
+  if obstacle is not null then
     j.extras := jsonb_set(j.extras, '{letter,2}', coalesce(
       to_jsonb(_now() + (_dlq(_need_queue(j.queue))->'retry_interval_ms')::bigint), 'null'));
     perform _save(j), _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));

@@ -22,6 +22,20 @@ create or replace function delete_completed(bound bigint[]) returns boolean lang
     limit 1000))
 $$;
 
+create or replace function _delete_left_keys() returns void language plpgsql as $$
+declare
+  k left_key;
+begin
+  for k in with gone as (delete from left_key returning *) select distinct * from gone loop
+    perform from unique_key where queue = k.queue and key = k.key for update skip locked;
+    if found then
+      delete from unique_key where queue = k.queue and key = k.key and not _is_taken(unique_key);
+    else
+      insert into left_key select queue, key from unique_key where queue = k.queue and key = k.key;
+    end if;
+  end loop;
+end $$;
+
 -- Receipts outlast the longest `timeout` of a call. Outcomes stay for a minute at least, so that a
 -- waiting caller finds them.
 create or replace function delete_expired(kept_outcomes bigint) returns boolean language plpgsql as $$
@@ -30,7 +44,7 @@ declare
   most constant int := 10000;
   deleted bigint;
 begin
-  perform _commit_lazily();
+  perform _commit_lazily(), _delete_left_keys();
   with outcomes as (
     delete from outcome where id = any(array(
       select id from outcome where number <= (select max(number) from outcome) - kept_outcomes

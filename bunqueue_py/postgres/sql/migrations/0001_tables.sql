@@ -128,6 +128,9 @@ create table unique_key (
 );
 create index unique_key_expiry on unique_key (until_ms) where held;
 
+-- Keys that were locked when their job ended. They count as free, and clean-up deletes them.
+create table left_key (queue label not null, key label not null);
+
 create table log_line (
   job label,
   number int,
