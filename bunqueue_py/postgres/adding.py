@@ -270,7 +270,9 @@ class OwnAdder(Adder):
         self._engine.check_open()
         size = sum(len(unit["jobs"]) for unit in new.units)
         with self._engine.timed("push"):
-            return self._engine.db.change("add_jobs", new.units, new.payloads(), flow, size=size)
+            return self._engine.db.change_unless_locked(
+                "add_jobs", new.units, new.payloads(), flow, size=size
+            )
 
 
 class JoinedAdder(Adder):
@@ -293,17 +295,13 @@ class JoinedAdder(Adder):
             engine.db.repeatable("make_queue", name)
             self._queues.add(name)
         now = str(engine.state.now()) if getattr(engine.clock, "is_virtual", False) else ""
-        call = f'select "{schema}".add_jobs_joined(%s, %s, %s, %s, %s)'
-        values = _json(new.units), new.payloads(), _json(flow), schema, now
+        as_json = "convert_from(%s, 'UTF8')::jsonb"
+        call = f'select "{schema}".add_jobs_joined({as_json}, %s, {as_json}, %s, %s)'
+        values = parameter(new.units), new.payloads(), parameter(flow), schema, now
         answer = json.loads(_ask(self._connection, call, *values))
         if isinstance(answer, dict):
             raise error_from(answer)
         return answer
-
-
-def _json(value: Any) -> str | None:
-    encoded = parameter(value)
-    return None if encoded is None else encoded.decode()
 
 
 def _ask(given: Any, query: str, *values: Any) -> Any:
@@ -321,9 +319,10 @@ def _ask(given: Any, query: str, *values: Any) -> Any:
             "the connection is in autocommit mode, so there is no transaction to join: begin one "
             "first (connection.transaction(), or transaction.atomic() in Django)"
         )
+    query = f"select convert_to(({query}), 'UTF8')"  # the connection may have any encoding
     try:
         with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
-            return cursor.execute(query.encode(), values, prepare=False).fetchall()[0][0]
+            return cursor.execute(query.encode(), values, prepare=False).fetchall()[0][0].decode()
     except psycopg.Error as error:
         raise StorageError(f"jobs cannot be written through the connection: {error}") from error
 

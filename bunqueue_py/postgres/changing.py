@@ -8,7 +8,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any
 
 from ..client.job import Job
-from ..model.checks import checked_queue_name
+from ..model.checks import checked_name, checked_queue_name
 from ..model.settings import DeadLetterFilter, DlqSettings, StallSettings
 from ..ops import admit, change, control, dead_letters, expiry, flows, query, sections
 from ..types import JobState
@@ -168,7 +168,8 @@ def configure_dead_letters(engine: PostgresEngine, queue: str, settings: DlqSett
 
 
 def _change_lane(engine: PostgresEngine, queue: str, group: str | None, **changes: Any) -> None:
-    engine.db.change("change_lane", checked_queue_name(queue), group or "", changes)
+    lane = "" if group is None else checked_name(group, "group")
+    engine.db.change("change_lane", checked_queue_name(queue), lane, changes)
 
 
 @answers(control.set_concurrency)

@@ -202,7 +202,7 @@ def parameter(value: Any) -> bytes | None:
         return value
     if isinstance(value, str):
         text = value.replace("\0", "\ufffd")
-    elif isinstance(value, (int, float)):
+    elif type(value) in (int, float, bool):  # the `str` of a subclass may be a name
         text = str(value)
     else:
         text = _to_json(value)

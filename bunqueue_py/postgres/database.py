@@ -32,9 +32,11 @@ CLOSING_S = 2.0
 """How long a call may take while the manager closes."""
 HURRIED_S = 5.0
 """How long a `hurried` call may take, unless another one has already found the server away."""
+LOCK_WAIT_S = 0.25
+"""How long one try of `change_unless_locked` waits for a lock."""
 
-_OURS, _DISK_FULL = "BQ001", "53100"
-_COLLISIONS = frozenset({"40001", "40P01", "23505", "55P03"})
+_OURS, _DISK_FULL, _LOCKED = "BQ001", "53100", "55P03"
+_COLLISIONS = frozenset({"40001", "40P01", "23505", _LOCKED})
 """Serialization failure, deadlock, unique violation, lock timeout: the call has not been done."""
 _WRONG_SERVER = ("08", "57P", "25006", "25P03", "53300")
 """The connection has failed, or its server shuts down, has become a replica, or is full."""
@@ -77,6 +79,8 @@ class Database:
         self._closing_since = inf
         self._has_given_up = False
         self._closed = threading.Event()
+        #: held for a try by calls that have met a lock, so that together they use one connection
+        self._turn = threading.Lock()
         self._connect_error: str | None = None
         self._at_hand: dict[str, Connection] = {}
         #: lent connections that Ctrl-C has kept from being given back
@@ -136,6 +140,15 @@ class Database:
         """Calls a function exactly once, however often it has to be sent. It gets more time for a
         batch of `size` jobs."""
         return self._commit(_finished(function, len(values)), values, self._new_call_id(), size)
+
+    def change_unless_locked(self, function: str, *values: Any, size: int) -> Any:
+        """`change` for a function that a transaction of the application may hold up. It waits in
+        short tries, or such calls would take all connections, and stay on the server after their
+        time is up."""
+        setting = f"set_config('lock_timeout', ${len(values) + 3}, true)"
+        statement = f"{_finished(function, len(values))} from {setting}"
+        wait_ms = round(LOCK_WAIT_S * 1000) + size
+        return self._commit(statement, (*values, wait_ms), self._new_call_id(), size)
 
     def change_directly(self, function: str, *values: Any) -> Any:
         """`change` for a function that does the work of `finish` itself."""
@@ -197,7 +210,7 @@ class Database:
         self.check_hurry()
         began, extra = elapsed.monotonic(), size / 1000
         allowed = _patience.get(self.timeout_s)
-        in_doubt, pause = False, 0.002
+        in_doubt, is_locked, pause = False, False, 0.002
         # a connection that is silent for half of the time is given up for another one
         end_of_try = began + allowed / 2 + extra
 
@@ -212,8 +225,12 @@ class Database:
             return connection.opened_at < self._outage_at or is_late()
 
         while True:
-            tried_at = elapsed.monotonic()
+            tried_at, has_turn = elapsed.monotonic(), False
             try:
+                has_turn = is_locked and self._turn.acquire(timeout=LOCK_WAIT_S)
+                if is_locked and not has_turn:
+                    raise PoolTimeout
+                is_locked = False
                 connection = self._borrow()
             except (PoolTimeout, psycopg.OperationalError):
                 problem = self._connect_error or "no connection is free, and no new one was made"
@@ -228,15 +245,19 @@ class Database:
                 except ServerError as error:
                     if error.code not in _COLLISIONS:
                         raise self._error_of(error) from None
-                    problem = str(error)
+                    problem, is_locked = str(error), error.code == _LOCKED
                 except BaseException:  # Ctrl-C between two statements: its state is unknown
                     connection.close()
                     raise
                 finally:
                     self._give_back(connection)
+            finally:
+                if has_turn:
+                    self._turn.release()
             end_of_try = began + allowed + extra
-            if is_late():
-                raise self._give_up(problem, in_doubt and receipt is not None)
+            # after a lock, no try begins that would have to be broken off
+            if is_late() or (is_locked and elapsed.monotonic() > began + allowed - 3 * LOCK_WAIT_S):
+                raise self._give_up(problem, in_doubt and receipt is not None, is_locked)
             self._closed.wait(pause)
             pause = min(pause * 2, 0.2)
 
@@ -323,12 +344,15 @@ class Database:
         kind = StorageFullError if error.code == _DISK_FULL else StorageError
         return kind(f"{self.address}: {self.address.explain(error)}")
 
-    def _give_up(self, problem: str, may_be_done: bool) -> BunqueueError:
+    def _give_up(self, problem: str, may_be_done: bool, is_locked: bool) -> BunqueueError:
         if self._closed.is_set() and not may_be_done:
             return ManagerClosedError("this manager is closed; open a new QueueManager")
-        self._has_given_up = self._closing_since < inf
-        text = f"{self.address}: {self.address.explain(problem)}"
-        self.trouble = (self.trouble or (self._clock.timeline_ms(),))[0], text
+        if is_locked:
+            text = f"{self.address}: another transaction still holds a lock that the call needs"
+        else:
+            self._has_given_up = self._closing_since < inf
+            text = f"{self.address}: {self.address.explain(problem)}"
+            self.trouble = (self.trouble or (self._clock.timeline_ms(),))[0], text
         return StorageError(f"{text}. The call may have been done" if may_be_done else text)
 
 

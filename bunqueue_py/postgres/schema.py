@@ -177,6 +177,9 @@ class _Schema:
                 self._quoted,
             )
             self._run(";".join(f"alter function {name} set {path} {_SETTINGS}" for name in called))
+            # their callers set it: `change_unless_locked`, and the application
+            for name in ("add_jobs", "add_jobs_joined"):
+                self._run(f"alter function {name} reset lock_timeout")
             self._run("delete from bunqueue_schema")
             self._run(
                 "insert into bunqueue_schema values ($1, $2, $3)",

@@ -62,11 +62,17 @@ def path_text(path: object, option: str) -> str:
 
 # `Path` turns "//" into "/". A "scheme" of one letter is a drive on Windows.
 _ADDRESS = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(?:/(.*)|.*@)", re.S)
+_LIBPQ_KEYWORDS = re.compile(r"(?:\w+=.* )?(?:dbname|password)=|host=\S+ +\w+=")
 
 
 def _refuse_address(text: str, option: str) -> None:
     """Raises `ValidationError` for the address of a server, and for a path written as a URL. The
     message leaves out whatever may contain a password."""
+    if _LIBPQ_KEYWORDS.match(text):
+        raise ValidationError(
+            f"{option} looks like keywords of libpq: write postgresql://user:password@host/database"
+            ", or ./ before the name of a file"
+        )
     found = _ADDRESS.search(text)
     if found is None:
         return

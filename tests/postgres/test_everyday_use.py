@@ -1,0 +1,92 @@
+"""Odd but legal use, on the real clock."""
+
+import enum
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+
+from bunqueue_py import PostgresStorage, QueueManager, StorageError, ValidationError
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def manager(address, schema):
+    with QueueManager(PostgresStorage(address, schema=schema, connections=2, timeout=10)) as opened:
+        yield opened
+
+
+@pytest.fixture
+def holder(address, manager):
+    """An open transaction that has used the custom id "taken"."""
+    with psycopg.connect(address) as connection:
+        with manager.joining(connection):
+            manager.push("q", custom_id="taken")
+        yield connection
+
+
+def held_up_by(holder, sql):
+    query = "select count(*) from pg_stat_activity where %s = any(pg_blocking_pids(pid))"
+    return sql(query, [holder.info.backend_pid]).fetchone()[0]
+
+
+def test_adds_that_wait_for_a_transaction_leave_a_connection_for_heartbeats(manager, holder, sql):
+    manager.push("other")
+    running = manager.pull("other")
+    with ThreadPoolExecutor(7) as threads:
+        adds = [threads.submit(manager.push, "q", custom_id="taken") for _ in range(6)]
+        try:
+            while not held_up_by(holder, sql):
+                assert not adds[0].done()
+            for _ in range(20):
+                threads.submit(manager.heartbeat, running).result(3)
+        finally:
+            holder.rollback()
+    assert [add.result().duplicate for add in adds].count(False) == 1
+
+
+def test_an_add_that_has_waited_in_vain_leaves_nothing_on_the_server(address, schema, holder, sql):
+    with QueueManager(PostgresStorage(address, schema=schema, timeout=2)) as other:
+        with pytest.raises(StorageError, match="another transaction") as raised:
+            other.push("q", custom_id="taken")
+        assert "may have been done" not in str(raised.value)
+        assert not held_up_by(holder, sql)
+        assert not other.health().problems
+
+
+def test_a_joined_add_waits_as_long_as_its_connection_says(address, manager, holder):
+    with psycopg.connect(address) as given, manager.joining(given):
+        given.execute("set lock_timeout = 50; set statement_timeout = 3000")
+        with pytest.raises(StorageError, match="lock timeout"):
+            manager.push("q", custom_id="taken")
+
+
+@pytest.mark.parametrize("encoding", ["latin1", "sql_ascii"])
+def test_a_joined_connection_may_have_any_encoding(address, manager, encoding):
+    with psycopg.connect(address, client_encoding=encoding) as given, manager.joining(given):
+        job = manager.push("q", name="注文", custom_id="😀")
+        assert manager.push("q", custom_id="😀").name == "注文"
+    assert manager.get_job(job.id).custom_id == "😀"
+
+
+def test_a_number_may_be_the_member_of_an_enum(manager):
+    two = enum.Enum("Size", {"TWO": 2}, type=int).TWO
+    manager.push_batch("q", [("n", None)] * 3)
+    assert len(manager.get_jobs("q", limit=two)) == len(manager.pull_batch("q", two)) == 2
+
+
+@pytest.mark.parametrize("group", ["", "a\0", "g" * 257], ids=["empty", "nul", "long"])
+def test_a_group_that_no_job_can_have_gets_no_limit(manager, group):
+    with pytest.raises(ValidationError, match="group"):
+        manager.set_concurrency("q", 1, group)
+    assert manager.limit_status("q").concurrency is None
+
+
+@pytest.mark.parametrize("text", ["host=db dbname=app password=secret", "dbname=app"])
+def test_keywords_of_libpq_do_not_become_a_file(tmp_path, monkeypatch, text):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValidationError, match="postgresql://") as raised:
+        QueueManager(text).close()
+    assert "secret" not in str(raised.value)
+    QueueManager("user=17.db").close()
