@@ -127,7 +127,7 @@ def waiters(manager: Any, kind: str, subject: str) -> int:
 
 def late_pass(manager: Any) -> None:
     """A pass of the background thread, which sees how late it is; `run_pending` is never late."""
-    (manager._postgres or manager._local).loop.turn()
+    manager._loop.turn()
 
 
 def between_bites(manager: Any, call: Callable[[], None]) -> None:

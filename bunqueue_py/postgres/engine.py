@@ -360,8 +360,9 @@ class PostgresEngine(EngineBase):
 
     def _worker_died(self, entry: WorkerEntry) -> None:
         entry.lost_ms = self.state.now()
-        if not self.state.workers.has_owner(entry.status.name, besides=entry):
-            self.runs.release_all_of(entry.status.name)
+        name = entry.status.name
+        if self.outdated is None and not self.state.workers.has_owner(name, besides=entry):
+            self.runs.release_all_of(name)
 
     def listen(
         self, inbox: Inbox, queue: str | None, types: frozenset[str] | None

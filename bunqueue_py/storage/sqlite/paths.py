@@ -62,7 +62,7 @@ def path_text(path: object, option: str) -> str:
 
 # `Path` turns "//" into "/". A "scheme" of one letter is a drive on Windows.
 _ADDRESS = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(?:/(.*)|.*@)", re.S)
-_LIBPQ_KEYWORDS = re.compile(r"(?:\w+=.* )?(?:dbname|password)=|host=\S+ +\w+=")
+_LIBPQ_KEYWORDS = re.compile(r"(?:host|port|dbname|user|password)=\S* +\w+=")
 
 
 def _refuse_address(text: str, option: str) -> None:

@@ -100,6 +100,7 @@ _BY_REASON = {
         test_ten_thousand_groups_that_came_and_went_leave_no_memory_behind
     """,
     "the background tasks are others, and look every second since other processes act too": """
+        test_a_late_background_thread_is_reported_by_its_next_passes
         test_one_broken_task_stops_no_other
         test_a_task_that_works_again_sends_an_event_and_catches_up
         test_health_lists_each_task_and_when_it_ran
