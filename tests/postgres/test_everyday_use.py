@@ -83,7 +83,7 @@ def test_a_group_that_no_job_can_have_gets_no_limit(manager, group):
     assert manager.limit_status("q").concurrency is None
 
 
-@pytest.mark.parametrize("text", ["host=db dbname=app password=secret", "dbname=app"])
+@pytest.mark.parametrize("text", ["host=db dbname=app password=secret", "dbname=app user=ann"])
 def test_keywords_of_libpq_do_not_become_a_file(tmp_path, monkeypatch, text):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ValidationError, match="postgresql://") as raised:
