@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cachetools import LRUCache
@@ -63,7 +64,15 @@ class _Acks:
     items: Finished
     outcomes: list[Outcome] | None = None
     error: BaseException | None = None
-    sent: threading.Event = field(default_factory=threading.Event)
+    #: wakes the thread, at a fraction of the cost of an `Event`
+    bell: SimpleQueue[None] = field(default_factory=SimpleQueue)
+
+    def wait(self) -> bool:
+        try:
+            self.bell.get(timeout=LOOK_S)
+        except Empty:
+            return False
+        return True
 
 
 class Runs:
@@ -131,7 +140,7 @@ class Runs:
                 first = len(self._acks) == 1
                 if len(self._acks) >= self._last_sharers:
                     self._all_here.set()
-            while not first and not mine.sent.wait(LOOK_S):
+            while not first and not mine.wait():
                 self._engine.db.check_hurry()
             if mine.error is not None:
                 raise mine.error
@@ -157,7 +166,7 @@ class Runs:
             if len(self._acks) < self._last_sharers:
                 self._all_here.clear()
             for acks in (*done, *self._acks[:1]):
-                acks.sent.set()
+                acks.bell.put(None)
 
     def _send_acks(self, batch: list[_Acks]) -> None:
         items = [item for acks in batch for item in acks.items]

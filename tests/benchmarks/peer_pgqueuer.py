@@ -56,7 +56,8 @@ class Ours:
             queue.add_bulk([("job", PAYLOAD)] * jobs)
             begun, moments = perf_counter(), []
             with Worker(queue, lambda job: job.data and moments.append(perf_counter()), **options):
-                queue.wait_until_empty()
+                while len(moments) < jobs:  # `wait_until_empty` would keep asking the server
+                    sleep(0.1)
         assert len(moments) == jobs
         return moments[-1] - begun
 
