@@ -183,19 +183,23 @@ class EventFeed:
 
     def read(self, *, always: bool = False) -> int:
         """Numbers and publishes new events, if anything here wants them. Returns how many."""
-        engine, published = self._engine, 0
+        engine = self._engine
         with self._lock:
             self._read_ms = engine.state.now()
             if not engine.state.events.registrations:
                 self._past = None
-            more = always or self._past is not None or engine.webhooks.is_sending
-            while more:
-                more = engine.db.repeatable("number_events")
-                while self._past is not None:
-                    page = self._publish_page()
-                    published += page
-                    if page < EVENTS_AT_ONCE:
-                        break
+            is_wanted = always or self._past is not None or engine.webhooks.is_sending
+            return self._publish_all() if is_wanted else 0
+
+    def _publish_all(self) -> int:
+        published, more = 0, True
+        while more:
+            more = self._engine.db.repeatable("number_events")
+            while self._past is not None:
+                page = self._publish_page()
+                published += page
+                if page < EVENTS_AT_ONCE:
+                    break
         return published
 
     def _publish_page(self) -> int:

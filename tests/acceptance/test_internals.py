@@ -63,6 +63,7 @@ def test_a_name_before_a_file_is_defined_there(page: str) -> None:
 
 def test_every_name_on_the_pages_is_in_the_code() -> None:
     sources = [*PACKAGE.rglob("*.py"), *(ROOT / "tests").rglob("*.py"), ROOT / "pyproject.toml"]
+    sources += PACKAGE.rglob("*.sql")
     known = {
         word
         for path in sources
