@@ -181,3 +181,10 @@ def test_a_refused_replacement_holds_up_no_dependency(manager, add_uncommitted):
         add_uncommitted(deduplication=REPLACE)
     manager.ack(manager.pull("q"))
     assert manager.pull("q") == waiting
+
+
+def test_waiting_for_a_result_does_not_cost_a_job_its_place(manager, schema, other, behind):
+    first = manager.push("q")
+    manager.push("q")
+    other.execute(f"select {schema}.await_outcome(%s)", [first.id])
+    assert behind(lambda: manager.pull("q")).id == first.id

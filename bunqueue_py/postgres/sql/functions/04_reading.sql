@@ -135,6 +135,8 @@ create or replace function await_outcome(job_id text) returns setof sent_job lan
 begin
   if (select state <= 'active' and not awaited from job where id = job_id) then
     perform _commit_lazily();
+    -- claims wait for this moment, or they would pass over the locked job
+    perform pg_advisory_xact_lock(_lock_id('settings', queue)) from job where id = job_id and state < 'active';
     update job set awaited = true where id = (select id from job where id = job_id for no key update skip locked);
     if not found then
       return next (job_id, 'busy', null, null)::sent_job;
