@@ -523,9 +523,13 @@ def test_async_with_runs_plain_handlers_on_threads(queue: Queue) -> None:
 
 def test_the_end_of_async_with_does_not_block_the_loop(queue: Queue) -> None:
     ticks = 0
+    begun = asyncio.Event()
 
     async def work(job: Job) -> None:
-        await asyncio.sleep(0.05)
+        begun.set()
+        until_tick = ticks + 10
+        while ticks < until_tick:
+            await asyncio.sleep(0.002)
 
     async def tick() -> None:
         nonlocal ticks
@@ -537,8 +541,7 @@ def test_the_end_of_async_with_does_not_block_the_loop(queue: Queue) -> None:
         ticker = asyncio.create_task(tick())
         async with Worker(queue, work) as worker:
             job = queue.add("n")
-            while job.refresh().state != "active":
-                await asyncio.sleep(0.002)
+            await begun.wait()
             before = ticks
         ticker.cancel()
         return worker.unfinished, job.refresh().state, ticks - before > 2

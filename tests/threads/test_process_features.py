@@ -24,7 +24,7 @@ from bunqueue_py import (
 )
 from tests.checks import check
 from tests.fixtures import process_handlers as handlers
-from tests.threads.waiting import TIMEOUT, until
+from tests.threads.waiting import TIMEOUT, is_in_handler, until
 
 pytestmark = pytest.mark.slow
 
@@ -114,7 +114,7 @@ def test_closing_releases_a_batch_in_a_process_uncharged(queue: Queue) -> None:
     assert jobs[0].result(timeout=0) == "closing"
     with Worker(queue, handlers.spin, executor="process") as stuck:
         job = queue.add("n")
-        until(lambda: job.refresh().state == "active", "it begins")
+        until(lambda: is_in_handler(queue, job), "it begins")
         assert not stuck.close(force=True)
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
 
@@ -240,7 +240,7 @@ def test_close_and_cancel_do_not_wait_for_a_process_that_does_not_read(queue: Qu
         os.kill(pid, signal.SIGSTOP)
         # more than the pipe holds, so that its thread waits within the call that sends it
         first = queue.add("n", "x" * 4_000_000, attempts=1)
-        until(lambda: first.refresh().state == "active", "it is handed out")
+        until(lambda: is_in_handler(queue, first), "it is handed out")
         assert worker.cancel(first)
         assert first.refresh().failed_reason == "cancelled"
         assert not worker.close(timeout=0.3)

@@ -26,7 +26,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.checks import check, is_open
-from tests.threads.waiting import TIMEOUT, until
+from tests.threads.waiting import TIMEOUT, is_in_handler, until
 
 
 @pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.slow)])
@@ -184,7 +184,7 @@ def test_cancelling_a_job_wakes_its_waiting_handler(queue: Queue) -> None:
 
     with Worker(queue, handler) as worker:
         job = queue.add("n")
-        until(lambda: job.refresh().state == "active", "it runs")
+        until(lambda: is_in_handler(queue, job), "it runs")
         assert worker.cancel(job)
         until(lambda: len(reported) == 2, "it sees the cancellation")
     assert reported == [True, "cancelled"]

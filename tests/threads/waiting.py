@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from bunqueue_py import Job
+from bunqueue_py import Job, Queue
 
 TIMEOUT = 60
 """Seconds. It only matters to a test that fails: on a busy machine a thread may have to wait for
@@ -24,6 +24,11 @@ def until(condition: Callable[[], Any], what: str, seconds: float = TIMEOUT) -> 
         last = now
         assert left > 0, f"never happened: {what}"
         threading.Event().wait(0.0005)
+
+
+def is_in_handler(queue: Queue, job: Job) -> bool:
+    """On PostgreSQL a job is `active` a moment earlier, while its claim is on the way back."""
+    return any(job.id in worker.job_ids for worker in queue.manager.workers.list())
 
 
 class Gate:
