@@ -8,6 +8,7 @@ import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from itertools import count
+from types import MethodType
 from typing import Any, TypeVar
 
 from .background.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
@@ -50,6 +51,7 @@ class EngineBase(ABC):
         self._threads = ThreadPool()
         self.clock: Clock = clock
         self.runs_threads = threaded
+        self.encode: Callable[[Any], bytes] = MethodType(push.encode, state)
         self.decode: Callable[[bytes], Any] = state.loads
 
     @abstractmethod
@@ -97,9 +99,6 @@ class EngineBase(ABC):
         if self.runs_threads:
             return 0
         return sum(mailbox.drain() for mailbox in self.state.events.mailboxes())
-
-    def encode(self, result: Any) -> bytes:
-        return push.encode(self.state, result, "the result")
 
     @property
     def serializer(self) -> Serializer:

@@ -97,6 +97,14 @@ class State(_WeaklyReferable):
     """Logs waits that may never end."""
 
 
+def _dict_with_hashes() -> dict[Any, Any]:
+    """An empty dict that stores the hashes of its keys, as CPython does once a key was no text.
+    Otherwise it reads every key when it grows: a quarter of a second for a million jobs."""
+    made = {0: 0}
+    del made[0]
+    return made
+
+
 def build_state(
     config: ManagerConfig,
     clock: Clock,
@@ -140,7 +148,7 @@ def build_state(
         options=OptionsCache(
             config.max_timeline, persistent=storage is not None and storage.persistent
         ),
-        index={},
+        index=_dict_with_hashes(),
         queues={},
         shards=ShardMap(
             config.shard_count(), periods.stall_check_interval, measured=config.measure_times

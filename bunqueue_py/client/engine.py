@@ -68,7 +68,7 @@ class Engine(Protocol):
     ack: Callable[[str, str | None, bytes | None], Outcome]
     """Like `do(ack.ack, ...)`: job id, token and encoded result."""
 
-    def encode(self, result: Any) -> bytes:
+    def encode(self, result: Any, /) -> bytes:
         """Encodes a result. Raises `SerializationError`."""
 
     def decode(self, data: bytes) -> Any:

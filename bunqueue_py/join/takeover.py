@@ -127,7 +127,8 @@ class Takeover:
             if record.state == PENDING:
                 queue.unplace(record, now)
                 under_token = replace(state, new_token=lambda: run.token)
-                start_run(under_token, queue, record, now, run.lease_ms, owner, True)
+                expires_ms = None if run.lease_ms is None else now + run.lease_ms
+                start_run(under_token, queue, record, now, run.lease_ms, expires_ms, owner, True)
             elif record.delivery is not None:
                 record.delivery.token = record.last_token = run.token
                 record.delivery.owner = owner

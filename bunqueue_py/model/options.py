@@ -135,15 +135,10 @@ class Options:
     is_plain: bool = field(init=False)
     #: whether it must not wait for others of its batch, because its time would run out
     runs_alone: bool = field(init=False)
-    #: whether the job needs no special treatment when it completes
-    ends_plainly: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.is_plain = self.ttl_ms is None and not self.lifo
         self.runs_alone = self.timeout_ms is not None or self.ttl_ms is not None
-        self.ends_plainly = (
-            self.repeat is None and self.remove_on_complete is False and not self.durable
-        )
 
 
 OPTION_FIELDS = tuple(sorted(each.name for each in fields(Options) if each.init))

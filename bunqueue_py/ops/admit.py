@@ -297,10 +297,7 @@ def first_run(
 def complete_and_repeat(
     state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
 ) -> None:
-    """Completes the job. If it repeats, its next run comes in."""
-    if record.options.repeat is None:
-        complete(state, queue, record, data, now)
-        return
+    """Completes a job with `repeat`, and admits its next run."""
     # first, because a job that completes may be deleted at once, with its payload
     found = next_run(state, record, now, queue.shard.after.append)
     complete(state, queue, record, data, now)

@@ -327,6 +327,8 @@ def _count_excess(
         if state.storage is not None and file_keeps_completed(state)
         else None
     )
+    if until is None and unwritten is None and excess_bytes <= 0:
+        return min(excess, len(queue.completed), _TRIM_BATCH)
     for record in queue.completed.first(_TRIM_BATCH):
         if gone >= excess and excess_bytes <= 0:
             break

@@ -12,7 +12,6 @@ from ..shard.deadlines import RETENTION
 from ..shard.queue_state import QueueState, finished_size
 from ..shard.ready_queue import departed_key, seq_of
 from ..state import State
-from ..stores.results import Proof
 from ..types import JobState
 from .archive import file_keeps_completed, leave_to_file
 from .dependents import links_of, note_deletion, note_end, settle_met
@@ -179,22 +178,24 @@ def delete_record(
 ) -> None:
     """Deletes the job from all indexes. `remember` leaves a proof of how a finished job ended;
     otherwise its result is deleted too. `on_file`: the file keeps the job."""
-    was = record.state
+    job_id, was, shard = record.id, record.state, queue.shard
     if on_file:
         leave_to_file(queue, record)
-    else:
+    elif shard.dirty is not None:
         mark_deleted(queue, record)
-    drop_retention(queue, record)
+    if was != COMPLETED or record.options.remove_on_complete is not False:
+        drop_retention(queue, record)
     if was == COMPLETED:
         if queue.completed.discard(record):
-            queue.shard.finished -= 1
-            queue.shard.finished_bytes -= finished_size(record)
+            shard.finished -= 1
+            shard.finished_bytes -= finished_size(record)
     elif was == FAILED:
-        queue.dead.records.pop(record.id, None)
+        queue.dead.records.pop(job_id, None)
     else:
-        interrupt(queue.shard, record.delivery, LOCK_LOST)
+        interrupt(shard, record.delivery, LOCK_LOST)
         remove_from_place(queue, record, state.now())
-    queue.counted.pop(record.id, None)
+    if queue.counted:
+        queue.counted.pop(job_id, None)
     custom_id = record.custom_id
     if custom_id is not None and queue.custom_ids.get(custom_id) is record:
         del queue.custom_ids[custom_id]
@@ -205,23 +206,22 @@ def delete_record(
         needed = note_deletion(state, queue, record, was, on_file=on_file)
     if needed:
         pass  # its dependents need the proof and the result
-    elif remember and was in (COMPLETED, FAILED):
+    elif remember and was > ACTIVE:
         failure = record.extras.failure if was == FAILED and record.extras is not None else None
-        proof = Proof(queue.name, record.entered_ms, record.result_size >= 0, failure)
-        state.proofs.put(record.id, proof)
+        state.proofs.put(job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure))
     elif record.result_size >= 0:
-        state.results.drop(record.id)
-    if state.logs.jobs and record.id in state.logs.jobs:
-        delete_log(state, queue.shard, record.id)
-    if record.id in state.schedules.of_job and was in (COMPLETED, FAILED):
-        schedule = state.schedules.of_job[record.id]
+        state.results.drop(job_id)
+    if state.logs.jobs and job_id in state.logs.jobs:
+        delete_log(state, shard, job_id)
+    if job_id in state.schedules.of_job and was > ACTIVE:
+        schedule = state.schedules.of_job[job_id]
         end = JobState.COMPLETED if was == COMPLETED else JobState.FAILED
-        schedule.history[record.id] = schedule.history[record.id][0], end
+        schedule.history[job_id] = schedule.history[job_id][0], end
         mark_history(schedule)
     record.remove()
-    if was in (PENDING, GATED, ACTIVE):
+    if was <= ACTIVE:
         drop_ttl(queue, record)
-    del state.index[record.id]
+    del state.index[job_id]
     queue.departed += 1
     if queue.departed == queue.admitted:
         plan_queue_deletion(state, queue)

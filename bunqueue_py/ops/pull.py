@@ -221,6 +221,8 @@ def _take_jobs(
     views: list[JobSnapshot] = []
     ungrouped = group is ANY and groups is None
     guard_ms = queue.shard.guard_until_ms
+    # one object for all, which the heap of deadlines compares faster than equal ones
+    expires_ms = None if lease_ms is None else now + lease_ms
     while limit > 0:
         record = queue.ready.pop() if ungrouped else queue.next_record(group)
         if record is not None and record.options.ttl_ms is not None:
@@ -235,12 +237,10 @@ def _take_jobs(
         if prefetch and (guard_ms or record.options.runs_alone) and runs_alone(record, guard_ms):
             if views:
                 queue.put_back(record, group, now)
-            else:
-                views.append(start_run(state, queue, record, now, lease_ms, owner, True))
-            break
-        views.append(
-            start_run(state, queue, record, now, lease_ms, owner, not prefetch or not views)
-        )
+                break
+            limit = 1
+        begun = not prefetch or not views
+        views.append(start_run(state, queue, record, now, lease_ms, expires_ms, owner, begun))
         limit -= 1
         if timed and limit > 0:
             # moves more due jobs after each one, so that they come by priority
@@ -292,13 +292,13 @@ def start_run(
     record: JobRecord,
     now: int,
     lease_ms: int | None,
+    expires_ms: int | None,
     owner: str | None,
     begun: bool,
 ) -> JobSnapshot:
     """Makes the record active, with a new delivery. The caller has taken it out of the ready jobs.
-    `begun`: its handler starts now."""
+    `expires_ms`: the end of its lease. `begun`: its handler starts now."""
     shard, new_token, snapshot = queue.shard, state.new_token, state.snapshot
-    expires_ms = None if lease_ms is None else now + lease_ms
     delivery = new_delivery(record, new_token(), owner, lease_ms, expires_ms, begun)
     unstarted = record.started_ms is None
     if record.started_ms is not None:

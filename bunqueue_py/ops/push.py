@@ -31,9 +31,10 @@ from .sections import after_change, bulk_add_error, check_gate, refuse_push
 from .tally import begin_tally
 
 
-def encode(state: State, data: Any, what: str, bound: int | None = None) -> bytes:
+def encode(state: State, data: Any, what: str = "the result", bound: int | None = None) -> bytes:
     """Encodes the value. Refuses more than `max_data_bytes`, or than `bound` if that is less."""
-    encoded = state.dumps(data)
+    dumps = state.dumps
+    encoded = dumps(data)
     if encoded.__class__ is not bytes:
         raise _not_bytes_error(state, encoded)
     bound = state.max_data_bytes if bound is None else min(bound, state.max_data_bytes)
@@ -62,17 +63,16 @@ def draft_batch(
     drafts: list[tuple[JobRecord, PerJobOptions | None]] = []
     given = list(islice(checked_iterable(specs, "jobs"), MAX_BATCH + 1))
     linked = False
-    for spec in given:
-        i = len(drafts)
+    for i, spec in enumerate(given):
         if i == MAX_BATCH:
             raise ValidationError(f"a batch takes at most {MAX_BATCH:,} jobs")
         try:
             if spec.__class__ is JobSpec or isinstance(spec, JobSpec):
                 options = spec.options
-                if "depends_on" in options:
-                    linked = True
-                if len(options) > 1:
-                    options = options.copy()
+                if options:
+                    linked = linked or "depends_on" in options
+                    if len(options) > 1:
+                        options = options.copy()
                 drafts.append(draft(state, queue, spec.name, spec.data, options))
             elif isinstance(spec, tuple) and len(spec) == 2:
                 drafts.append(draft(state, queue, spec[0], spec[1], {}))
@@ -217,16 +217,18 @@ def _admit_batch(
 ) -> tuple[Shard, list[JobSnapshot], BunqueueError | None, int, int]:
     """Returns the shard, the jobs that came in, the error of the first that was refused, its index,
     and the commit to wait for."""
-    drafts, batch = draft_batch(state, state.queues.get(queue_name), specs)
+    known = state.queues.get(queue_name)
+    drafts, batch = draft_batch(state, known, specs)
     storage, durable = state.storage, False
     if storage is not None:
         durable = True in [record.options.durable for record, _ in drafts]
         if durable or storage.troubled:
             refuse_push(state, durable=durable)
     queue = ensure_queue(state, queue_name)
-    for record, _ in drafts:
-        record.queue = queue
-    shard = queue.shard
+    if queue is not known:
+        for record, _ in drafts:
+            record.queue = queue
+    shard, snapshot = queue.shard, state.snapshot
     order: Sequence[int] = range(len(drafts)) if batch is None else batch.order
     done_on_file = NOTHING if batch is None else batch.done_on_file
     found: dict[int, JobSnapshot] = {}
@@ -245,7 +247,7 @@ def _admit_batch(
                 if refused is not None:
                     break
             job, job_state = admit(state, queue, record, own, now, done_on_file)
-            found[at] = state.snapshot(job, job_state, job is not record)
+            found[at] = snapshot(job, job_state, job is not record)
             if batch is not None and job is not record:
                 batch.alias[record.id] = job.id
         shard.gate = OPEN

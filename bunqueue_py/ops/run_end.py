@@ -142,7 +142,8 @@ def _ack_queue(
                     outcomes.append(refused)
                     continue
             shard.gate = BROKEN
-            complete_and_repeat(state, queue, record, data, now)
+            finish = complete if record.options.repeat is None else complete_and_repeat
+            finish(state, queue, record, data, now)
             shard.gate = OPEN
             outcomes.append(APPLIED)
             if shard.dirty is not None and record.options.durable:

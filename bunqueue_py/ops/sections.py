@@ -449,7 +449,10 @@ def after_change(state: State, shard: Shard, commit: int = 0, job_id: str | None
     """`after_lock` and `wait_for_commit`, for verbs that have changed something."""
     if shard.after or state.alarm.needs_start:
         after_lock(state, shard)
-    wait_for_commit(state, commit, job_id)
+    if commit:
+        wait_for_commit(state, commit, job_id)
+    elif state.storage is not None:
+        state.storage.wait_for_writer()
 
 
 def flush(state: State, timeout_ms: int | None) -> None:

@@ -24,8 +24,8 @@ class Finished:
     have long lost them. A small dictionary is soon cached again, a large one never. Only `newest`,
     the last dictionary, may be empty.
 
-    `add` and `oldest` are O(1), `discard` O(log n) (O(n) in steps of 256 where all ended in one
-    millisecond).
+    `add` and `oldest` are O(1). So is `discard` for the oldest records, and O(log n) for others
+    (O(n) in steps of 256 where all ended in one millisecond).
     """
 
     __slots__ = ("_chunks", "newest", "size")
@@ -54,6 +54,11 @@ class Finished:
     def discard(self, record: JobRecord) -> bool:
         """Deletes the record; returns whether it was in here."""
         chunks, job_id = self._chunks, record.id
+        oldest = chunks[0]
+        if oldest.get(job_id) is record and len(oldest) > 1:
+            del oldest[job_id]
+            self.size -= 1
+            return True
         low, high = 0, len(chunks)
         while low < high:
             middle = (low + high) // 2

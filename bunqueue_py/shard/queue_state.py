@@ -593,7 +593,8 @@ _STATES = {
 
 def finished_size(record: JobRecord) -> int:
     """How many bytes a finished job counts against `max_completed_bytes`."""
-    return len(record.data) + max(0, record.result_size)
+    size = record.result_size
+    return len(record.data) + (size if size > 0 else 0)
 
 
 _Parts = dict[str, Any]

@@ -108,6 +108,10 @@ class Proof(NamedTuple):
     failure: Failure | None
 
 
+ProofFields = tuple[str, int, bool, Failure | None]
+"""A `Proof` or a plain tuple, which is made faster, and which the garbage collector passes over."""
+
+
 class ProofStore:
     """Proofs of the jobs that were deleted last: 50,000, and up to 1,000 more.
 
@@ -117,35 +121,26 @@ class ProofStore:
 
     LIMIT = 50_000
     CHUNK = 1_000
-    __slots__ = ("_chunks", "_lock", "_size", "pinned")
+    __slots__ = ("_chunks", "_lock", "pinned")
 
     def __init__(self) -> None:
         #: proofs that an unfinished job may still need; they do not count for the bound
         self.pinned: dict[str, Proof] = {}
         self._lock = make_lock("proofs", LEAF)
-        self._chunks: deque[dict[str, Proof]] = deque([{}])
-        self._size = 0
+        self._chunks: deque[dict[str, ProofFields]] = deque([{}], self.LIMIT // self.CHUNK + 1)
 
     def __len__(self) -> int:
-        return self._size
-
-    def put(self, job_id: str, proof: Proof) -> None:
-        """Stores the proof; old ones make room."""
         with self._lock:
-            newest = self._chunks[-1]
-            if len(newest) >= self.CHUNK:
-                newest = {}
-                self._chunks.append(newest)
-            if job_id not in newest:
-                self._size += 1
-            newest[job_id] = proof
-            if self._size >= self.LIMIT:
-                self._make_room()
+            return sum(map(len, self._chunks))
 
-    def _make_room(self) -> None:
-        chunks = self._chunks
-        while self._size - len(chunks[0]) >= self.LIMIT:
-            self._size -= len(chunks.popleft())
+    def put(self, job_id: str, proof: ProofFields) -> None:
+        """Stores the proof; old ones make room."""
+        newest = self._chunks[-1]
+        newest[job_id] = proof  # atomic, so only a new dictionary needs the lock
+        if len(newest) >= self.CHUNK:
+            with self._lock:
+                if newest is self._chunks[-1]:
+                    self._chunks.append({})
 
     def get(self, job_id: str) -> Proof | None:
         """The proof, or `None`. If the job was deleted twice, the newer one."""
@@ -155,7 +150,7 @@ class ProofStore:
             for chunk in reversed(self._chunks):
                 found = chunk.get(job_id)
                 if found is not None:
-                    return found
+                    return Proof(*found)
         return None
 
     def pin(self, job_id: str, proof: Proof) -> None:

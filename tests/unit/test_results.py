@@ -9,7 +9,7 @@ from bunqueue_py.stores.results import Proof, ProofStore, ResultStore
 
 
 class Watched:
-    """A lock that calls a function after each release."""
+    """A lock that calls a function before it is taken, and after each release."""
 
     def __init__(self, look: Callable[[], None]) -> None:
         self._lock = threading.Lock()
@@ -17,6 +17,7 @@ class Watched:
         self._looking = False
 
     def __enter__(self) -> None:
+        self._look_once()
         self._lock.acquire()
 
     def __exit__(
@@ -26,6 +27,9 @@ class Watched:
         trace: TracebackType | None,
     ) -> None:
         self._lock.release()
+        self._look_once()
+
+    def _look_once(self) -> None:
         if not self._looking:
             self._looking = True
             self._look()

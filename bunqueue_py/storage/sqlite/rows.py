@@ -50,13 +50,9 @@ from ...model.rows import (
     ATTEMPTS_MADE,
     CREATED,
     CUSTOM_ID,
-    DATA,
     ENTERED,
     EXTRAS,
     INLINE_BYTES,
-    NAME,
-    OPTIONS,
-    RESULT,
     RESULT_SIZE,
     STARTED,
     TERMS,
@@ -74,8 +70,8 @@ KEEP = 1
 
 _CACHE_SIZE = 1024
 
-_META_FIELDS = slice(ENTERED, DATA)
-"""The fields that the meta depends on, beside the size of the result."""
+_COMMON_COLUMNS = slice(COLUMNS.index("state"), COLUMNS.index("data"))
+_BAD_COLUMN = "a column is not of its kind, or out of its bounds"
 
 # Rows are padded with spaces to the length that they will have later. SQLite writes a row of the
 # same length over the old one. If all rows of a full page grow, it must split the page, which costs
@@ -131,25 +127,44 @@ class RowEncoder:
 
     def add(self, rows: Iterable[JobRow], into: list[Any]) -> None:
         """Appends the values of `COLUMNS` for each row."""
-        last_name = last_options = last_fields = last_size = meta = None
+        last_name = last_options = last_fields = meta = None
         head = ""
         for row in rows:
-            name, options, data, result = row[NAME], row[OPTIONS], row[DATA], row[RESULT]
+            # unpacked at once, which is faster than slices and single fields
+            (
+                job_id,
+                queue,
+                seq,
+                state,
+                priority,
+                run_at,
+                entered,
+                created,
+                started,
+                attempts,
+                name,
+                options,
+                custom_id,
+                terms,
+                extras,
+                data,
+                result,
+                size,
+            ) = row
             if options is not last_options or name != last_name:
                 head = self._head(name, options)
                 last_name, last_options, last_fields = name, options, None
             # Jobs of one batch or millisecond mostly have the same meta. Extras are not compared:
             # 1 and 1.0 are equal, but their texts are not.
-            fields, size = row[_META_FIELDS], row[RESULT_SIZE]
-            if row[EXTRAS] is not None or fields != last_fields or size != last_size:
-                meta, last_fields, last_size = _meta(head, row), fields, size
+            fields = entered, created, started, attempts, custom_id, terms, size
+            if extras is not None or fields != last_fields:
+                meta, last_fields = _meta(head, row), fields if extras is None else None
             if result is not None and len(result) <= INLINE_BYTES:
                 kept: Any = bytearray(result)
             else:
                 kept = KEEP if size >= 0 and keeps_result(row) else ABSENT
             payload = ABSENT if data is None or len(data) > INLINE_BYTES else bytearray(data)
-            into += row[:CREATED]  # the columns from `id` to `entered`
-            into += meta, payload, kept
+            into += job_id, queue, seq, state, priority, run_at, entered, meta, payload, kept
 
     def _head(self, name: str, options: Options) -> str:
         """Returns the beginning of the meta, which is the same for most jobs."""
@@ -217,31 +232,43 @@ class RowDecoder:
         self, raws: Iterable[tuple[Any, ...]], *, with_payload: bool
     ) -> list[JobRow | UndecodableRowError]:
         """Like `row` for many rows. Returns errors in the place of rows that it cannot decode."""
-        metas = self._metas
+        metas, checked = self._metas, None
         rows: list[JobRow | UndecodableRowError] = []
         for raw in raws:
-            job_id, queue, seq, state, priority, run_at, entered, meta, data, result = raw
+            job_id, queue, seq, _, _, _, _, meta, data, result = raw
             try:
                 if not (
                     job_id.__class__ is queue.__class__ is str
                     and (data.__class__ is bytes or data is None or data == ABSENT)
-                    and (result.__class__ is bytes or result is None or result in (ABSENT, KEEP))
-                    and seq.__class__
-                    is state.__class__
-                    is priority.__class__
-                    is run_at.__class__
-                    is entered.__class__
-                    is int
+                    and (result == ABSENT or result.__class__ is bytes or result in (None, KEEP))
+                    and seq.__class__ is int
                     and 0 <= seq < LIMIT
-                    and 0 <= state <= FAILED
-                    and -MAX_PRIORITY <= priority <= MAX_PRIORITY
-                    and 0 <= run_at < LIMIT
-                    and 0 <= entered < LIMIT
                 ):
-                    raise ValueError("a column is not of its kind, or out of its bounds")
-                name, options, created, started, attempts, size, custom_id, terms, extras = (
-                    metas.get(meta) or self._parse_meta(meta)
-                )
+                    raise ValueError(_BAD_COLUMN)
+                # Jobs of one batch or millisecond have these columns in common. They are checked
+                # once, and the jobs share their objects.
+                if (common := raw[_COMMON_COLUMNS]) != checked:
+                    checked = None
+                    state, priority, run_at, entered, _ = common
+                    if not (
+                        state.__class__
+                        is priority.__class__
+                        is run_at.__class__
+                        is entered.__class__
+                        is int
+                        and 0 <= state <= FAILED
+                        and -MAX_PRIORITY <= priority <= MAX_PRIORITY
+                        and 0 <= run_at < LIMIT
+                        and 0 <= entered < LIMIT
+                    ):
+                        raise ValueError(_BAD_COLUMN)
+                    name, options, created, started, attempts, size, custom_id, terms, extras = (
+                        metas.get(meta) or self._parse_meta(meta)
+                    )
+                    if run_at == entered:
+                        run_at = entered  # one object: saves 32 MB for a million jobs
+                    if extras is None:  # their edges are not to be shared
+                        checked = common
             # a value of the wrong type can cause any of these
             except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
                 why = f"the row of job {shown(job_id)} cannot be understood: {error}"
@@ -260,8 +287,7 @@ class RowDecoder:
                     seq,
                     state,
                     priority,
-                    # one object if they are equal, as for most jobs: saves 32 MB for a million jobs
-                    entered if run_at == entered else run_at,
+                    run_at,
                     entered,
                     entered if created is None else created,
                     started,
