@@ -13,17 +13,19 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
-from time import perf_counter
+from time import perf_counter, sleep
 from typing import Any
 
-from harness import PAYLOAD, Row, Samples, Settings, micros, rounds, turned
+from harness import PAYLOAD, Row, Samples, Settings, each_round, micros, rounds, turned
 
-from bunqueue_py import Deduplication, JobSpec, QueueManager
+from bunqueue_py import Deduplication, JobSpec, Queue, QueueManager
 
 PIECE = 250
 BATCH = 1_000
+LARGEST = 100_000
 TTL = 3_600
 FLOOR = 1.15
 
@@ -152,8 +154,31 @@ def one_round(found: Samples, named: Push, baseline: Push, piece: int, pieces: i
     gc.collect()
 
 
+def largest_batch() -> dict[str, float]:
+    """Its rate against single adds, and the longest call of another thread meanwhile, in ms."""
+    specs, longest = [("default", PAYLOAD)] * LARGEST, 0.0
+    with QueueManager() as manager:
+        queue, start = Queue("q", manager), perf_counter()
+        for name, data in specs:
+            queue.add(name, data)
+        alone = perf_counter() - start
+    with QueueManager() as manager:
+        queue, start = Queue("q", manager), perf_counter()
+        queue.add_bulk(specs)
+        in_bulk = perf_counter() - start
+    with QueueManager() as manager, ThreadPoolExecutor(1) as pool:
+        manager.push("q", PAYLOAD)
+        adding = pool.submit(manager.push_batch, "q", specs)
+        while not adding.done():
+            start = perf_counter()
+            manager.counts("q")
+            longest = max(longest, perf_counter() - start)
+            sleep(0.001)
+    return {"rate": alone / in_bulk, "wait": longest * 1000}
+
+
 def measure(settings: Settings) -> list[Row]:
-    """Ten rows: six kinds of pushes, four kinds of batches."""
+    """Six kinds of pushes, four kinds of batches, and the largest batch."""
     pieces = settings.size(quick=40, full=120)
     found = {name: Samples() for name in (*ONE_BY_ONE, *BATCHES)}
     without = partial(batch, lambda name: {})
@@ -164,7 +189,11 @@ def measure(settings: Settings) -> list[Row]:
             else:
                 with_options = partial(batch, BATCHES[name])
                 one_round(found[name], with_options, without, BATCH, pieces // 4)
+    largest = each_round("largest batch", settings, largest_batch)
     return [
+        Row(f"batch of {LARGEST:,}", "x single adds", largest["rate"], "higher", floor=1),
+        Row(f"batch of {LARGEST:,}: others wait", "ms", largest["wait"]),
+    ] + [
         Row(
             name,
             "plain pushes",

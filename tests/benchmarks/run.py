@@ -42,6 +42,7 @@ BENCHMARKS = {
     "tools": "tools",
     "pgqueuer": "peer_pgqueuer",
     "postgres": "postgres_load",
+    "release": "first_release",
 }
 """Names on the command line, and the modules that do the measuring."""
 
