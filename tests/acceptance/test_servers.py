@@ -19,7 +19,6 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py.join.channel import HAS_SOCKETS
 from tests.acceptance.test_docs import blocks_of
 from tests.threads.waiting import until
 
@@ -27,7 +26,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "where_to_start_workers.md"
 TIMEOUT = 60
 
-pytestmark = pytest.mark.skipif(not HAS_SOCKETS, reason="needs Unix sockets")
+pytestmark = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 
 
 @pytest.fixture

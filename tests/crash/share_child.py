@@ -29,7 +29,7 @@ def wait(stop: threading.Event) -> None:
 
 def main() -> None:
     path, books, role, seconds, patience = sys.argv[1:]
-    takeover.PATIENCE_S = float(patience)
+    takeover.PATIENCE_S = float(patience) or takeover.PATIENCE_S
     book = os.open(Path(books) / str(os.getpid()), os.O_CREAT | os.O_APPEND | os.O_WRONLY)
 
     def note(what: str, job_id: str) -> None:

@@ -16,7 +16,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.join.takeover import PATIENCE_S
 from tests.threads.waiting import until
 
 CHILD = Path(__file__).with_name("share_child.py")
@@ -58,9 +57,9 @@ def await_ready(child: subprocess.Popen[str]) -> None:
     child.stdout.close()
 
 
-def play(folder: Path, seed: int, patience: float = PATIENCE_S) -> Books:
+def play(folder: Path, seed: int, patience: float = 0) -> Books:
     """One round: who ends, how, and what the others do then, are drawn from the seed.
-    `patience`: the seconds for which a new owner waits for reports."""
+    `patience`: the seconds for which a new owner waits for reports; 0: as usual."""
     dice = random.Random(seed)
     path, books = folder / f"{seed}.db", folder / f"books{seed}"
     books.mkdir()

@@ -2,6 +2,7 @@
 processes."""
 
 import shutil
+import socket
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -9,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.join.channel import HAS_SOCKETS
 from tests.acceptance.test_servers import serve
 from tests.frameworks.programs import needs, python, write_page
 
@@ -51,7 +51,7 @@ until_closing.enqueue()
 
 
 @needs_django_6
-@pytest.mark.skipif(not HAS_SOCKETS, reason="needs Unix sockets")
+@pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 def test_the_command_runs_tasks_of_other_processes_until_sigterm(project: Path) -> None:
     python(project, "manage.py", "migrate")
     with serve(project, "manage", "bunqueue") as command:

@@ -11,13 +11,12 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.join.channel import HAS_SOCKETS
 from tests.acceptance.test_servers import ask, serve
 from tests.frameworks.programs import needs, python, write_page
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
-needs_sockets = pytest.mark.skipif(not HAS_SOCKETS, reason="needs Unix sockets")
+needs_sockets = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 
 
 def status_of(port: int, path: str, cookie: str = "") -> int:

@@ -1,10 +1,10 @@
 """Fixtures for the tests of commands."""
 
-import io
+from functools import partial
 
 import pytest
 
-from bunqueue_py.cli import main
+from tests.unit.test_cli import run_command
 
 
 @pytest.fixture
@@ -15,17 +15,7 @@ def url(address, schema):
 
 @pytest.fixture
 def run(capsys, monkeypatch):
-    """Returns the exit code, stdout and stderr of a command."""
-
-    def run(*arguments):
-        monkeypatch.setattr("sys.stdin", io.StringIO())
-        try:
-            code = main(list(map(str, arguments)))
-        except SystemExit as exit:
-            code = exit.code
-        return code, *capsys.readouterr()
-
-    return run
+    return partial(run_command, capsys, monkeypatch)
 
 
 def has_schema(sql, name):

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 
 from bunqueue_py import ManagerConfig, QueueManager
-from bunqueue_py.clock import SystemClock
 from bunqueue_py.testing import VirtualClock
+from tests.checks import SystemClock
 
 STATES = PENDING, GATED, ACTIVE, COMPLETED, FAILED = range(5)
 

@@ -6,6 +6,7 @@ import os
 import sqlite3
 from contextlib import closing
 from datetime import datetime, timezone
+from functools import partial
 
 import pytest
 
@@ -16,17 +17,19 @@ from bunqueue_py.testing import VirtualClock
 PICKLE = PickleSerializer(allow_unsafe=True)
 
 
+def run_command(capsys, monkeypatch, *arguments, stdin=b""):
+    """Returns the exit code, stdout and stderr of a command."""
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin)))
+    try:
+        code = main(list(map(str, arguments)))
+    except SystemExit as exit:
+        code = exit.code
+    return code, *capsys.readouterr()
+
+
 @pytest.fixture
 def run(path, capsys, monkeypatch):
-    def run(*arguments, stdin=b""):
-        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin)))
-        try:
-            code = main(["--at", str(path), *arguments])
-        except SystemExit as exit:
-            code = exit.code
-        return code, *capsys.readouterr()
-
-    return run
+    return partial(run_command, capsys, monkeypatch, "--at", path)
 
 
 @pytest.fixture
