@@ -19,6 +19,7 @@ from .server import name_of
 from .takeover import Run
 
 _LOOK_S = 0.02
+_NO_RUN = None, None
 _NO_OWNER = "its owner has ended, and no other has opened it with share=True"
 
 Packed = tuple[list[Any], list[bytes]]
@@ -94,9 +95,9 @@ class OwnerCalls:
         #: why the latest owner could not be joined, or the file not be opened
         self.problem: str | None = None
         #: by token; what has not begun when the owner ends is the next one's to hand out
-        self._runs: dict[str, Run] = {}
+        self._runs: dict[str | None, Run] = {}
         #: with the owner that must hear of their start, if it must
-        self._unstarted: dict[str, tuple[Run, Link | None]] = {}
+        self._unstarted: dict[str | None, tuple[Run, Link | None]] = {}
         self.closed = False
         #: called with each new link, once everything was repeated. What it asks must go there: the
         #: thread that looks for owners cannot wait for another one
@@ -191,8 +192,8 @@ class OwnerCalls:
         elif call.adds or call.runs:
             with suppress(ValidationError):  # too long
                 reply = link.call((["repeat", *values], blobs), waits=inf)
-                done, _, *commit = self.codec.unpack(*reply)
-                if done or commit:
+                done, _, commit = self.codec.unpack(*reply)
+                if done or commit is not False:
                     self._note_reply(link, call, reply)
 
     def lost(self, link: Link | None) -> None:
@@ -294,16 +295,16 @@ class OwnerCalls:
                 self.keep("do", name_of(release), [run.job_id, run.token, 0], {}, ends=[run.token])
         return False
 
-    def begin(self, token: str | None) -> bool:
+    def begin(self, job_id: str, token: str | None) -> bool:
         """Returns whether the claimed job still is this process's to run."""
         with self._lock:
-            run, link = self._unstarted.pop(token or "", (None, None))
+            run, link = self._unstarted.pop(token, _NO_RUN)
             if run is None:
                 return False
-            self._runs[run.token] = run
+            self._runs[token] = run
         if link is not None:
             with suppress(Disconnected):  # the next owner adopts it
-                if not self.ask(link, "begin", run.job_id, run.token):
+                if not self.ask(link, "begin", job_id, token):
                     self.run_ended(run.token)
                     return False
         return True
@@ -314,7 +315,7 @@ class OwnerCalls:
             self._forget(token)
 
     def _forget(self, token: str | None) -> Run | None:
-        return self._runs.pop(token or "", None) or self._unstarted.pop(token or "", (None,))[0]
+        return self._runs.pop(token, None) or self._unstarted.pop(token, _NO_RUN)[0]
 
     # -- calls -------------------------------------------------------------------------------
 
@@ -325,7 +326,7 @@ class OwnerCalls:
             if error.connection is not None:
                 error.connection.end()  # so the owner takes back jobs that it would send
             raise
-        return _result(*self.codec.unpack(*reply))
+        return _result(*self.codec.unpack(*reply)[:2])
 
     def ask(self, link: Link, kind: str, *values: Any) -> Any:
         """Asks just that owner. Raises `Disconnected` if it has ended."""
@@ -374,7 +375,7 @@ class OwnerCalls:
     ) -> Any:
         """A call that changes something. `ids`: those of the jobs that it adds; `ends`: the tokens
         of the runs that it ends."""
-        call = KeptCall(self.codec.pack(["keep", list(ids), kind, list(values)]), adds=bool(ids))
+        call = KeptCall(self.codec.pack(("keep", " ".join(ids), kind, *values)), adds=bool(ids))
         try:
             with self._lock:
                 if ends:
@@ -395,7 +396,7 @@ class OwnerCalls:
     def _deliver(self, call: KeptCall) -> tuple[bool, Any]:
         """Returns the reply to the call. No owner is sent it twice."""
         while True:
-            link = self._await_link()
+            link = self._link or self._await_link()
             with self._lock:
                 if call.reply is not None:
                     return call.reply
@@ -435,14 +436,14 @@ class OwnerCalls:
                 return
 
     def _note_reply(self, link: Link, call: KeptCall, reply: Packed) -> None:
-        done, found, *rest = self.codec.unpack(*reply)
-        found, commit = found if done else (found, rest[0] if rest else 0)
+        done, found, commit = self.codec.unpack(*reply)
         with self._lock:
             # the first reply is the true one
             call.reply = call.reply or (done, found)
             if call.link is link:
                 call.commit = commit
-                self._drop_if_on_disk([call])
+                if commit is None or commit <= self._committed:
+                    self._drop_if_on_disk([call])
 
     def settled(self, owner: str, commit: int) -> None:
         """The calls that had to wait for the end of the takeover are in that commit."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import socket
 import struct
 import tempfile
@@ -13,6 +14,7 @@ from hashlib import sha256
 from typing import Any
 from weakref import WeakSet
 
+from ..clock import elapsed
 from ..durations import shown
 from ..errors import StorageError, ValidationError
 from ..serializers import _make_encode
@@ -27,8 +29,10 @@ MAX_BYTES = 1 << 30
 
 
 _HEAD = struct.Struct("!4sII")
+_HEAD_SIZE, _pack_head, _unpack_head = _HEAD.size, _HEAD.pack, _HEAD.unpack_from
 _MARK = b"bunq"
 _CHUNK = 1 << 16
+_SPIN_S = 0.0002
 _MAX_NAME = 80
 _MAX_ADDRESS = 100
 """A little less than the shortest address that a system takes."""
@@ -66,53 +70,84 @@ def _ours(made: socket.socket) -> socket.socket:
 
 # `json.dumps` would make an encoder for every message
 _to_json = _make_encode(any_value=True)
-_from_json = json.JSONDecoder().raw_decode
+_scan: Any = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 
 
 class Connection:
     """One connection: messages go both ways. For one thread at a time in each direction.
 
-    `on_silence` is called with the seconds for which the other side has neither read nor written, 0
-    at first. It returns after how many more it wants to be called again, or raises.
+    `allowed`: the seconds that the other side may take for its reply before that is silence.
     """
 
-    __slots__ = ("_rest", "_socket", "on_silence")
+    __slots__ = ("_is_prompt", "_on_silence", "_pause", "_poll", "_rest", "_socket", "allowed")
 
     def __init__(self, opened: socket.socket) -> None:
         self._socket = _ours(opened)
         self._rest = b""
-        self.on_silence: Callable[[float], float] | None = None
+        self._on_silence: Callable[[float], float] | None = None
+        self._pause: float | None = None
+        self.allowed = 0.0
+        self._is_prompt = False
+        self._poll = select.poll() if hasattr(select, "poll") else None  # eventlet removes it
+        if self._poll is not None:
+            self._poll.register(opened, select.POLLIN)
+
+    def watch(self, on_silence: Callable[[float], float] | None) -> None:
+        """Has `on_silence` called with the seconds for which the other side has neither read nor
+        written, 0 at first. It returns after how many more it wants to be called again, or raises.
+        """
+        self._on_silence = on_silence
+        self._pause = None if on_silence is None else on_silence(0)
+        self._socket.settimeout(self._pause)
 
     def send(self, values: list[object], blobs: list[bytes]) -> None:
         """Raises `Disconnected`, and `ValidationError` for a message that is too long."""
-        sizes = list(map(len, blobs))
+        sizes = [*map(len, blobs)]
         text, size = "".join(_to_json([sizes, *values], 0)).encode(), sum(sizes)
         if len(text) + size > MAX_BYTES:
             raise ValidationError(
                 f"a message between processes may have {MAX_BYTES:,} bytes, not "
                 f"{len(text) + size:,}: make several calls of it"
             )
-        message = b"".join((_HEAD.pack(_MARK, len(text), size), text, *blobs))
+        message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
         sent = self._transfer(self._socket.send, message)
         while sent < len(message):
             sent += self._transfer(self._socket.send, memoryview(message)[sent:])
 
+    def receive_reply(self) -> Message:
+        """`receive` after a `send`. If the last reply came at once, looks for this one without
+        sleeping: to be woken takes about as long as the call, and costs the owner as much again."""
+        now = elapsed.perf_counter
+        began = now()
+        if self._is_prompt and self._poll is not None:
+            look, until = self._poll.poll, began + _SPIN_S
+            while not look(0) and now() < until:
+                os.sched_yield()  # the owner may be waiting for this core
+        reply = self.receive()
+        self._is_prompt = now() - began < _SPIN_S
+        return reply
+
     def receive(self) -> Message:
         """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be
         called again after `on_silence` has raised."""
-        found = self._fill(_HEAD.size)
-        mark, length, size = _HEAD.unpack_from(found)
+        found = self._rest = self._rest or self._transfer(self._socket.recv, _CHUNK)
+        if len(found) < _HEAD_SIZE:
+            found = self._fill(_HEAD_SIZE)
+        mark, length, size = _unpack_head(found)
         if mark != _MARK or length + size > MAX_BYTES:
             raise Disconnected
-        at = _HEAD.size + length
+        at = _HEAD_SIZE + length
         if len(found) < at + size:
             found = self._fill(at + size)
         self._rest = found[at + size :]
-        sizes, *values = _from_json(found[_HEAD.size : at].decode())[0]
+        try:
+            values, _ = _scan(found[_HEAD_SIZE:at].decode(), 0)
+            sizes = values.pop(0)
+        except (StopIteration, AttributeError, IndexError):
+            raise Disconnected from None
         blobs = []
         for part in sizes:
-            blobs.append(found[at : at + part])
-            at += part
+            blobs.append(found[at : (at := at + part)])
         return values, blobs
 
     def _fill(self, size: int) -> bytes:
@@ -131,17 +166,26 @@ class Connection:
 
     def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
         """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
-        waited = 0.0
-        while True:
-            pause = None if self.on_silence is None else self.on_silence(waited)
-            try:
-                if pause != self._socket.gettimeout():
-                    self._socket.settimeout(pause)
-                return call(argument)
-            except TimeoutError:
-                waited += pause or 0
-            except OSError as error:
-                raise Disconnected from error
+        try:
+            return call(argument)
+        except TimeoutError:
+            pass
+        except OSError as error:
+            raise Disconnected from error
+        assert self._on_silence is not None and self._pause is not None
+        waited = self._pause
+        try:
+            while True:
+                pause = self._on_silence(waited - self.allowed)
+                self._socket.settimeout(pause)
+                with suppress(TimeoutError):
+                    return call(argument)
+                waited += pause
+        except OSError as error:
+            raise Disconnected from error
+        finally:
+            with suppress(OSError):  # another thread has closed it
+                self._socket.settimeout(self._pause)
 
     def end(self) -> None:
         """Ends the connection; a thread that waits for a message gets `Disconnected`."""

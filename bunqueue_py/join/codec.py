@@ -12,9 +12,10 @@ An array in the JSON begins with a letter that says what it stands for:
 | `["d", key, value, ...]`, `["c", key, value, ...]` | dict, Counter |
 | `["b", blob]` | bytes |
 | `["a", blob]`, `["a", blob, error]` | a value of the application, or why it cannot be encoded |
-| `["j", blob, state, token, duplicate, part, ...]` | a job |
+| `["j", blob, state, token, duplicate, row]` | a job |
 | `["T", column, ...]` | a list of tuples of one length |
-| `["R", count, outcome]` | a list of equal outcomes |
+| `["S", blob]` | a list of texts, one on each line |
+| `["R", count, value]` | a list of equal outcomes, or of `None` |
 | `["J", [job, ids, tokens], ...]` | a list of jobs: each with the following ones that are like it |
 | `["e", class, name]` | a member of an enum |
 | `["n", class, ...]`, `["o", class, name, value, ...]` | a named tuple, another object |
@@ -26,7 +27,7 @@ An array in the JSON begins with a letter that says what it stands for:
 | `["?", text]` | something that cannot cross, as its `repr` |
 
 `blob` is a number among the blobs of the message. The last value of a message is the list of its
-specs and nodes.
+specs and nodes, or 0.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ from enum import Enum
 from functools import cache
 from importlib import import_module
 from itertools import chain, groupby, repeat
+from types import NoneType
 from typing import Any
 
 from .._json_tags import _BUILDERS, _LEAVES
@@ -56,7 +58,7 @@ from ..types import ANY, JobState, Outcome
 PACKAGE = __package__.rpartition(".")[0]
 _PLAIN = frozenset({str, int, float, bool, type(None)})
 _TABLE_ROWS = 4
-"""From this length on, a list of like values crosses by columns, which takes far fewer steps."""
+"""From this length on, it is checked whether the items of a list are alike."""
 _STATES = {str(state): state for state in JobState}
 _SEQUENCES: dict[type, str] = {list: "l", tuple: "t", set: "s", frozenset: "f"}
 _MAPPINGS: dict[type, str] = {dict: "d", Counter: "c"}
@@ -108,26 +110,24 @@ class AppValue:
         self.value = value
 
 
-class _Parts:
-    """A message that is being packed or unpacked: its blobs, and its specs and nodes."""
+class _Parts(list[bytes]):
+    """The blobs of a message that is being packed or unpacked, and its specs and nodes. Most have
+    none of these, so there is no `__init__` to call."""
 
-    __slots__ = ("blobs", "numbers", "shared")
-
-    def __init__(self, blobs: list[bytes], shared: list[Any]) -> None:
-        self.blobs = blobs
-        self.shared = shared
-        self.numbers: dict[int, int] = {}
+    shared: list[Any] | None = None
+    _numbers: dict[int, int]
 
     def add(self, data: bytes) -> int:
         """Adds a blob, and returns its number."""
-        self.blobs.append(data)
-        return len(self.blobs) - 1
+        self.append(data)
+        return len(self) - 1
 
     def share(self, value: Any) -> int:
         """The number of a spec or node."""
-        number = self.numbers.get(id(value))
-        if number is None:
-            number = self.numbers[id(value)] = len(self.shared)
+        if self.shared is None:
+            self.shared, self._numbers = [], {}
+        number = self._numbers.setdefault(id(value), len(self.shared))
+        if number == len(self.shared):
             self.shared.append(value)
         return number
 
@@ -154,22 +154,27 @@ class Codec:
 
     def pack(self, values: Sequence[Any]) -> tuple[list[Any], list[bytes]]:
         """The values as JSON can hold them, and their blobs."""
-        parts = _Parts([], [])
+        parts = _Parts()
         packed = self._pack_all(values, parts)
+        shared = parts.shared
         # each may bring in others, so the list grows meanwhile
-        shared = parts.shared and [self._pack_object(v, type(v), parts) for v in parts.shared]
-        packed.append(shared)
-        return packed, parts.blobs
+        packed.append(0 if shared is None else self._pack_shared(shared, parts))
+        return packed, parts
+
+    def _pack_shared(self, shared: list[Any], parts: _Parts) -> list[Any]:
+        return [self._pack_object(value, type(value), parts) for value in shared]
 
     def unpack(self, packed: list[Any], blobs: list[bytes]) -> list[Any]:
         """The values that `pack` was given."""
-        *values, shared = packed
-        parts = _Parts(blobs, [])
-        if shared:
-            parts.shared = [object.__new__(_class_of(cls)) for _, cls, *_ in shared]
-            for made, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
-                self._fill(made, attributes, parts)
-        return self._unpack_all(values, parts)
+        parts = _Parts(blobs)
+        if packed[-1]:
+            self._unpack_shared(packed[-1], parts)
+        return self._unpack_all(packed[:-1], parts)
+
+    def _unpack_shared(self, shared: list[Any], parts: _Parts) -> None:
+        parts.shared = [object.__new__(_class_of(cls)) for _, cls, *_ in shared]
+        for made, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
+            self._fill(made, attributes, parts)
 
     # most values are plain, so these two save most of the calls. A comprehension would be one
     # more call before Python 3.12
@@ -187,49 +192,61 @@ class Codec:
         return found
 
     def _pack(self, value: Any, parts: _Parts) -> Any:
+        # in the order of how often they cross
         kind = value.__class__
-        if kind in _PLAIN:
-            return value
-        if value is ANY:
-            return ["*"]
-        if kind is list and len(value) >= _TABLE_ROWS:
-            kinds = set(map(type, value))
-            if kinds == {Job}:
-                return self._pack_jobs(value, parts)
-            if kinds == {tuple} and value[0] and len(set(map(len, value))) == 1:
-                return [
-                    "T",
-                    *(self._pack_all(column, parts) for column in zip(*value, strict=True)),
-                ]
-            if kinds == {Outcome} and value.count(value[0]) == len(value):
-                return ["R", len(value), self._pack(value[0], parts)]
-        if kind in _SEQUENCES:
-            return [_SEQUENCES[kind], *self._pack_all(value, parts)]
+        if kind is AppValue:
+            return self._pack_data(value.value, parts)
+        if kind is Job:
+            return _packed_job(value, parts)
         if kind in _MAPPINGS:
             if not value:
                 return [_MAPPINGS[kind]]
             return [_MAPPINGS[kind], *self._pack_all(chain.from_iterable(value.items()), parts)]
+        if kind in _SEQUENCES:
+            if kind is list and len(value) >= _TABLE_ROWS:
+                return self._pack_long_list(value, parts)
+            return [_SEQUENCES[kind], *self._pack_all(value, parts)]
+        if kind in _PLAIN:
+            return value
+        if value is ANY:
+            return ["*"]
         if kind is bytes:
             return ["b", parts.add(value)]
-        if kind is AppValue:
-            return self._pack_data(value.value, parts)
         if kind is Encoded:
             return ["a", parts.add(value.data)]
         if isinstance(value, JobSnapshot):
-            return ["j", *_job_values(value, parts)]
+            return _packed_job(value, parts)
         if isinstance(value, (JobSpec, FlowNode)):
             return ["r", parts.share(value)]
         return self._pack_other(value, kind, parts)
 
-    def _pack_jobs(self, jobs: list[Job], parts: _Parts) -> list[Any]:
+    def _pack_long_list(self, items: Sequence[Any], parts: _Parts) -> list[Any]:
+        """Like items cross together, which takes far fewer steps."""
+        kinds = set(map(type, items))
+        if kinds == {str}:
+            lines = "\n".join(items)
+            if lines.isascii() and lines.count("\n") == len(items) - 1:
+                return ["S", parts.add(lines.encode())]
+        elif kinds == {NoneType}:
+            return ["R", len(items), None]
+        elif kinds == {Job}:
+            return self._pack_jobs(items, parts)
+        elif kinds == {tuple} and items[0] and len(set(map(len, items))) == 1:
+            return ["T", *(self._pack_long_list(each, parts) for each in zip(*items, strict=True))]
+        elif kinds == {Outcome} and items.count(items[0]) == len(items):
+            return ["R", len(items), self._pack(items[0], parts)]
+        return ["l", *self._pack_all(items, parts)]
+
+    def _pack_jobs(self, jobs: Sequence[Job], parts: _Parts) -> list[Any]:
         """Jobs that a worker claims together mostly differ in nothing but id, token and data."""
         packed: list[Any] = ["J"]
         for _, alike in groupby(jobs, _common_values):
             first, *others = alike
-            values = _job_values(first, parts)
+            values = _packed_job(first, parts)
             if first._row[DATA] is not None:
-                parts.blobs += [job._row[DATA] or b"" for job in others]
-            packed.append([values, [job._id for job in others], [job.token for job in others]])
+                parts += [job._row[DATA] or b"" for job in others]
+            ids, tokens = [job._id for job in others], [job.token for job in others]
+            packed.append([values, self._pack(ids, parts), self._pack(tokens, parts)])
         return packed
 
     def _pack_data(self, value: Any, parts: _Parts) -> list[Any] | None:
@@ -300,26 +317,32 @@ class Codec:
     def _unpack(self, packed: Any, parts: _Parts) -> Any:
         if packed.__class__ is not list:
             return packed
-        tag, *rest = packed
+        tag = packed[0]
         if tag == "j":
-            return self._unpack_job(rest, parts)
-        if tag == "b":
-            return parts.blobs[rest[0]]
+            return self._unpack_job(packed, parts)
         if tag == "a":
-            return self._unpack_data(rest, parts)
+            return self._unpack_data(packed, parts)
+        rest = packed[1:]
         if tag in _MAKERS:
             items = rest and self._unpack_all(rest, parts)
             if items and tag in "dc":
                 items = list(zip(items[::2], items[1::2], strict=True))
             return _MAKERS[tag](items)
+        return self._unpack_other(tag, rest, parts)
+
+    def _unpack_other(self, tag: str, rest: list[Any], parts: _Parts) -> Any:
+        if tag == "b":
+            return parts[rest[0]]
         if tag == "J":
             return [job for alike in rest for job in self._unpack_alike(alike, parts)]
         if tag == "T":
-            return list(zip(*(self._unpack_all(column, parts) for column in rest), strict=True))
+            return list(zip(*self._unpack_all(rest, parts), strict=True))
+        if tag == "S":
+            return parts[rest[0]].decode().split("\n")
         if tag == "R":
             return [self._unpack(rest[1], parts)] * rest[0]
         if tag == "r":
-            return parts.shared[rest[0]]
+            return (parts.shared or ())[rest[0]]
         if tag == "e":
             return _class_of(rest[0])[rest[1]]
         if tag == "n":
@@ -339,16 +362,15 @@ class Codec:
         raise ValueError(f"{shown(tag)} is not known")
 
     def _unpack_job(self, packed: Sequence[Any], parts: _Parts) -> Job:
-        blob, state, token, duplicate, *row = packed
-        data = None if blob is None else parts.blobs[blob]
+        _, blob, state, token, duplicate, row = packed
+        data = None if blob is None else parts[blob]
         found = row_from_parts(row, data, self.max_timeline)
         return Job.of(self._manager, found, _STATES[state], token, duplicate)
 
     def _unpack_alike(self, packed: list[Any], parts: _Parts) -> list[Job]:
-        values, ids, tokens = packed
-        first = self._unpack_job(values, parts)
-        blob = values[0]
-        blobs = [None] * len(ids) if blob is None else parts.blobs[blob + 1 : blob + 1 + len(ids)]
+        first, ids, tokens = self._unpack_all(packed, parts)
+        blob = packed[0][1]
+        blobs = [None] * len(ids) if blob is None else parts[blob + 1 : blob + 1 + len(ids)]
         columns: list[Any] = list(map(repeat, first._row))
         columns[ID], columns[DATA] = ids, blobs
         rows = zip(*columns, strict=False)
@@ -356,9 +378,9 @@ class Codec:
         return [first, *map(Job.of, repeat(self._manager), rows, *same)]
 
     def _unpack_data(self, packed: list[Any], parts: _Parts) -> Any:
-        data = parts.blobs[packed[0]]
+        data = parts[packed[1]]
         if self._loads is None:
-            return Encoded(data, self._unpack(packed[1], parts) if len(packed) > 1 else None)
+            return Encoded(data, self._unpack(packed[2], parts) if len(packed) > 2 else None)
         try:
             return self._loads(data)
         except (SerializationError, MemoryError):
@@ -396,10 +418,10 @@ class Codec:
 _MISSING: Any = object()
 
 
-def _job_values(job: JobSnapshot, parts: _Parts) -> list[Any]:
+def _packed_job(job: JobSnapshot, parts: _Parts) -> list[Any]:
     data = job._row[DATA]
     blob = None if data is None else parts.add(data)
-    return [blob, job._state, job.token, job.duplicate, *row_parts(job._row)]
+    return ["j", blob, job._state, job.token, job.duplicate, row_parts(job._row)]
 
 
 def _common_values(job: JobSnapshot) -> tuple[Any, ...]:

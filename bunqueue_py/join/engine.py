@@ -174,6 +174,7 @@ class JoinedEngine:
         #: the jobs that coroutines await, and functions that end the waits
         self._outcomes: dict[int, tuple[str | None, Callable[[Any, Any], None]]] = {}
         self._cancellations: OrderedDict[str, Cancellation] = OrderedDict()
+        self.begin: Callable[[str, str | None], bool] = self.calls.begin
         self.push: Callable[..., Any] = self._push
         self.pull: Callable[..., Any] = self._pull
         self.ack: Callable[..., Any] = partial(self.do, run_end.ack)
@@ -452,7 +453,6 @@ class JoinedEngine:
         holder, heard = None, False
         if isinstance(owner, DeliveryOwner):
             holder, heard = self._number_of(owner), owner.on_progress is not None
-            self.report_workers()
         while True:
             left = SLICE_MS if until is None else max(0, until - now())
             jobs: list[Job] = self.calls.claim(
@@ -466,14 +466,16 @@ class JoinedEngine:
                 group,
                 0 if handle is None else handle.number,
                 begun,
+                [] if holder is None else self._new_figures(),
                 runs_of=partial(_runs_of, lease_ms, owner, holder),
                 begun=begun,
                 waits=inf if until is None else min(left, SLICE_MS) / 1000,
                 cancelled=lambda: handle is not None and handle.cancelled,
             )
-            if jobs or (handle is not None and handle.cancelled):
+            if handle is not None and handle.cancelled:
+                self._reported.clear()  # the figures may not have been sent
                 return jobs
-            if until is not None and now() >= until:
+            if jobs or (until is not None and now() >= until):
                 return jobs
             self.check_open()
 
@@ -551,9 +553,6 @@ class JoinedEngine:
     def _send_cancel(self, queue: str, handle: Handle) -> None:
         self.calls.tell("cancel_wait", queue, handle.number)
 
-    def begin(self, job_id: str, token: str | None) -> bool:
-        return self.calls.begin(token)
-
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         self.calls.tell("mark_begun", list(items))
 
@@ -601,13 +600,18 @@ class JoinedEngine:
 
     def report_workers(self) -> None:
         """Tells the owner what the workers have done since the last time."""
-        now = self.clock.timeline_ms()
+        if figures := self._new_figures():
+            self.calls.tell("report", figures)
+
+    def _new_figures(self) -> list[list[Any]]:
+        now, found = self.clock.timeline_ms(), []
         for _, _, number, status, _ in list(self._workers.values()):
             figures = _status_of(status, now)
             # one that holds jobs is heard of at each heartbeat
             if status.active or figures != self._reported.get(number):
                 self._reported[number] = figures
-                self.calls.tell("report", number, figures)
+                found.append([number, *figures])
+        return found
 
     def detach(self, worker: ManagedWorker) -> None:
         attached = self._workers.pop(id(worker), None)
@@ -754,15 +758,19 @@ def _runs_of(
     lease_ms: int | None, owner: str | None, holder: int | None, jobs: Sequence[Job]
 ) -> list[Run]:
     name = None if owner is None else str(owner)
+    # as the constructor does, in half the time
     return [
-        Run(
-            job._id,
-            job.token or "",
-            lease_ms,
-            name,
-            holder,
-            job._row[STARTED],
-            job._row[ATTEMPTS_MADE],
+        tuple.__new__(
+            Run,
+            (
+                job._id,
+                job.token,
+                lease_ms,
+                name,
+                holder,
+                job._row[STARTED],
+                job._row[ATTEMPTS_MADE],
+            ),
         )
         for job in jobs
     ]

@@ -9,7 +9,6 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 from ..durations import shown
@@ -54,7 +53,7 @@ class SocketLink:
         self._warned = False
         self.has_ended = False
         self._notices, found = self._open(greeting)
-        self._notices.on_silence = None
+        self._notices.watch(None)
         self.told: dict[str, Any] = found[1]
         self._greeting = greeting._replace(peer=self.told["peer"])
         self._free: deque[Connection] = deque()
@@ -62,8 +61,8 @@ class SocketLink:
 
     def _open(self, greeting: Greeting) -> tuple[Connection, list[Any]]:
         made = connect(self._database)
-        made.on_silence = partial(self._silent, 0)
         try:
+            made.watch(self._silent)
             made.send(list(greeting), [])
             found, _ = made.receive()
             if found[0] in ("version", "serializer"):
@@ -80,18 +79,20 @@ class SocketLink:
         return made, found
 
     def call(self, message: Packed, *, waits: float) -> Packed:
+        if self.has_ended:
+            raise Disconnected
         try:
             connection = self._free.pop()
         except IndexError:
             connection, _ = self._open(self._greeting)
-        connection.on_silence = partial(self._silent, waits)
+        connection.allowed = waits
         try:
             connection.send(*message)
         except BaseException:
             connection.end()
             raise
         try:
-            reply = connection.receive()
+            reply = connection.receive_reply()
         except OwnerSilent as error:
             error.connection = connection
             raise
@@ -105,11 +106,10 @@ class SocketLink:
             connection.end()
         return reply
 
-    def _silent(self, waits: float, seconds: float) -> float:
-        """See `Connection.on_silence`. The first `waits` seconds are no silence."""
+    def _silent(self, late: float) -> float:
+        """See `Connection.watch`."""
         if self.has_ended:
             raise Disconnected
-        late = seconds - waits
         if late > 0:
             owner = f"{read_owner(f'{self._database}.lock')}, which owns {shown(self._database)},"
             if late >= self._timeout_s - 0.001:

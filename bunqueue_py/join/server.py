@@ -42,7 +42,7 @@ from .takeover import Run, Step, Takeover
 
 _log = logging.getLogger("bunqueue_py.share")
 
-PROTOCOL = 3
+PROTOCOL = 4
 """Raised whenever a message changes its meaning, or a verb or a class that crosses its shape."""
 
 PAGE = 100
@@ -142,6 +142,12 @@ class _Forwarder(DirectMailbox):
         return self._outgoing
 
 
+class _ChosenIds(threading.local):
+    """The ids for the jobs that this thread's call has yet to add, the next one last."""
+
+    left: list[str] | None = None
+
+
 class Peer:
     """A process that has joined: what it waits for, holds and listens to."""
 
@@ -159,7 +165,7 @@ class Peer:
         self._engine = engine
         self._prefix = f"{engine.state.new_token()}."
         numbers = count(1)
-        self._ids = threading.local()
+        self._ids = _ChosenIds()
         self.codec = Codec()
         #: the owner's state, but that the values of the application stay encoded, and that the
         #: tokens of this process's runs tell whose they are
@@ -250,10 +256,10 @@ class Peer:
                 self._give_back(reply, found)
             if isinstance(error, Disconnected):
                 raise
-            connection.send(*self.codec.pack([False, error]))  # the reply is too long
+            connection.send(*self.codec.pack([False, error, False]))  # the reply is too long
 
     def _give_back(self, reply: list[Any], blobs: list[bytes]) -> None:
-        done, found = self.codec.unpack(reply, blobs)
+        done, found, _ = self.codec.unpack(reply, blobs)
         if not done:
             return
         with suppress(ManagerClosedError):  # then they are back already
@@ -262,7 +268,8 @@ class Peer:
             )
 
     def answer(self, values: list[Any], blobs: list[bytes]) -> tuple[list[Any], list[bytes]]:
-        """Does what a message asks for; returns the reply."""
+        """Does what a message asks for. The reply says whether that was done, then has the result
+        or the error, then the commit that a kept call waits for, or `False`."""
         takeover = self._takeover
         if takeover is not None and not takeover.ended.is_set() and values[0] not in _REPORTS:
             (takeover.ended if values[0] == "claim" else takeover.opened).wait()
@@ -270,31 +277,33 @@ class Peer:
             raise Disconnected
         try:
             kind, *given = self.codec.unpack(values, blobs)
-            return self.codec.pack([True, _ANSWERS[kind](self, *given)])
+            found = _ANSWERS[kind](self, *given)
+            return self.codec.pack((True, *found) if kind in _KEPT else (True, found, False))
         except Exception as error:
             if not isinstance(error, (BunqueueError, TypeError, ValueError)):
                 _log.exception("a call of process %d failed", self.pid)
             has_changed = isinstance(error, BulkAddError) or getattr(error, "accepted", False)
             if has_changed and values[0] in ("keep", "repeat"):
                 return self.codec.pack([False, error, self._awaited_commit()])
-            return self.codec.pack([False, error])
+            return self.codec.pack([False, error, False])
 
     # -- calls that survive the owner --------------------------------------------------------
 
     def _next_id(self) -> str:
         """The id that the process has chosen for a new job, or a new one if it chose none."""
-        found: str | None = next(getattr(self._ids, "left", iter(())), None)
-        return self._engine.state.new_id() if found is None else found
+        left = self._ids.left
+        return left.pop() if left else self._engine.state.new_id()
 
-    def keep(self, ids: list[str], kind: str, values: list[Any]) -> tuple[Any, int]:
+    def keep(self, ids: str, kind: str, *values: Any) -> tuple[Any, int]:
         """Makes a call that the process repeats to the next owner, if this one dies before the
         change is on disk. Returns its result, and the number of the commit that will have it.
-        `ids`: those of the jobs that it adds."""
-        self._ids.left = iter(ids)
+        `ids`: those of the jobs that it adds, with spaces between them."""
+        left = self._ids.left = ids.split()
+        left.reverse()
         try:
             return _ANSWERS[kind](self, *values), self._awaited_commit()
         finally:
-            self._ids.left = iter(())
+            left.clear()
 
     def once(self, kind: str, *values: Any) -> tuple[Any, int]:
         """Makes a call that nobody repeats, and writes its change. Returns its result, and the
@@ -321,8 +330,9 @@ class Peer:
             return 0
         commit = self._writer.marked_commit()
         # in this order: the commit may end meanwhile
-        with self._lock:
-            self._wanted_commit = max(self._wanted_commit, commit)
+        if commit > self._wanted_commit:
+            with self._lock:
+                self._wanted_commit = max(self._wanted_commit, commit)
         last = self._writer.last_committed
         return 0 if last >= commit else commit
 
@@ -332,18 +342,18 @@ class Peer:
             self._told_commit = commit
             self.post("committed", self._prefix, commit)
 
-    def repeat(self, ids: list[str], kind: str, values: list[Any]) -> tuple[Any, int | None]:
+    def repeat(self, ids: str, kind: str, *values: Any) -> tuple[Any, int | None]:
         """Makes a call that an earlier owner had got, unless its change is there. The number of its
         commit is `None` if it can only be made when other processes have reported."""
         state = self.state
-        jobs = [query.get_job(state, job_id) for job_id in ids]
+        jobs = [query.get_job(state, job_id) for job_id in ids.split()]
         if any(job is not None for job in jobs):
             return (jobs[0] if kind == "push" else jobs), self._awaited_commit()
         if kind == "do" and values[0] in _ENDS:
             return self._repeat_ends(*values)
-        return self.keep(ids, kind, values)
+        return self.keep(ids, kind, *values)
 
-    def redo(self, ids: list[str], kind: str, values: list[Any]) -> tuple[None, int | None]:
+    def redo(self, ids: str, kind: str, *values: Any) -> tuple[None, int | None]:
         """Repeats a call that an earlier owner has accepted. If it is refused now, it needs what
         another process has yet to report, such as a job that it depends on."""
         if kind == "do" and values[0] in _ENDS:
@@ -352,7 +362,7 @@ class Peer:
         def step(last: bool) -> bool:
             try:
                 # a copy, since verbs take the options out of what they are given
-                self.repeat(ids, kind, [v.copy() if v.__class__ is dict else v for v in values])
+                self.repeat(ids, kind, *(v.copy() if v.__class__ is dict else v for v in values))
             except BunqueueError as error:
                 if last and ids and not isinstance(error, BulkAddError):
                     _log.error("jobs of process %d cannot be added again: %s", self.pid, error)
@@ -457,9 +467,11 @@ class Peer:
         group: Any,
         waits: int,
         begun: bool,
+        figures: list[list[Any]],
     ) -> tuple[list[Any], bool, bool]:
         """Returns the jobs, whether one depends on others, and whether the owner must hear of the
-        start of each handler, for its event."""
+        start of each handler, for its event. `figures`: see `report`."""
+        self.report(figures)
         if holder is not None:
             owner = self._holder(holder, owner or "", heard=heard)
         # one that its process does not cancel still ends with it
@@ -573,11 +585,13 @@ class Peer:
         self._workers[number] = entry
         workers.worker_joined(state, entry)
 
-    def report(self, number: int, told: list[Any]) -> None:
-        entry = self._workers.get(number)
-        if entry is not None:
-            assert isinstance(entry.status, RemoteWorker)
-            entry.status.update(told, self._engine.state.now())
+    def report(self, figures: list[list[Any]]) -> None:
+        """Takes in the number and the figures of each worker."""
+        for number, *told in figures:
+            entry = self._workers.get(number)
+            if entry is not None:
+                assert isinstance(entry.status, RemoteWorker)
+                entry.status.update(told, self._engine.state.now())
 
     def detach(self, number: int, died: bool) -> None:
         entry = self._workers.pop(number, None)
@@ -693,6 +707,9 @@ _ANSWERS: dict[str, Callable[..., Any]] = {
         Peer.webhooks,
     )
 }
+
+_KEPT = frozenset({"keep", "repeat", "redo"})
+"""Their answers return a result and a commit."""
 
 _REPORTS = frozenset(
     {"adopt", "repeat", "redo", "set_group_default", "attach", "listen", "watch_again", "reported"}

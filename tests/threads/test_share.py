@@ -20,6 +20,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import (
+    Ack,
     FlowNode,
     FlowProducer,
     ManagerClosedError,
@@ -513,6 +514,18 @@ def test_what_is_no_message_of_ours_harms_nobody(
         stranger.shutdown(socket.SHUT_WR)
         assert stranger.recv(1) == b""
     assert manager.push("q", 1).data == 1
+
+
+@pytest.mark.parametrize("odd", ["", "a b", "two\nlines", "\n", "Köln"])
+def test_lists_of_texts_cross_unchanged(manager: QueueManager, path: Path, odd: str) -> None:
+    with QueueManager(path, share="join") as joined:
+        joined.push_batch("q", [("job", n) for n in range(6)])
+        acks = [Ack(job.id, token=job.token) for job in joined.pull_batch("q", 6)]
+        acks[2] = acks[2]._replace(token=odd or None)
+        reasons = [outcome.reason for outcome in joined.ack_batch(acks)]
+        assert reasons == [None, None, "not_issued", None, None, None]
+        tags = ["a", "b", odd or "c", "d", "e"]
+        assert joined.push("q", tags=tags).tags == manager.push("q", tags=tags).tags
 
 
 def test_a_path_may_be_longer_than_the_address_of_a_socket(tmp_path: Path) -> None:
