@@ -139,6 +139,7 @@ class Crew(CrewBase):
         #: the slots that wait for the turn, and the jobs that the slot before has claimed for them
         self._idle: set[Slot] = set()
         self._for_idle: deque[Job] = deque()
+        #: the size of the last claim for idle slots
         self._last_claimed = 0
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
@@ -322,7 +323,7 @@ class Crew(CrewBase):
 
     def _leave(self, slot: Slot) -> None:
         try:
-            self._flush(slot)
+            self._flush_all(slot)
             self._return_queued(slot)
         except BunqueueError:
             # the manager is closed, so these jobs cannot be acked any more
@@ -353,6 +354,7 @@ class Crew(CrewBase):
         pace, paused = self._pace, self._paused
         if paused is not None:
             self._pass_turn(slot)
+            self._flush(slot)
             paused.wait()
             return
         if not slot.has_turn:
@@ -388,8 +390,11 @@ class Crew(CrewBase):
         wanted, lease_ms = self._pace.jobs_at_once, self._options.lease_ms
         if self._contended():
             self._give_way()
+        if self._last_claimed > 1:
+            self._flush_all(slot)
         engine, handle = slot.source
         if wanted > 1 or not engine.is_remote or self._window is not None:
+            self._last_claimed = 0
             return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
         if len(self._idle) + 1 < self._last_claimed:
             self._give_way()  # jobs that began together often end together
@@ -441,8 +446,8 @@ class Crew(CrewBase):
                 else:
                     continue
                 self._run(slot, job)
-        if slot.held:
-            self._flush(slot)
+        if slot.held and not self._for_idle:
+            self._flush_all(slot)
         return len(jobs)
 
     def _run(self, slot: Slot, job: Job) -> None:
@@ -468,10 +473,10 @@ class Crew(CrewBase):
                 self._flush(slot, (job, data))
             else:
                 slot.held.append((job, data))
-                if not slot.queued or job._id in self._watched:
+                if not (slot.queued or self._for_idle) or job._id in self._watched:
                     if self._contended():
                         self._give_way()
-                    self._flush(slot)
+                    self._flush_all(slot)
         slot.current = None
 
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
@@ -480,6 +485,17 @@ class Crew(CrewBase):
             # the unstarted jobs must wait too
             for slot in self.slots:
                 self._return_queued(slot)
+
+    def _flush_all(self, slot: Slot) -> None:
+        """`_flush`, also for the other slots. While `_for_idle` has jobs, a slot leaves its ack to
+        this and asks for the next job, so jobs that were claimed together share one call. It cannot
+        be forgotten: one slot finds no job left, and comes here before it claims or ends."""
+        if self._last_claimed > 1:
+            for other in self.slots:
+                while other.held and other is not slot:
+                    with suppress(IndexError):  # another thread took the last one
+                        slot.held.append(other.held.popleft())
+        self._flush(slot)
 
     def _flush(self, slot: Slot, last: Finished | None = None) -> None:
         """Acks the held jobs of the slot, and `last`. The thread of the slot and the heartbeat

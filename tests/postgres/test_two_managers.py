@@ -166,6 +166,18 @@ def test_slots_without_prefetch_claim_no_more_jobs_than_they_run(machine):
         queue.wait_until_empty(TIMEOUT)
 
 
+@pytest.mark.parametrize("prefetch", [1, "auto"])
+def test_a_quick_job_is_acked_while_those_that_were_claimed_with_it_run(machine, prefetch):
+    queue, gate = Queue("q", machine(real=True)), Gate()
+    handlers = {"quick": lambda job: None, "slow": gate}
+    with Worker(queue, handlers, concurrency=8, prefetch=prefetch, lock_duration=3600):
+        queue.add("quick").result(TIMEOUT)  # by now all threads are idle
+        jobs = queue.add_bulk([("quick", None)] * 3 + [("slow", None)] * 5)
+        for job in jobs[:3]:
+            job.result(TIMEOUT)
+        gate.open.set()
+
+
 def test_a_link_of_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     manager, callers = machine(real=True), []
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(50)])
