@@ -188,3 +188,24 @@ def test_waiting_for_a_result_does_not_cost_a_job_its_place(manager, schema, oth
     manager.push("q")
     other.execute(f"select {schema}.await_outcome(%s)", [first.id])
     assert behind(lambda: manager.pull("q")).id == first.id
+
+
+def test_a_run_under_a_limit_starts_after_the_one_that_made_room(address, schema, sql):
+    with (
+        QueueManager(PostgresStorage(address, schema=schema), background=False) as manager,
+        psycopg.connect(address) as other,
+        ThreadPoolExecutor() as threads,
+    ):
+        Queue("q", manager).limits.set_concurrency(1)
+        manager.push_batch("q", [("first", None), ("second", None)])
+        first = manager.pull("q")
+        other.execute(f"lock table {schema}.lane_change")
+        second = threads.submit(manager.pull, "q")
+        blocked = (
+            "select from pg_stat_activity where %s = any(pg_blocking_pids(pid)) "
+            "and query_start < now() - interval '100 ms'"
+        )
+        until(lambda: sql(blocked, [other.info.backend_pid]).fetchall(), "the claim waits")
+        manager.ack(first)
+        other.commit()
+        assert second.result().started_at >= first.refresh().finished_at

@@ -7,6 +7,12 @@ create or replace function _now() returns bigint language sql stable as $$
     floor(date_part('epoch', statement_timestamp()) * 1000)::bigint)
 $$;
 
+-- Moves `_now` from the beginning of the call to the present. A virtual clock stays as it is.
+create or replace function _read_clock() returns text language sql as $$
+  select set_config('bunqueue.now', floor(date_part('epoch', clock_timestamp()) * 1000)::bigint::text, true)
+  from bunqueue_schema where not virtual_clock
+$$;
+
 -- The commit of this call does not wait for the disk. If it is lost, a job runs again.
 create or replace function _commit_lazily() returns text language sql as $$
   select set_config('synchronous_commit', 'off', true)

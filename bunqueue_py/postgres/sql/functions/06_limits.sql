@@ -104,9 +104,7 @@ declare
 begin
   perform pg_advisory_xact_lock(_lock_id('lanes', q.name));
   -- a window is exact only if the clock is read under the lock
-  if coalesce(current_setting('bunqueue.now', true), '') = '' then
-    perform set_config('bunqueue.now', floor(date_part('epoch', clock_timestamp()) * 1000)::bigint::text, true);
-  end if;
+  perform _read_clock();
   with changes as (delete from lane_change where queue = q.name returning *)
   select array(select lane from changes group by 1 order by min(number)) into names;
   if names <> '{}' then

@@ -187,6 +187,10 @@ begin
       past := coalesce(c.line_seq, past);
     end loop;
     if ids <> '{}' then
+      if has_lanes or q.limited then
+        -- a run that has made room may have ended since the lanes were locked
+        perform _read_clock();
+      end if;
       perform _start(q.name, ids, cardinality(taken), tokens, lease, holder, prefetch);
       taken := taken || ids;
     end if;
