@@ -90,3 +90,15 @@ def test_keywords_of_libpq_do_not_become_a_file(tmp_path, monkeypatch, text):
         QueueManager(text).close()
     assert "secret" not in str(raised.value)
     QueueManager("user=17.db").close()
+
+
+def test_the_tables_may_be_published_for_logical_replication(manager, schema, sql):
+    query = "select oid::regclass::text from pg_class where relnamespace = %s::regnamespace"
+    logged = sql(f"{query} and relkind = 'r' and relpersistence = 'p'", [schema]).fetchall()
+    # FOR ALL TABLES would take those of other tests, too
+    sql(f"create publication {schema} for table {', '.join(name for (name,) in logged)}")
+    try:
+        for (name,) in logged:
+            sql(f"delete from {name} where false")
+    finally:
+        sql(f"drop publication {schema}")

@@ -321,6 +321,13 @@ create index delivery_due on delivery (webhook, due_ms, id);
 -- The queues that came from a file. Outlasts their jobs, or a second move would run them again.
 create table moved_queue (name label primary key);
 
+-- A table without a primary key needs this. Otherwise its rows cannot be changed in a database that
+-- has a publication FOR ALL TABLES.
+alter table bunqueue_schema replica identity full;
+alter table leader replica identity full;
+alter table left_key replica identity full;
+alter table tally replica identity full;
+
 -- A job on its way to Python. `tag` is its token after a claim, and its cursor in a listing.
 create type sent_job as (id text, tag text, data bytea, fields text);
 
