@@ -326,12 +326,16 @@ class Database:
         statement = statement.replace("$.", self._prefix)
         if is_call:
             connection.prepare(statement, gives_up)
+        begin = BEGIN if self._needs_begin else None
         if self._is_virtual and connection.virtual_now != (now := self._clock.timeline_ms()):
-            connection.run(f"set bunqueue.now = {now:d}", None, gives_up)
-            connection.virtual_now = now
-        if not self._needs_begin:
+            if connection.is_direct(gives_up):
+                connection.run(f"set bunqueue.now = {now:d}", None, gives_up)
+                connection.virtual_now = now
+            else:  # other clients get this session, and would go by that clock
+                begin = f"{BEGIN}; set local bunqueue.now = {now:d}"
+        if begin is None:
             return connection.run(statement, values, gives_up)
-        connection.run(BEGIN, None, gives_up)
+        connection.run(begin, None, gives_up)
         try:
             return connection.run(statement, values, gives_up)
         finally:

@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from bunqueue_py import PostgresStorage, QueueEvents, QueueManager, Worker
+from bunqueue_py.testing import Harness
 from tests.postgres.server import Server, needs_programs
 from tests.threads.waiting import TIMEOUT, until
 
@@ -96,3 +97,13 @@ def test_a_wrong_listen_address_shows_in_health_and_jobs_still_run(server, poole
         Worker("q", lambda job: 7, manager=runner).start()
         until(lambda: "LISTEN fails" in str(runner.health().problems), "health says so")
         assert adder.push("q").result(TIMEOUT) == 7
+
+
+def test_the_clock_of_a_harness_reaches_no_other_client(pooler):
+    with QueueManager(pooler) as application, Harness(pooler) as h:
+        application.push("q", delay=86_400)
+        h.worker("q", lambda job: 7)
+        job = h.queue("q").add("later", delay=100)
+        h.advance(days=36_000)
+        h.assert_completed(job)
+        assert application.pull("q") is None
