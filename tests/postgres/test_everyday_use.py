@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from bunqueue_py import PostgresStorage, QueueManager, StorageError, ValidationError
+from bunqueue_py import Ack, JobSpec, PostgresStorage, QueueManager, StorageError, ValidationError
 
 pytestmark = pytest.mark.slow
 
@@ -102,3 +102,18 @@ def test_the_tables_may_be_published_for_logical_replication(manager, schema, sq
             sql(f"delete from {name} where false")
     finally:
         sql(f"drop publication {schema}")
+
+
+def test_clean_up_reads_one_job_for_each_group_whatever_the_statistics_say(address, schema, sql):
+    groups = 300
+    with QueueManager(PostgresStorage(address, schema=schema), background=False) as manager:
+        manager.push_batch("q", [("plain", None)] * 3000)
+        manager.ack_batch([Ack(job, None) for job in manager.pull_batch("q", 3000)])
+        sql(f"analyze {schema}.job")
+        manager.push_batch("q", [JobSpec("j", group=str(i)) for i in range(groups)])
+        manager.pull_batch("q", groups)
+        manager.push_batch("q", [JobSpec("j", group=f"new {i}") for i in range(groups)])
+    with psycopg.connect(address) as connection:
+        connection.execute(f"select {schema}.tidy_queue('q', 0)")
+        query = "select idx_tup_fetch from pg_stat_xact_user_tables where relid = %s::regclass"
+        assert connection.execute(query, [f"{schema}.job"]).fetchone()[0] < 5 * groups

@@ -8,7 +8,7 @@ import bunqueue_py
 from bunqueue_py.postgres.engine import VERBS
 from bunqueue_py.postgres.schema import VERSION, scripts
 
-DIGESTS = {1: "a60b1a45b7a92a57"}
+DIGESTS = {1: "19cc66316243c844"}
 """By version, of all SQL without comments and layout."""
 
 

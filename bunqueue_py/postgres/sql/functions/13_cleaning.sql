@@ -120,8 +120,9 @@ begin
   update lane set max_starts = null, per_ms = null, rate_ends_ms = null where queue = queue_name and rate_ends_ms <= _now();
   delete from lane_start s where queue = queue_name
     and at_ms <= _now() - coalesce((select per_ms from lane where queue = queue_name and name = s.lane), 0);
+  -- OFFSET keeps this from becoming a join, which may read the jobs of all groups for each lane
   delete from lane where queue = queue_name and turn is null and not _has_settings(lane)
-    and not exists (select from job where queue = queue_name and grp = lane.name and state <= 'prioritized');
+    and not exists (select from job where queue = queue_name and grp = lane.name and state <= 'prioritized' offset 0);
   update queue set limited = false
   where name = queue_name and limited and not exists (select from lane where queue = queue_name and name = '');
   if not _is_unused(q) then
