@@ -139,8 +139,12 @@ class Crew(CrewBase):
         #: the slots that wait for the turn, and the jobs that the slot before has claimed for them
         self._idle: set[Slot] = set()
         self._for_idle: deque[Job] = deque()
-        #: the size of the last claim for idle slots
         self._last_claimed = 0
+        #: finished jobs whose acks wait for the others of that claim; see `_flush_left`
+        self._left: deque[Finished] = deque()
+        self._left_lock = threading.Lock()
+        #: the acks that are on their way, by the id of their list
+        self._acking: dict[int, list[Finished]] = {}
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
         self._lock = make_lock(f"crew {self._name}", LEAF)
@@ -323,7 +327,7 @@ class Crew(CrewBase):
 
     def _leave(self, slot: Slot) -> None:
         try:
-            self._flush_all(slot)
+            self._flush_left(slot)
             self._return_queued(slot)
         except BunqueueError:
             # the manager is closed, so these jobs cannot be acked any more
@@ -354,7 +358,7 @@ class Crew(CrewBase):
         pace, paused = self._pace, self._paused
         if paused is not None:
             self._pass_turn(slot)
-            self._flush(slot)
+            self._flush_left(slot)
             paused.wait()
             return
         if not slot.has_turn:
@@ -390,11 +394,10 @@ class Crew(CrewBase):
         wanted, lease_ms = self._pace.jobs_at_once, self._options.lease_ms
         if self._contended():
             self._give_way()
-        if self._last_claimed > 1:
-            self._flush_all(slot)
         engine, handle = slot.source
+        if engine.is_remote:
+            self._flush_left(slot)
         if wanted > 1 or not engine.is_remote or self._window is not None:
-            self._last_claimed = 0
             return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
         if len(self._idle) + 1 < self._last_claimed:
             self._give_way()  # jobs that began together often end together
@@ -446,8 +449,8 @@ class Crew(CrewBase):
                 else:
                     continue
                 self._run(slot, job)
-        if slot.held and not self._for_idle:
-            self._flush_all(slot)
+        if slot.held:
+            self._flush(slot)
         return len(jobs)
 
     def _run(self, slot: Slot, job: Job) -> None:
@@ -471,12 +474,16 @@ class Crew(CrewBase):
             if job._row[OPTIONS].durable:
                 # not added to `held`, since the heartbeat thread must not wait for a disk
                 self._flush(slot, (job, data))
+            elif self._for_idle or self._left:
+                self._left.append((job, data))
+                if not self._for_idle:
+                    self._flush_left(slot)
             else:
                 slot.held.append((job, data))
-                if not (slot.queued or self._for_idle) or job._id in self._watched:
+                if not slot.queued or job._id in self._watched:
                     if self._contended():
                         self._give_way()
-                    self._flush_all(slot)
+                    self._flush(slot)
         slot.current = None
 
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
@@ -486,16 +493,18 @@ class Crew(CrewBase):
             for slot in self.slots:
                 self._return_queued(slot)
 
-    def _flush_all(self, slot: Slot) -> None:
-        """`_flush`, also for the other slots. While `_for_idle` has jobs, a slot leaves its ack to
-        this and asks for the next job, so jobs that were claimed together share one call. It cannot
-        be forgotten: one slot finds no job left, and comes here before it claims or ends."""
-        if self._last_claimed > 1:
-            for other in self.slots:
-                while other.held and other is not slot:
-                    with suppress(IndexError):  # another thread took the last one
-                        slot.held.append(other.held.popleft())
-        self._flush(slot)
+    def _flush_left(self, slot: Slot) -> None:
+        """`_flush`, with the acks that slots have left.
+
+        While `_for_idle` has jobs, a slot leaves its ack and asks for the next job, so that short
+        jobs share one call. Some slot then finds no job, and comes here before it claims, pauses or
+        ends. The lock has it wait for acks on their way, or a worker could have more jobs than
+        slots.
+        """
+        with self._left_lock:
+            while self._left:
+                slot.held.append(self._left.popleft())
+            self._flush(slot)
 
     def _flush(self, slot: Slot, last: Finished | None = None) -> None:
         """Acks the held jobs of the slot, and `last`. The thread of the slot and the heartbeat
@@ -512,6 +521,7 @@ class Crew(CrewBase):
         if not batch:
             return
         try:
+            self._acking[id(batch)] = batch
             outcomes, problem = self._engine.do(
                 run_end.ack_batch, [(job._id, job.token, data) for job, data in batch]
             )
@@ -520,6 +530,8 @@ class Crew(CrewBase):
             held.extendleft(reversed(batch))
             self._engine.beat_at(self.status.next_beat_ms)
             raise
+        finally:
+            self._acking.pop(id(batch), None)
         self._after_ack(batch, outcomes, problem)
 
     def _return_queued(self, slot: Slot, engine: Engine | None = None) -> None:
@@ -552,15 +564,20 @@ class Crew(CrewBase):
             if current is not None:
                 held.append((current.id, current.token))
             held += [(job.id, job.token) for job in tuple(slot.queued)]
-            held += [(job.id, job.token) for job, _ in tuple(slot.held)]
-        return held
+        # a job that is being acked may still be its slot's current one
+        return list(dict.fromkeys(held + self._unacked()))
+
+    def _unacked(self) -> list[tuple[str, str | None]]:
+        """Id and token of each finished job. It needs its lock until its ack has been taken."""
+        parts = self._left, *(slot.held for slot in self.slots), *self._acking.copy().values()
+        return [(job.id, job.token) for part in parts for job, _ in tuple(part)]
 
     def beat(self) -> tuple[int, int | None]:
         """See `CrewBase.beat`. Also acks jobs that are held for too long, gives back jobs that wait
         too long for their start, and takes away a turn that is kept for too long."""
         now = self._engine.clock.timeline_ms()
         busy = [s for s in self.slots if s.current is not None or s.queued or s.held]
-        if not busy:
+        if not (busy or self._left or self._acking):
             return 0, None
         begun = []
         for slot in busy:
@@ -735,8 +752,7 @@ class BatchCrew(Crew):
         return back
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
-        held = [(job.id, job.token) for job in self._started_jobs()]
-        return held + [(job.id, job.token) for slot in self.slots for job, _ in tuple(slot.held)]
+        return [(job.id, job.token) for job in self._started_jobs()] + self._unacked()
 
     def beat(self) -> tuple[int, int | None]:
         """See `CrewBase.beat`. The other duties of `Crew.beat` do not apply to batches."""

@@ -178,6 +178,31 @@ def test_a_quick_job_is_acked_while_those_that_were_claimed_with_it_run(machine,
         gate.open.set()
 
 
+def test_short_jobs_that_wait_for_their_ack_keep_their_locks_and_their_slots(machine, monkeypatch):
+    manager, ran, answered = machine(real=True), [], threading.Event()
+    queue, runs = Queue("q", manager), manager.backend.runs
+    renewed = []
+    ack, repeatable = runs.ack, manager.backend.db.repeatable
+
+    def note_renewals(function, *values):
+        if function == "renew_runs":
+            renewed.append(set(values[0]))
+        return repeatable(function, *values)
+
+    with Worker(
+        queue, lambda job: ran.append(job.id), concurrency=8, prefetch=1, heartbeat_interval=0.05
+    ):
+        queue.add("first").result(TIMEOUT)  # by now all threads are idle
+        monkeypatch.setattr(runs, "ack", lambda items: answered.wait(TIMEOUT) and ack(items))
+        monkeypatch.setattr(manager.backend.db, "repeatable", note_renewals)
+        queue.add_bulk([("n", n) for n in range(50)])
+        try:
+            until(lambda: len(renewed) > 2 and renewed[-1] >= set(ran[1:]), "all are renewed")
+            assert queue.counts().active <= 8
+        finally:
+            answered.set()
+
+
 def test_a_link_of_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     manager, callers = machine(real=True), []
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(50)])
