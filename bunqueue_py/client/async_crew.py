@@ -39,17 +39,18 @@ class HandlerCall:
     """One call of the handler, for one job or a batch.
 
     `left`: the jobs whose runs have not ended, by token. `reason`: why the task was cancelled.
-    `begun`: whether the task has taken its first step.
+    `begun`: whether the task has taken its first step. `returned`: whether the handler has ended,
+    though its outcome may not be reported yet.
     """
 
-    __slots__ = ("begun", "jobs", "left", "reason", "task")
+    __slots__ = ("begun", "jobs", "left", "reason", "returned", "task")
 
     def __init__(self, jobs: Sequence[Job]) -> None:
         self.jobs = jobs
         self.left: dict[str, Job] = {str(job.token): job for job in jobs}
         self.reason: str | None = None
         self.task: asyncio.Task[None] | None = None
-        self.begun = False
+        self.begun = self.returned = False
 
 
 class AsyncCrew(CrewBase):
@@ -194,7 +195,7 @@ class AsyncCrew(CrewBase):
             return [], True
         if self.runs_caller:
             self._call_soon(lambda: self._wind_up_in_background(deadline))
-            return [], not self._running
+            return [], all(call.returned for call in self._open.copy())
         if self._loop_is_stuck:
             self._give_up()
             return self._given_back, not self._given_back
@@ -451,10 +452,12 @@ class AsyncCrew(CrewBase):
                 else:
                     result = await self._handler(list(call.jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the loop
+            call.returned = True
             collected = issubclass(type(error), GeneratorExit) and not _is_current(call.task)
             if not collected:
                 await self._raised(call, error)
         else:
+            call.returned = True
             collected = self._loop.is_closed()
             if not collected:
                 await self._returned(call, result)
@@ -565,14 +568,16 @@ class AsyncCrew(CrewBase):
     @hurried()
     def _release(self, call: HandlerCall, job: Job, token: str) -> None:
         if self._take_over(call, token):
+            # first, for a close on another thread
+            self._given_back.append(job.id)
             try:
                 if self._engine.do(workers.release, job.id, token, 0):
-                    self._given_back.append(job.id)
+                    return
             except ManagerClosedError:
-                # the manager gives back all active jobs when it closes
-                self._given_back.append(job.id)
+                return  # the manager gives back all active jobs when it closes
             except BunqueueError as error:
                 self._report(error)
+            self._given_back.remove(job.id)
 
     async def _off_loop(self, fn: Callable[[], None]) -> None:
         # also if the task is cancelled, the outcome of its job is reported
