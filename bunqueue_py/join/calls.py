@@ -15,7 +15,7 @@ from ..ops.workers import release
 from ..sync import LEAF, make_lock, spawn
 from .channel import Connection, Disconnected, OwnerSilent
 from .codec import Codec
-from .server import name_of
+from .server import UNCHANGED, name_of
 from .takeover import Run
 
 _LOOK_S = 0.02
@@ -193,7 +193,7 @@ class OwnerCalls:
             with suppress(ValidationError):  # too long
                 reply = link.call((["repeat", *values], blobs), waits=inf)
                 done, _, commit = self.codec.unpack(*reply)
-                if done or commit is not False:
+                if done or commit != UNCHANGED:
                     self._note_reply(link, call, reply)
 
     def lost(self, link: Link | None) -> None:
@@ -252,17 +252,18 @@ class OwnerCalls:
     def claim(
         self,
         *values: Any,
+        figures: Callable[[], list[Any]],
         runs_of: Callable[[list[Job]], list[Run]],
         begun: bool,
         waits: float,
         cancelled: Callable[[], bool],
     ) -> list[Job]:
         """Claims jobs and remembers their runs for the next owner. Unless all have `begun`, only
-        the first has."""
+        the first has. `figures` returns what the owner is to know of the workers now."""
         while True:
             try:
                 link = self._await_link(cancelled)
-                jobs, depend, is_heard = self._ask(link, "claim", *values, waits=waits)
+                jobs, depend, is_heard = self._ask(link, "claim", *values, figures(), waits=waits)
                 runs = runs_of(jobs)
                 started = runs if begun else runs[:1]
                 with self._lock:

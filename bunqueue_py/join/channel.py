@@ -93,9 +93,9 @@ class Connection:
             self._poll.register(opened, select.POLLIN)
 
     def watch(self, on_silence: Callable[[float], float] | None) -> None:
-        """Has `on_silence` called with the seconds for which the other side has neither read nor
-        written, 0 at first. It returns after how many more it wants to be called again, or raises.
-        """
+        """Has `on_silence` called while the other side neither reads nor writes: with 0 at first,
+        then with the seconds so far less `allowed`, so with a negative number while it is in time.
+        It returns after how many more seconds it wants to be called again, or raises."""
         self._on_silence = on_silence
         self._pause = None if on_silence is None else on_silence(0)
         self._socket.settimeout(self._pause)
@@ -141,9 +141,8 @@ class Connection:
             found = self._fill(at + size)
         self._rest = found[at + size :]
         try:
-            values, _ = _scan(found[_HEAD_SIZE:at].decode(), 0)
-            sizes = values.pop(0)
-        except (StopIteration, AttributeError, IndexError):
+            (sizes, *values), _ = _scan(found[_HEAD_SIZE:at].decode(), 0)
+        except (StopIteration, ValueError, TypeError, RecursionError):
             raise Disconnected from None
         blobs = []
         for part in sizes:
@@ -194,7 +193,8 @@ class Connection:
         self._socket.close()
 
     def __del__(self) -> None:
-        self._socket.close()
+        with suppress(AttributeError):  # Ctrl-C came before it had one
+            self._socket.close()
 
 
 def socket_path(database: str) -> str:

@@ -466,16 +466,15 @@ class JoinedEngine:
                 group,
                 0 if handle is None else handle.number,
                 begun,
-                [] if holder is None else self._new_figures(),
+                figures=list if holder is None else self._new_figures,
                 runs_of=partial(_runs_of, lease_ms, owner, holder),
                 begun=begun,
                 waits=inf if until is None else min(left, SLICE_MS) / 1000,
                 cancelled=lambda: handle is not None and handle.cancelled,
             )
-            if handle is not None and handle.cancelled:
-                self._reported.clear()  # the figures may not have been sent
+            if jobs or (handle is not None and handle.cancelled):
                 return jobs
-            if jobs or (until is not None and now() >= until):
+            if until is not None and now() >= until:
                 return jobs
             self.check_open()
 

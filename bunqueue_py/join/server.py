@@ -45,6 +45,9 @@ _log = logging.getLogger("bunqueue_py.share")
 PROTOCOL = 4
 """Raised whenever a message changes its meaning, or a verb or a class that crosses its shape."""
 
+UNCHANGED = -1
+"""In a reply, in place of a commit: the call has left nothing that its process must keep."""
+
 PAGE = 100
 """How many jobs of a walk cross at once."""
 
@@ -256,7 +259,7 @@ class Peer:
                 self._give_back(reply, found)
             if isinstance(error, Disconnected):
                 raise
-            connection.send(*self.codec.pack([False, error, False]))  # the reply is too long
+            connection.send(*self.codec.pack([False, error, UNCHANGED]))  # the reply is too long
 
     def _give_back(self, reply: list[Any], blobs: list[bytes]) -> None:
         done, found, _ = self.codec.unpack(reply, blobs)
@@ -269,7 +272,7 @@ class Peer:
 
     def answer(self, values: list[Any], blobs: list[bytes]) -> tuple[list[Any], list[bytes]]:
         """Does what a message asks for. The reply says whether that was done, then has the result
-        or the error, then the commit that a kept call waits for, or `False`."""
+        or the error, then the commit that a kept call waits for, or `UNCHANGED`."""
         takeover = self._takeover
         if takeover is not None and not takeover.ended.is_set() and values[0] not in _REPORTS:
             (takeover.ended if values[0] == "claim" else takeover.opened).wait()
@@ -278,14 +281,14 @@ class Peer:
         try:
             kind, *given = self.codec.unpack(values, blobs)
             found = _ANSWERS[kind](self, *given)
-            return self.codec.pack((True, *found) if kind in _KEPT else (True, found, False))
+            return self.codec.pack((True, *found) if kind in _KEPT else (True, found, UNCHANGED))
         except Exception as error:
             if not isinstance(error, (BunqueueError, TypeError, ValueError)):
                 _log.exception("a call of process %d failed", self.pid)
             has_changed = isinstance(error, BulkAddError) or getattr(error, "accepted", False)
             if has_changed and values[0] in ("keep", "repeat"):
                 return self.codec.pack([False, error, self._awaited_commit()])
-            return self.codec.pack([False, error, False])
+            return self.codec.pack([False, error, UNCHANGED])
 
     # -- calls that survive the owner --------------------------------------------------------
 
@@ -859,8 +862,12 @@ class Server:
         """What differs, if that process must not join, and a sentence about it."""
         here = f"process {os.getpid()}, which owns the file,"
         if greeting.protocol != PROTOCOL or greeting.schema != self._schema:
+            theirs, ours = self._version, greeting.version
+            if theirs == ours:
+                theirs += f" with protocol {PROTOCOL} and schema {self._schema}"
+                ours += f" with protocol {greeting.protocol} and schema {greeting.schema}"
             return "version", (
-                f"{here} runs bunqueue_py {self._version}, and this one {greeting.version}: they "
+                f"{here} runs bunqueue_py {theirs}, and this one {ours}: they "
                 "do not understand each other. End all processes of the older version"
             )
         serializer = self.engine.state.config.serializer.name

@@ -33,8 +33,7 @@ from .tally import begin_tally
 
 def encode(state: State, data: Any, what: str = "the result", bound: int | None = None) -> bytes:
     """Encodes the value. Refuses more than `max_data_bytes`, or than `bound` if that is less."""
-    dumps = state.dumps
-    encoded = dumps(data)
+    encoded = state.dumps(data)
     if encoded.__class__ is not bytes:
         raise _not_bytes_error(state, encoded)
     bound = state.max_data_bytes if bound is None else min(bound, state.max_data_bytes)

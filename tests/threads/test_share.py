@@ -502,6 +502,8 @@ def test_a_folder_that_takes_no_sockets_is_named(
         b"bunq\xff\xff\xff\xff\xff\xff\xff\xff",
         b"bunq\0\0\0\7\0\0\0\0[[",
         b"bunq\0\0\0\2\0\0\0\0[]",
+        b"bunq\0\0\0\2\0\0\0\0{}",
+        pytest.param(b"bunq\0\1\0\0\0\0\0\0" + b"[" * 65_536, id="nested"),
     ],
 )
 def test_what_is_no_message_of_ours_harms_nobody(
@@ -727,6 +729,29 @@ def test_a_handler_delivers_its_result_when_all_processes_close_at_once(path: Pa
             assert closes.result()
     with QueueManager(path) as alone:
         assert alone.get_result(job.id) == 7
+
+
+def test_a_claim_that_waits_tells_the_next_owner_no_old_figures(path: Path) -> None:
+    gate = Gate()
+    with (
+        QueueManager(path, share=True) as first,
+        QueueManager(path, share="join") as joined,
+        Worker(Queue("a", joined), gate, name="a"),
+    ):
+
+        def figures() -> list[tuple[int, int]]:
+            return [(w.active, w.processed) for w in joined.workers.list() if w.name == "a"]
+
+        joined.push("a")
+        gate.await_begun()
+        with Worker(Queue("b", joined), double):
+            until(lambda: first.backend.others_wait("b"), "its claim waits")
+            gate.open.set()
+            until(lambda: figures() == [(0, 1)], "the job is done")
+            first.close()
+            with QueueManager(path, share=True) as second:
+                until(lambda: second.backend.others_wait("b"), "its claim waits again")
+                assert figures() == [(0, 1)]
 
 
 def test_a_worker_closes_without_an_owner(path: Path) -> None:

@@ -240,13 +240,13 @@ class RowDecoder:
                 if not (
                     job_id.__class__ is queue.__class__ is str
                     and (data.__class__ is bytes or data is None or data == ABSENT)
-                    and (result == ABSENT or result.__class__ is bytes or result in (None, KEEP))
+                    and (result.__class__ is bytes or result == ABSENT or result in (None, KEEP))
                     and seq.__class__ is int
                     and 0 <= seq < LIMIT
                 ):
                     raise ValueError(_BAD_COLUMN)
                 # Jobs of one batch or millisecond have these columns in common. They are checked
-                # once, and the jobs share their objects.
+                # once: for the next such row, the variables below keep their values.
                 if (common := raw[_COMMON_COLUMNS]) != checked:
                     checked = None
                     state, priority, run_at, entered, _ = common
