@@ -107,7 +107,16 @@ def get_result(state: State, job_id: str) -> Any:
             has_result = row is not None and row[RESULT_SIZE] >= 0
     if not has_result:
         return None
-    return decode_result(state, job_id)
+    try:
+        return decode_result(state, job_id)
+    except ResultExpiredError:
+        if record is None:
+            raise
+        with record.queue.lock:
+            if record.state == COMPLETED and state.results.get(job_id) is None:
+                raise
+    # another thread has retried or removed the job meanwhile
+    return get_result(state, job_id)
 
 
 def decode_result(state: State, job_id: str) -> Any:

@@ -5,6 +5,9 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Any
 
+import pytest
+
+from bunqueue_py import QueueManager
 from bunqueue_py.stores.results import Proof, ProofStore, ResultStore
 
 
@@ -85,3 +88,19 @@ def test_exactly_the_newest_results_within_the_bound_are_kept() -> None:
     assert results.size == 8 * len(results) - 7
     assert results.get(str(5000 - 1600)) is not None
     assert results.get(str(5000 - 1600 - 1)) is None
+
+
+def test_the_result_of_a_job_that_is_retried_meanwhile_is_none_and_not_expired(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with QueueManager(background=False) as manager:
+        job = manager.push("q")
+        manager.ack(manager.pull("q"), "done")
+
+        def retried_first(store: ResultStore, job_id: str) -> bytes | None:
+            monkeypatch.undo()
+            manager.retry(job)
+            return store.get(job_id)
+
+        monkeypatch.setattr(ResultStore, "get", retried_first)
+        assert manager.get_result(job) is None
