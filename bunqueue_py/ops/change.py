@@ -160,8 +160,7 @@ def _retry_record(state: State, queue: QueueState, record: JobRecord, *, fetched
         if record.state not in (COMPLETED, FAILED):
             what = queue.state_of(record, now, state.wall())
             raise JobStateError(
-                f"job {job_id} is {'gated' if record.state == GATED else what}; only a failed or "
-                "completed job can be retried",
+                f"job {job_id} is {what}; only a failed or completed job can be retried",
                 job_id=job_id,
             )
         refuse_retry(state, queue, record, now)

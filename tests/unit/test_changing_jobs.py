@@ -494,3 +494,9 @@ def test_the_error_names_the_job_and_its_state(
     with pytest.raises(JobStateError, match=f"job {job.id} is completed .*retry") as caught:
         getattr(job, verb)(*arguments)
     assert caught.value.job_id == job.id
+
+
+def test_a_job_that_waits_for_another_cannot_be_retried(manager: QueueManager) -> None:
+    job = manager.push("q", depends_on=[manager.push("q")])
+    with pytest.raises(JobStateError, match="is waiting-children; only a failed"):
+        manager.retry(job)
