@@ -502,7 +502,7 @@ class Crew(CrewBase):
         slots.
         """
         with self._left_lock:
-            while self._left:
+            for _ in range(len(self._left)):
                 slot.held.append(self._left.popleft())
             self._flush(slot)
 
