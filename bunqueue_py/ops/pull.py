@@ -414,7 +414,8 @@ async def _hand_over_async(
 def begin_handler(state: State, job_id: str, token: str | None) -> bool:
     """Notes that the handler of a prefetched job starts now. Returns False if the delivery has
     ended, or if the queue is paused: the job then goes back. With a storage, the caller calls
-    `mark_begun` soon after, unless the job has ended by then."""
+    `mark_begun` soon after, unless the job has ended by then. There is no timeout to start: a job
+    with one has begun when it is handed out (`runs_alone`)."""
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -427,14 +428,13 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
             return False
         if delivery.begun:
             return True
-        if record.options.timeout_ms is None:
-            # No event is due, so no lock is needed: for a batch of short jobs it would cost one
-            # lock each, and two switches of threads if another thread pushes. If the delivery ends
-            # at this very moment, the handler began before that. `entered_ms`, by which indexes are
-            # ordered, stays the moment of the pull.
-            delivery.begun = True
-            record.started_ms = state.now()
-            return True
+        # No event is due, so no lock is needed: for a batch of short jobs it would cost one lock
+        # each, and two switches of threads if another thread pushes. If the delivery ends at this
+        # very moment, the handler began before that. `entered_ms`, by which indexes are ordered,
+        # stays the moment of the pull.
+        delivery.begun = True
+        record.started_ms = state.now()
+        return True
     with queue.lock, changing(state, shard):
         delivery = record.delivery
         if delivery is None or delivery.token != token:
@@ -444,13 +444,10 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
         now = state.now()
         if queue.paused:
             give_back(state, queue, record, now, 0, started=False)
-            shard.gate = OPEN
             return False
         delivery.begun = True
         record.started_ms = now
         mark(queue, record)
-        if record.options.timeout_ms is not None:
-            arm_timeout(state, queue, delivery, now)
         if state.events.any:
             emit(state, queue, "active", job_id, now)
     return True

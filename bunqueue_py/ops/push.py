@@ -5,7 +5,7 @@ without a lock; then `admit` gives it its place.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 from itertools import islice
 from typing import Any
 
@@ -360,8 +360,7 @@ def _sorted_by_dependency(before: list[list[int]]) -> Sequence[int]:
     for i, places in enumerate(before):
         for place in places:
             after[place].append(i)
-    ready = [i for i, count in enumerate(left) if not count]
-    heapify(ready)
+    ready = [i for i, count in enumerate(left) if not count]  # sorted, so it is a heap
     order: list[int] = []
     while ready:
         i = heappop(ready)

@@ -24,7 +24,7 @@ from ..types import FailureReason, Outcome
 from .admit import complete_and_repeat
 from .cleanup import trim_completed
 from .dependencies import review, settle_gated
-from .dependents import links_of, mark_edges
+from .dependents import links_of
 from .effects import cancel_reason, emit, interrupt, mark
 from .finish import complete, fail_for_good, log_failure
 from .sections import (
@@ -472,7 +472,6 @@ def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
                 record.park(now)
                 queue.gate(record)
                 mark(queue, record)
-                mark_edges(queue, record, links)
                 if state.events.any:
                     emit(state, queue, "released", job_id, now)
                 # failures of dependencies while it ran have had no effect until now
