@@ -16,6 +16,7 @@ from bunqueue_py import (
     Ack,
     Backoff,
     BunqueueError,
+    FlowNode,
     Job,
     JobSpec,
     ManagerConfig,
@@ -24,6 +25,7 @@ from bunqueue_py import (
     RateLimit,
     Worker,
 )
+from bunqueue_py.testing import VirtualClock
 from tests.checks import check, engine_verb
 from tests.threads.waiting import TIMEOUT, until
 
@@ -115,6 +117,30 @@ def test_the_longest_waiting_pull_that_accepts_a_job_gets_it(
     assert none.sleeps
     manager.push("q", 4)
     none.takes(4)
+
+
+def test_a_cancelled_pull_that_is_slow_to_wake_up_keeps_no_job_from_the_next() -> None:
+    """As that of a closing worker whose event loop is busy."""
+    go = threading.Event()
+
+    class Slow(VirtualClock):
+        def wait(self, lock: Any, timeout_ms: int | None) -> bool:
+            woken: bool = lock.acquire(timeout=TIMEOUT)
+            return go.wait(TIMEOUT) if threading.current_thread() is closing else woken
+
+    with QueueManager(clock=Slow(), background=False) as manager:
+        handle = manager.backend.wait_handle()
+        closing = threading.Thread(target=manager.backend.claim, args=("q", 1, 1000, "w", handle))
+        closing.start()
+        until(lambda: len(line(manager)) == 1, "it stands in line")
+        behind = Waiting(manager)
+        manager.backend.cancel_wait("q", handle)
+        manager.push("q", "job")
+        try:
+            behind.takes("job")
+        finally:
+            go.set()
+            closing.join(TIMEOUT)
 
 
 def test_two_jobs_of_a_batch_wake_the_two_pulls_that_accept_them(manager: QueueManager) -> None:
@@ -209,6 +235,27 @@ def test_every_end_of_a_run_wakes_a_pull_for_its_freed_place(
     manager.ack(mine.takes())
     manager.push("q", "plain")
     other.takes("plain")
+
+
+@pytest.mark.parametrize("end", ["fail", "release", "wait for children"])
+def test_a_job_that_goes_on_waiting_wakes_a_pull_that_has_an_earlier_timer(
+    manager: QueueManager, queue: Queue, end: str
+) -> None:
+    queue.limits.set_concurrency(1)
+    manager.push("q", "first", backoff=Backoff.fixed(3600))
+    first = manager.pull("q", lock_duration=3600)
+    assert first is not None
+    manager.push("q", "second")
+    manager.push("q", "later", delay=1000)
+    waiting = Waiting(manager)
+    if end == "fail":
+        manager.fail(first, "x")
+    elif end == "release":
+        manager.release(first, delay=3600)
+    else:
+        first.add_child(FlowNode("children", "child"))
+        manager.backend.do(engine_verb("run_end.wait_for_children"), first.id, first.token)
+    waiting.takes("second")
 
 
 def test_ending_a_batch_wakes_a_pull_for_each_freed_place(

@@ -83,6 +83,34 @@ def test_prefetched_jobs_of_a_paused_queue_do_not_start() -> None:
         check(manager)
 
 
+def test_a_listener_is_told_once_when_a_prefetched_job_starts() -> None:
+    clock = VirtualClock()
+    with QueueManager(clock=clock, background=False) as manager:
+        started: list[str | None] = []
+        manager.events.subscribe(lambda event: started.append(event.job_id), types="active")
+        manager.push_batch("q", [("n", i) for i in range(2)])
+        backend = manager.backend
+        first, second = backend.claim("q", 2, 30_000, "w", backend.wait_handle())
+        clock.advance(seconds=5)
+        for _ in range(2):
+            assert backend.begin(second.id, second.token)
+        manager.run_pending()
+        assert started == [first.id, second.id]
+        assert second.refresh().started_at == clock.now
+        check(manager)
+
+
+def test_a_prefetched_job_that_was_deleted_does_not_start() -> None:
+    with QueueManager(clock=VirtualClock(), background=False) as manager:
+        manager.push_batch("q", [("n", i) for i in range(2)])
+        backend = manager.backend
+        _, second = backend.claim("q", 2, 30_000, "w", backend.wait_handle())
+        manager.obliterate("q", force=True)
+        assert not backend.begin(second.id, second.token)
+    with pytest.raises(ManagerClosedError):
+        backend.begin(second.id, second.token)
+
+
 @pytest.mark.parametrize("option", ["ttl", "timeout"])
 def test_a_job_with_a_ttl_or_timeout_is_never_prefetched_behind_others(option: str) -> None:
     clock = VirtualClock()
@@ -336,6 +364,18 @@ def test_discarding_a_job_starts_the_background_thread() -> None:
     """The dead letter has timers, which need the background thread."""
     with QueueManager() as manager:
         assert Queue("q", manager).add("unwanted").discard()
+        assert "bunqueue-scheduler" in [thread.name for thread in threading.enumerate()]
+
+
+def test_a_queue_that_is_empty_after_the_death_of_a_process_starts_the_background_thread() -> None:
+    """It has to delete the queue later."""
+    with QueueManager() as manager:
+        Queue("q", manager).stalls.configure(enabled=False)
+        manager.push("q", attempts=1, remove_on_fail=True)
+        assert manager.pull("q", lock_duration=None) is not None
+        assert "bunqueue-scheduler" not in [thread.name for thread in threading.enumerate()]
+        end_runs = engine_verb("expiry.end_runs_of_process")
+        assert manager.backend.do(end_runs, lambda token: True, "it died") == 1
         assert "bunqueue-scheduler" in [thread.name for thread in threading.enumerate()]
 
 

@@ -73,6 +73,20 @@ def test_stale_deadlines_are_deleted_when_they_are_more_than_a_fifth(
     assert all(job.refresh().state == "failed" for job in jobs), "no live one was swept"
 
 
+@pytest.mark.parametrize("deadline", ["ttl", "age"])
+def test_the_deadlines_of_deleted_jobs_do_not_pile_up(
+    manager: QueueManager, queue: Queue, deadline: str
+) -> None:
+    for _ in range(150):
+        if deadline == "ttl":
+            queue.add("n", ttl=100_000, remove_on_fail=True).discard()
+        else:
+            job = queue.add("n", remove_on_complete=KeepJobs(age=100_000))
+            manager.ack(pulled(queue))
+            job.remove()
+    assert deadlines(manager) < 100
+
+
 @pytest.mark.parametrize(("share", "left"), [(0.2, 400), (0.1, 330)])
 def test_the_share_of_deadlines_that_may_be_stale_is_a_setting(
     clock: VirtualClock, share: float, left: int

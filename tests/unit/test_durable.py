@@ -530,6 +530,13 @@ def test_after_a_regular_close_no_start_waits_for_the_disk(disk: Disk, path: Pat
         assert on_disk(path)[held.id] == PENDING
 
 
+def test_without_threads_a_pull_writes_by_itself(disk: Disk, path: Path) -> None:
+    with QueueManager(path, clock=VirtualClock(), background=False) as manager:
+        job = manager.push("q")
+        assert manager.pull("q") == job
+        assert on_disk(path) == {job.id: ACTIVE_ON_DISK}
+
+
 def test_a_recovered_job_whose_start_cannot_be_committed_does_not_run(
     crashed: Path, disk: Disk
 ) -> None:

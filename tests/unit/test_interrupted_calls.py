@@ -12,7 +12,7 @@ import pytest
 
 from bunqueue_py import Ack, Deduplication, Job, JobSpec, ManagerConfig, QueueManager
 from bunqueue_py.testing import VirtualClock
-from tests.checks import break_off, check
+from tests.checks import break_off, check, engine_verb
 
 Verb = Callable[[QueueManager, Job], Any]
 
@@ -82,6 +82,9 @@ OTHERS: dict[str, Verb] = {
     "ack": lambda manager, held: manager.ack(held),
     "ack_batch": lambda manager, held: manager.ack_batch([Ack(held)]),
     "fail": lambda manager, held: manager.fail(held, "broken"),
+    "a worker gives back": lambda manager, held: manager.backend.do(
+        engine_verb("workers.release_unstarted"), [(held.id, held.token)]
+    ),
 }
 
 

@@ -169,6 +169,18 @@ def test_a_kill_charges_only_those_prefetched_jobs_that_had_started(bench: Bench
     assert sorted(order) == sorted(ids[:2] + ids[3:])
 
 
+def test_a_kill_charges_a_prefetched_job_whose_start_a_listener_was_told(bench: Bench) -> None:
+    manager = bench.open()
+    manager.events.subscribe(lambda event: None, types="active")
+    ids = [manager.push("q", n).id for n in range(3)]
+    second = claimed(manager, 3)[1]
+    manager.flush()
+    assert manager.backend.begin(second.id, second.token)
+    again = bench.reopen(manager)
+    found = [again.get_job(job_id) for job_id in ids]
+    assert [job and job.attempts_made for job in found] == [1, 1, 0]
+
+
 def test_a_kill_charges_exactly_the_running_jobs(
     bench: Bench,
 ) -> None:
@@ -212,6 +224,15 @@ def test_after_a_kill_recovered_jobs_are_not_prefetched(bench: Bench) -> None:
     new = [again.push("q", n).id for n in range(3)]
     assert [[job.id for job in claimed(again, 10)] for _ in ids] == [[each] for each in ids]
     assert [job.id for job in claimed(again, 10)] == new
+
+
+def test_a_minute_after_a_kill_recovered_jobs_are_prefetched_again(bench: Bench) -> None:
+    manager = bench.open()
+    ids = [manager.push("q", n).id for n in range(4)]
+    again = bench.reopen(manager)
+    bench.clock.advance(seconds=60)
+    assert pulled(again).id == ids[0]
+    assert [job.id for job in claimed(again, 10)] == ids[1:]
 
 
 def test_a_regular_close_charges_no_attempt_and_keeps_the_order(bench: Bench) -> None:
@@ -410,6 +431,18 @@ def test_a_held_key_of_a_deleted_job_survives_a_kill_until_its_ttl(
 
 
 # -- the wall clock --------------------------------------------------------------------------------
+
+
+def test_a_running_job_that_lost_its_key_does_not_have_it_after_a_kill(bench: Bench) -> None:
+    manager = bench.open()
+    key = Deduplication("k", mode="replace")
+    old = manager.push("q", "old", deduplication=key)
+    pulled(manager)
+    manager.flush()
+    manager.push("q", "new", deduplication=key).remove()
+    again = bench.reopen(manager)
+    assert again.get_state(old.id) == "delayed"
+    assert Queue("q", again).deduplication.owner("k") is None
 
 
 def test_a_clock_set_back_during_a_restart_delays_no_job(bench: Bench) -> None:

@@ -171,6 +171,17 @@ def test_the_next_run_keeps_custom_id_and_deduplication_key(queue: Queue, keep: 
         queue.add("y", repeat=Repeat(every=5), deduplication=Deduplication("z", 5, hold="ttl"))
 
 
+def test_the_key_of_the_next_run_has_the_same_ttl(queue: Queue) -> None:
+    queue.add("x", repeat=Repeat(every=60), deduplication=Deduplication("k", 20))
+    wait(queue, seconds=15)
+    run(queue)
+    (following,) = queue.get_jobs("delayed")
+    wait(queue, seconds=19)
+    assert queue.deduplication.owner("k") == following.id
+    wait(queue, seconds=1)
+    assert queue.deduplication.owner("k") is None
+
+
 def test_a_batch_of_acks_schedules_the_next_run_of_each_job(queue: Queue) -> None:
     manager: Any = queue.manager
     queue.add_bulk([JobSpec(str(i), repeat=Repeat(every=10 + i)) for i in range(3)])

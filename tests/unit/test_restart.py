@@ -422,11 +422,15 @@ def test_a_back_off_function_stored_by_name_is_used_after_a_restart(house: House
 # -- keys that are held by jobs that are gone ------------------------------------------------------
 
 
-def held_rows(house: House) -> list[str]:
+def rows_of(house: House, kind: str) -> list[str]:
     house.manager.flush()
     with closing(sqlite3.connect(f"file:{house.path}?mode=ro", uri=True)) as connection:
-        rows = connection.execute("SELECT key FROM rest WHERE kind = 'held_key'").fetchall()
-    return sorted(key.partition("\0")[2] for (key,) in rows)
+        rows = connection.execute("SELECT key FROM rest WHERE kind = ?", [kind]).fetchall()
+    return [key for (key,) in rows]
+
+
+def held_rows(house: House) -> list[str]:
+    return sorted(key.partition("\0")[2] for key in rows_of(house, "held_key"))
 
 
 def hold(house: House, key: str, ttl: float = 10, **options: Any) -> Job:
@@ -490,6 +494,60 @@ def test_a_rebuild_keeps_only_held_keys_that_have_not_expired(house: House) -> N
     break_off(house.manager)
     assert house.queue.deduplication.owner("long") is not None
     assert held_rows(house) == ["long"]
+
+
+# -- dependencies ----------------------------------------------------------------------------------
+
+
+def many(manager: QueueManager, queue: str, **options: Any) -> list[Job]:
+    """So many jobs that the edges to them do not fit into the row of their dependent."""
+    return manager.push_batch(queue, [JobSpec("n", **options)] * 40)
+
+
+def test_the_edges_of_a_deleted_job_leave_the_file(house: House) -> None:
+    job = house.queue.add("job", depends_on=many(house.manager, "first"))
+    assert rows_of(house, "edges")
+    job.remove()
+    assert not rows_of(house, "edges")
+
+
+def test_the_proof_of_a_deleted_dependency_leaves_the_file_with_its_last_dependent(
+    house: House,
+) -> None:
+    first = house.queue.add("first", remove_on_complete=True)
+    house.queue.add("second", depends_on=[first])
+    house.manager.ack(house.pull())
+    assert rows_of(house, "proof") == [first.id]
+    house.manager.ack(house.pull())
+    assert rows_of(house, "proof") == []
+
+
+def test_a_completed_job_whose_many_dependencies_are_gone_can_run_again_after_a_restart(
+    house: House,
+) -> None:
+    manager = house.manager
+    job = house.queue.add("job", depends_on=many(manager, "first", remove_on_complete=True))
+    for first in manager.pull_batch("first", 40):
+        manager.ack(first)
+    manager.ack(house.pull())
+    house.restart()
+    house.manager.retry(job.id)
+    assert house.pull().id == job.id
+
+
+def test_a_changed_edge_among_many_is_written_once_though_nothing_else_changed_in_its_shard(
+    path: Path,
+) -> None:
+    config = ManagerConfig(shards=2)  # "q" and "first" are in different shards
+    storage = SqliteStorage(path, flush_interval=3600, max_lag=3600)  # writes only at a flush
+    with QueueManager(storage, config=config) as manager:
+        firsts = many(manager, "first")
+        manager.push("q", depends_on=firsts, on_dependency_failure="ignore")
+        manager.flush()
+        firsts[0].discard()
+        check(manager)
+        manager.flush()
+        check(manager)
 
 
 # -- dead letters ----------------------------------------------------------------------------------

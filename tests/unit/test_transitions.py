@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+import sys
+import threading
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from bunqueue_py import Ack, FlowNode, Job, JobState, QueueManager
+from bunqueue_py import (
+    Ack,
+    FlowNode,
+    Job,
+    JobState,
+    ManagerClosedError,
+    ManagerConfig,
+    QueueManager,
+)
 from bunqueue_py.testing import VirtualClock
 from tests.checks import check, engine_verb
 
@@ -163,6 +173,32 @@ def test_a_job_that_waits_for_a_child_no_longer_belongs_to_its_run(
     assert manager.ack(again).applied
 
 
+def test_listeners_are_told_that_a_job_which_waits_for_a_child_was_released(
+    manager: QueueManager,
+) -> None:
+    released: list[str | None] = []
+    manager.events.subscribe(lambda event: released.append(event.job_id), types="released")
+    job = running(manager)
+    wait_for_a_child(manager, job)
+    manager.run_pending()
+    assert released == [job.id]
+
+
+def test_a_closed_manager_refuses_a_wait_for_children_even_of_a_deleted_job() -> None:
+    with QueueManager(clock=VirtualClock(), background=False) as manager:
+        backend, job = manager.backend, running(manager)
+        manager.obliterate("q", force=True)
+    with pytest.raises(ManagerClosedError):
+        backend.do(engine_verb("run_end.wait_for_children"), job.id, job.token)
+
+
+def test_the_handler_of_a_released_job_is_cancelled(manager: QueueManager) -> None:
+    job = running(manager)
+    cancelled = job.cancelled
+    manager.release(job)
+    assert cancelled.reason == "lock_lost"
+
+
 def test_the_handler_of_an_obliterated_job_is_cancelled(manager: QueueManager) -> None:
     cancelled = running(manager).cancelled
     assert not cancelled
@@ -205,3 +241,26 @@ def test_a_job_that_reads_as_completed_always_has_its_result(batch: bool) -> Non
         else:
             manager.ack(held, "done")
         assert seen[0] == (JobState.COMPLETED, "done")
+
+
+def test_a_result_is_kept_for_a_dependent_that_comes_while_the_last_one_leaves() -> None:
+    config = ManagerConfig(shards=2, keep_results=1)  # "q" and "r" are in different shards
+    with QueueManager(clock=VirtualClock(), background=False, config=config) as manager:
+        first = running(manager)
+        leaving = manager.push("q", depends_on=[first])
+        manager.ack(first, "needed")
+        other = threading.Thread(target=lambda: manager.push("r", depends_on=[first]))
+
+        def meanwhile(frame: Any, event: str, _: object) -> None:
+            if frame.f_code.co_name == "unpin_outcome":
+                other.start()
+                other.join(10)
+
+        sys.settrace(meanwhile)
+        try:
+            leaving.remove()
+        finally:
+            sys.settrace(None)
+        manager.ack(running(manager), "newer")
+        (coming,) = manager.get_jobs("r")
+        assert coming.children_values() == {first.id: "needed"}
