@@ -5,14 +5,16 @@ lists those whose deletion no test notices.
 lines, as `pull.py` or `start_run` does.
 
 The tests run once unchanged, to find out which test reaches which line. Then each line is deleted
-in a fork of this process, which runs the tests that reach it until one fails, quick ones first.
-Exits with 1 if a line can be deleted that `KEPT` gives no reason for.
+in a fork of this process, which runs the tests that reach it until one fails. That test counts if
+it fails again alone, and passes with the line. Exits with 1 if a line can be deleted that `KEPT`
+gives no reason for.
 """
 
 from __future__ import annotations
 
 import argparse
 import ast
+import gc
 import importlib
 import inspect
 import os
@@ -20,7 +22,9 @@ import signal
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import accumulate, takewhile
 from pathlib import Path
+from select import select
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
@@ -72,9 +76,20 @@ TESTS = (
     "tests/unit/test_batches.py",
     "tests/unit/test_wait_messages.py",
     "tests/unit/test_prometheus.py",
+    "tests/unit/test_repeat.py",
+    "tests/unit/test_schedulers_restart.py",
+    "tests/unit/test_search.py",
+    "tests/unit/test_chains.py",
+    "tests/unit/test_iter_jobs.py",
+    "tests/unit/test_reads_from_disk.py",
+    "tests/unit/test_sqlite_rows.py",
     "tests/conformance/test_push_pull_on_sqlite.py",
     "tests/conformance/test_tokens_on_sqlite.py",
     "tests/conformance/test_flows_on_sqlite.py",
+    "tests/conformance/test_changing_jobs_on_sqlite.py",
+    "tests/conformance/test_deduplication_on_sqlite.py",
+    "tests/conformance/test_dependencies_on_sqlite.py",
+    "tests/conformance/test_schedulers_on_sqlite.py",
     "tests/stateful/test_stateful.py",
     "tests/unit/test_harness.py",
     "tests/unit/test_tracing.py",
@@ -83,9 +98,11 @@ TESTS = (
     "tests/threads/test_wait.py",
     "tests/threads/test_group_waiters.py",
     "tests/threads/test_aio.py",
+    "tests/threads/test_prefetch.py",
     "tests/threads/test_interrupts.py",
+    "tests/outbox/test_joining.py",
 )
-"""The quick ones of these are run."""
+"""The quick ones of these are run. Add the file of any other test that notices a survivor."""
 
 OUT = os.dup(2)
 
@@ -93,8 +110,6 @@ _REBUILD = "only a rebuild reads it, after an exception before the job has its n
 KEPT: dict[str, str] = {
     "ops/finish.py complete: shard.completions += 1": "tells how often an ack looks for jobs that "
     "must make room, and without it each does",
-    "shard/dirty.py Dirty.mark: self.make_rows()": "bounds how long a lock is held; rows are the "
-    "same",
     "ops/pull.py _wake_at: queue.waiters.timer_ms = due": "spares the first in line a look at "
     "each job that comes in with a later moment",
     "model/job.py JobRecord.__init__: self.key = NOWHERE": _REBUILD,
@@ -106,10 +121,10 @@ KEPT: dict[str, str] = {
 }
 """Lines that can go unnoticed, each with the reason why it stays."""
 
-PATIENCE = 60
-"""Seconds that one test may take: a line has been noticed where one hangs without it."""
-EFFORT = 1.5
-"""Seconds of CPU time that the tests of one line may take."""
+PATIENCE = 5
+"""A test hangs if it takes that many seconds more than ten times its usual time."""
+EFFORT = 2
+"""Seconds of tests for a line in `KEPT`. Any other line gets all tests that reach it."""
 
 
 class Deletion(NamedTuple):
@@ -242,93 +257,103 @@ class Reached:
 class Trial:
     """A pytest plugin that runs the collected tests against each deletion."""
 
-    def __init__(self, chosen: Sequence[Deletion], at_once: int) -> None:
+    def __init__(self, chosen: Sequence[Deletion]) -> None:
         self.chosen = chosen
-        self.at_once = at_once
+        self.tried = 0
         self.survivors: list[Deletion] = []
         self._seconds: dict[pytest.Item, float] = {}
         self._reach: defaultdict[tuple[str, int], list[pytest.Item]] = defaultdict(list)
-        self._kills: Counter[str] = Counter()
+        self._kills: Counter[pytest.Item] = Counter()
         self._took = 0.0
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._took += report.duration
 
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.failed:
+            say(f"left out, since it cannot be imported: {report.nodeid}")
+
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         """In place of pytest's own loop."""
         reached = Reached()
         with reached:
-            for item in session.items:
-                self._look(session, item, reached.lines)
+            for item in filter(is_quick, session.items):
+                self._look(item, reached.lines)
         say(f"{len(self._seconds)} tests, {len(self.chosen)} lines")
-        running: dict[int, tuple[Deletion, int]] = {}
+        gc.freeze()  # or each fork would copy all memory at its first collection
         for deletion in self.chosen:
-            if len(running) == self.at_once:
-                self._wait(running)
-            items = sorted(self._reach[deletion.file, deletion.line], key=self._promise)
-            reader, writer = os.pipe()
-            child = os.fork()
-            if not child:
-                try:
-                    self._run(session, deletion, items, writer)
-                finally:
-                    os._exit(1)  # any error counts as noticed
-            os.close(writer)
-            running[child] = deletion, reader
-        while running:
-            self._wait(running)
+            self._try(deletion)
+            self.tried += 1
         return True
 
-    def _look(
-        self, session: pytest.Session, item: pytest.Item, lines: set[tuple[str, int]]
-    ) -> None:
+    def _look(self, item: pytest.Item, lines: set[tuple[str, int]]) -> None:
         """Runs the test on the unchanged package, to find its duration and the lines it reaches."""
         lines.clear()
         self._took = 0.0
-        failed = session.testsfailed
-        item.config.hook.pytest_runtest_protocol(item=item, nextitem=None)
-        if session.testsfailed > failed:
+        if not passes(item):
             say(f"left out, since it fails as it is: {item.nodeid}")
             return
         self._seconds[item] = self._took
         for line in lines:
             self._reach[line].append(item)
 
-    def _promise(self, item: pytest.Item) -> tuple[int, float]:
-        """Tests that noticed many deletions come first, then quick ones."""
-        return -self._kills[item.nodeid], self._seconds[item]
+    def _promise(self, item: pytest.Item) -> float:
+        """Quick tests come first, and those that noticed other deletions."""
+        return self._seconds[item] / (1 + 100 * self._kills[item])
 
-    def _run(
-        self, session: pytest.Session, deletion: Deletion, items: Sequence[pytest.Item], writer: int
-    ) -> None:
-        """In the fork: exits with 1 at the first test that fails, and reports its name."""
-        function_of(deletion.file, deletion.name).__code__ = deletion.code
-        session.testsfailed = 0
-        done = 0
-        for item in items:
-            if os.times().user > EFFORT:
-                break
-            signal.alarm(PATIENCE)
-            item.repr_failure = _shown  # type: ignore[method-assign]
-            item.config.hook.pytest_runtest_protocol(item=item, nextitem=None)
-            if session.testsfailed:
-                os.write(writer, item.nodeid.encode())
-                os._exit(1)
-            done += 1
-        os.write(writer, f"{done} of {len(items)} tests".encode())
-        os._exit(0)
-
-    def _wait(self, running: dict[int, tuple[Deletion, int]]) -> None:
-        child, status = os.wait()
-        deletion, reader = running.pop(child)
-        with open(reader, encoding="utf-8") as output:
-            said = output.read()
-        if status:
-            self._kills[said] += 1
-            return
+    def _try(self, deletion: Deletion) -> None:
+        """Notes the test that notices the deletion, or that there is none."""
+        reaching = items = sorted(self._reach[deletion.file, deletion.line], key=self._promise)
+        if str(deletion) in KEPT:
+            spent = accumulate(self._seconds[item] for item in items)
+            items = items[: sum(seconds <= EFFORT for seconds in spent)]
+        passed = 0
+        while (passed := passed + self._passing(items[passed:], deletion)) < len(items):
+            item = items[passed]
+            if not self._passing([item], deletion) and self._passing([item], None):
+                self._kills[item] += 1
+                return
+            passed += 1  # it failed for another reason
         self.survivors.append(deletion)
         reason = KEPT.get(str(deletion), "for an unknown reason")
-        say(f"{deletion}  [line {deletion.line}, {said}] {reason}")
+        say(f"{deletion}  [line {deletion.line}, {len(items)} of {len(reaching)} tests] {reason}")
+
+    def _passing(self, items: Sequence[pytest.Item], deletion: Deletion | None) -> int:
+        """How many of the tests pass in a fork, before one fails, hangs or ends the process."""
+        reader, writer = os.pipe()
+        child = os.fork()
+        if not child:
+            try:
+                if deletion is not None:
+                    function_of(deletion.file, deletion.name).__code__ = deletion.code
+                for _ in takewhile(passes, items):
+                    os.write(writer, b".")
+            finally:
+                os._exit(0)
+        os.close(writer)
+        passed = 0
+        for item in items:
+            patience = PATIENCE + 10 * self._seconds[item]
+            if not (select([reader], [], [], patience)[0] and os.read(reader, 1)):
+                break
+            passed += 1
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
+        os.close(reader)
+        return passed
+
+
+def passes(item: pytest.Item) -> bool:
+    """Runs the test."""
+    failed = item.session.testsfailed
+    item.repr_failure = _shown  # type: ignore[method-assign]
+    item.config.hook.pytest_runtest_protocol(item=item, nextitem=None)
+    return item.session.testsfailed == failed
+
+
+def is_quick(item: pytest.Item) -> bool:
+    """The copies of unit tests on SQLite are marked slow only because they are many."""
+    return item.path.parent.name == "conformance" or not item.get_closest_marker("slow")
 
 
 def _shown(error: object, style: object = None) -> str:
@@ -345,7 +370,6 @@ def main(words: Sequence[str]) -> int:
     """Tries the chosen ones; 1 if one survives that no reason is known for."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--every", type=int, default=1, help="only each Nth line")
-    parser.add_argument("--at-once", type=int, default=2, help="processes")
     parser.add_argument("--tests", nargs="+", default=TESTS)
     parser.add_argument("words", nargs="*")
     given = parser.parse_args(words)
@@ -354,10 +378,13 @@ def main(words: Sequence[str]) -> int:
         for each in of_the_road()
         if not given.words or any(word in str(each) for word in given.words)
     ]
-    trial = Trial(chosen[:: given.every], given.at_once)
-    options = ["-n0", "-p", "no:cacheprovider", "-p", "no:terminal", *given.tests]
-    pytest.main(options, plugins=[trial])
-    return any(str(each) not in KEPT for each in trial.survivors)
+    trial = Trial(chosen[:: given.every])
+    options = ["-n0", "-m", "not benchmark", "-p", "no:cacheprovider", "-p", "no:terminal"]
+    pytest.main([*options, *given.tests], plugins=[trial])
+    kept = sum(str(each) in KEPT for each in trial.survivors)
+    noticed = trial.tried - len(trial.survivors)
+    say(f"{trial.tried} of {len(trial.chosen)} lines tried: {noticed} noticed, {kept} in KEPT")
+    return not trial.tried or noticed + kept < len(trial.chosen)
 
 
 if __name__ == "__main__":
