@@ -112,7 +112,6 @@ KEPT: dict[str, str] = {
     "must make room, and without it each does",
     "ops/pull.py _wake_at: queue.waiters.timer_ms = due": "spares the first in line a look at "
     "each job that comes in with a later moment",
-    "model/job.py JobRecord.__init__: self.key = NOWHERE": _REBUILD,
     "model/job.py JobRecord.requeue: self.key = NOWHERE": _REBUILD,
     "model/job.py JobRecord.revive: self.key = NOWHERE": _REBUILD,
     "model/job.py JobRecord.park: self.key = NOWHERE": _REBUILD,
