@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from functools import cache, partial
 from pathlib import Path
@@ -41,24 +42,20 @@ def full_manager() -> QueueManager:
     return manager
 
 
-@cache
-def full_file() -> tuple[str, object]:
-    """The path of a file with a million waiting jobs, and what keeps its folder."""
-    folder = tempfile.TemporaryDirectory()
-    path = str(Path(folder.name) / "jobs.db")
+def fill(path: str) -> None:
     with QueueManager(path) as manager:
         for _ in range(100):
             manager.push_batch("q", [JobSpec("default", PAYLOAD)] * 10_000)
-    return path, folder
 
 
 def opening() -> float:
-    """Seconds for opening that file."""
-    path, _ = full_file()
-    gc.collect()
-    start = perf_counter()
-    with QueueManager(path):
-        return perf_counter() - start
+    """Seconds for opening a file with a million waiting jobs, which another process has made."""
+    with sqlite.new_file() as path:
+        with ProcessPoolExecutor(1) as other:
+            other.submit(fill, path).result()
+        start = perf_counter()
+        with QueueManager(path):
+            return perf_counter() - start
 
 
 def adding_in_bulk(manager: QueueManager, jobs: int) -> float:

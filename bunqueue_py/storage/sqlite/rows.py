@@ -31,6 +31,7 @@ import logging
 import sys
 from collections.abc import Generator, Iterable, Iterator
 from json.encoder import encode_basestring
+from operator import itemgetter
 from typing import Any
 
 from ...durations import shown
@@ -490,6 +491,7 @@ results in the table `results`: they may be long, and running the job does not n
 # of `JOB_QUERY`, for which SQLite would copy every payload once more.
 _ALL_JOBS = f"SELECT {', '.join(COLUMNS)} FROM jobs ORDER BY rowid LIMIT -1 OFFSET ?"
 _DATA_COLUMN = COLUMNS.index("data")
+_data_of = itemgetter(_DATA_COLUMN)
 
 BATCH_ROWS = 100
 """Number of rows that are read and decoded together, which is faster than one by one."""
@@ -506,9 +508,8 @@ def stored_jobs(
     try:
         (total,) = connection.execute("SELECT COUNT(*) FROM jobs").fetchone()
         for raws in _read_batches(connection):
-            for i, raw in enumerate(raws):
-                if raw[_DATA_COLUMN].__class__ is not bytes:
-                    raws[i] = _with_payload(connection, raw)
+            if set(map(type, map(_data_of, raws))) != {bytes}:
+                raws = [_with_payload(connection, raw) for raw in raws]
             yield from decoder.rows(raws, with_payload=True)
             done += len(raws)
             if done % PROGRESS_EVERY == 0:
@@ -541,7 +542,7 @@ def _read_batches(connection: Connection) -> Iterator[list[tuple[Any, ...]]]:
 def _with_payload(connection: Connection, raw: tuple[Any, ...]) -> tuple[Any, ...]:
     """Adds the payload if it is in the table `payloads`."""
     data = raw[_DATA_COLUMN]
-    if data is not None and data != ABSENT:
+    if data.__class__ is bytes or (data is not None and data != ABSENT):
         return raw
     found = connection.execute("SELECT data FROM payloads WHERE id = ?", (raw[0],)).fetchone()
     return raw if found is None else (*raw[:_DATA_COLUMN], *found, *raw[_DATA_COLUMN + 1 :])
