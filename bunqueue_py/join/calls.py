@@ -333,14 +333,16 @@ class OwnerCalls:
         """Asks just that owner. Raises `Disconnected` if it has ended."""
         return self._ask(link, kind, *values, waits=inf)
 
-    def tell(self, kind: str, *values: Any) -> None:
-        """Tells the owner something that the next one need not know. Never waits for that."""
+    def tell(self, kind: str, *values: Any) -> Any:
+        """Tells the owner something that the next one need not know. Never waits for that. Returns
+        the answer, `None` if there is no owner."""
         if self._introducing.acquire(timeout=self._timeout_s):
             self._introducing.release()
         link = self._link
         if link is not None:
             with suppress(Disconnected, OwnerSilent, StorageError, ManagerClosedError):
-                self._ask(link, kind, *values)
+                return self._ask(link, kind, *values)
+        return None
 
     def read(self, kind: str, *values: Any, waits: float = 0) -> Any:
         """A call that changes nothing, or that may be made twice."""

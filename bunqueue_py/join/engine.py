@@ -19,11 +19,12 @@ from ..client.job import Job
 from ..clock import Clock, SystemIds
 from ..errors import (
     ForkedManagerError,
+    LockError,
     ManagerClosedError,
     StorageError,
     WaitTimeoutError,
 )
-from ..model.cancel import CLOSING, Cancellation, DeliveryOwner
+from ..model.cancel import CLOSING, LOCK_LOST, Cancellation, DeliveryOwner
 from ..model.checks import checked_iterable
 from ..model.events import Inbox, Mailbox
 from ..model.figures import HealthReport
@@ -633,13 +634,22 @@ class JoinedEngine:
         return [worker for worker, *_ in list(self._workers.values())]
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
-        known = self._cancellations.get(token or "")
+        return self._cancellation(self.calls.read, job_id, token)
+
+    def _cancellation(
+        self, ask: Callable[..., Any], job_id: str, token: str | None
+    ) -> Cancellation:
+        if token is None:
+            raise workers.looked_up_error(job_id)
+        known = self._cancellations.get(token)
         if known is not None:
             return known
         made = Cancellation(self.clock)
-        if token is not None:
-            self._keep(self._cancellations, token, made)
-        reason = self.calls.read("cancellation", job_id, token)
+        self._keep(self._cancellations, token, made)
+        try:
+            reason = ask("cancellation", job_id, token)
+        except LockError:  # the run has ended under an earlier owner
+            reason = LOCK_LOST
         if reason is not None:
             made.set(reason)
         return made
@@ -651,9 +661,8 @@ class JoinedEngine:
             kept.popitem(last=False)
 
     def _announce_closing(self, job_id: str, token: str | None) -> None:
-        # for a handler that asks only later, too
-        self._keep(self._cancellations, token or "", self.cancellation(job_id, token))
-        self._cancellations[token or ""].set(CLOSING)
+        """Waits for no owner. Also holds for a handler that asks only later."""
+        self._cancellation(self.calls.tell, job_id, token).set(CLOSING)
 
     def _set_group_default(self, queue: str, worker: object, bound: int | None) -> None:
         if bound is None:

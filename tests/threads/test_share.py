@@ -763,6 +763,28 @@ def test_a_worker_closes_without_an_owner(path: Path) -> None:
         assert joined.close(TIMEOUT)
 
 
+def test_a_handler_hears_of_the_close_while_there_is_no_owner(path: Path) -> None:
+    began, go_on, reasons = threading.Event(), threading.Event(), []
+
+    def handler(job: Any) -> None:
+        began.set()
+        go_on.wait(TIMEOUT)
+        reasons.append(job.cancelled.reason)
+
+    with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:
+        worker = Worker(Queue("q", joined), handler).start()
+        joined.push("q")
+        assert began.wait(TIMEOUT)
+        first.close()
+        with impatient(joined):
+            assert not worker.close(timeout=0)
+        go_on.set()
+        until(lambda: reasons, "the handler has asked")
+        assert reasons == ["closing"]
+        with QueueManager(path, share=True):
+            joined.close()
+
+
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_worker_outlasts_a_long_time_without_an_owner(path: Path, is_async: bool) -> None:
     async def handler(job: Any) -> int:

@@ -156,6 +156,16 @@ def test_a_job_that_has_ended_does_not_run_again(sharers: Sharers, written: str)
     assert manager.get_result(job) == "done"
 
 
+def test_a_run_that_has_ended_under_the_old_owner_is_told_so(sharers: Sharers) -> None:
+    manager = sharers.joined
+    manager.push("q", 1)
+    run = manager.pull("q")
+    manager.ack(run, "done")
+    sharers.commit()
+    sharers.change_owner()
+    assert run.cancelled.reason == "lock_lost"
+
+
 @pytest.mark.parametrize("written", ["the run", "its end"])
 def test_a_failure_counts_once(sharers: Sharers, written: str) -> None:
     manager = sharers.joined
