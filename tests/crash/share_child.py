@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import signal
 import sys
-import threading
 import time
 from pathlib import Path
 from typing import Any
@@ -21,10 +20,9 @@ from bunqueue_py.join import takeover
 QUEUE = "jobs"
 
 
-def wait(stop: threading.Event) -> None:
-    # the system may give the signal to another thread, and only this one runs the handler
-    while not stop.wait(0.1):
-        pass
+def wait(signals: list[int]) -> None:
+    while not signals:
+        time.sleep(0.02)
 
 
 def main() -> None:
@@ -41,8 +39,9 @@ def main() -> None:
         note("ended", job.id)
         return "done"
 
-    stop = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: stop.set())
+    # No `Event`: the handler may interrupt its `wait`, and then waits for the lock that this holds.
+    signals: list[int] = []
+    signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
     with QueueManager(path, share=True) as manager:
         jobs, flows = Queue(QUEUE, manager), FlowProducer(manager)
         jobs.schedulers.upsert("tick", every=0.25)
@@ -50,7 +49,7 @@ def main() -> None:
             note("accepted", jobs.add("job").id)
         print("ready", flush=True)
         if role in ("add", "add once"):
-            while not stop.is_set():
+            while not signals:
                 began = time.monotonic()
                 note("accepted", jobs.add("job").id)
                 between = time.monotonic()
@@ -60,12 +59,12 @@ def main() -> None:
                     note("accepted", job.id)
                 time.sleep(0.001 if not float(seconds) else 0.1)
                 if role == "add once":
-                    wait(stop)
+                    wait(signals)
         elif role == "work":
             with Worker(jobs, handler, concurrency=4, lock_duration=30):
-                wait(stop)
+                wait(signals)
         else:
-            wait(stop)
+            wait(signals)
 
 
 if __name__ == "__main__":
