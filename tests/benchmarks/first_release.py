@@ -8,6 +8,7 @@ with its history.
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import statistics
 import subprocess
@@ -19,6 +20,7 @@ from contextlib import ExitStack
 from functools import cache, partial
 from pathlib import Path
 from time import perf_counter
+from typing import NamedTuple
 
 import cycle
 import memory
@@ -28,8 +30,7 @@ from harness import PAYLOAD, ROOT, Row, Settings, rounds, turned
 from bunqueue_py import JobSpec, QueueManager
 
 COMMIT = "0965dc8"
-JOBS, JOBS_ON_A_FILE = 5_000, 20_000
-TURNS = 8
+JOBS = 5_000
 
 
 @cache
@@ -66,28 +67,43 @@ def adding_in_bulk(manager: QueueManager, jobs: int) -> float:
     return (perf_counter() - start) / jobs
 
 
-def in_memory(work: cycle.Cycle) -> Callable[[], float]:
-    return partial(sqlite.flushed, work, False, JOBS)
+class Work(NamedTuple):
+    """`most`: what it may cost. `turns`: fewer for work that takes long."""
+
+    run: Callable[[], float]
+    most: float
+    turns: int
 
 
-def on_a_file(work: cycle.Cycle) -> Callable[[], float]:
-    return partial(sqlite.flushed, work, True, JOBS_ON_A_FILE)
+def in_memory(work: cycle.Cycle) -> Work:
+    return Work(partial(sqlite.flushed, work, False, JOBS), 1.25, 8)
 
 
-WORK: dict[str, tuple[Callable[[], float], float]] = {
-    "memory a job": (lambda: memory.child("plain", 50_000)["bytes"], 1.15),
-    "cycle, plain": (in_memory(cycle.plain), 1.25),
-    "cycle, priority+attempts": (in_memory(cycle.with_options), 1.25),
-    "cycle, dict result": (in_memory(cycle.with_result), 1.25),
-    "cycle, batches": (in_memory(cycle.batches), 1.25),
-    "cycle, steady": (lambda: cycle.plain(full_manager(), JOBS), 1.25),
-    "file, plain cycle": (on_a_file(cycle.plain), 1.3),
-    "file, push all, drain all": (on_a_file(sqlite.push_all_drain_all), 1.3),
-    "file, batches": (on_a_file(cycle.batches), 1.3),
-    "file, adding in bulk": (on_a_file(adding_in_bulk), 1.3),
-    "file, opening": (opening, 2 / 3),
+def on_a_file(work: cycle.Cycle, jobs: int) -> Work:
+    return Work(partial(sqlite.flushed, work, True, jobs), 1.3, max(2, 100_000 // jobs))
+
+
+ON_A_FILE = {
+    "plain cycle": cycle.plain,
+    "push all, drain all": sqlite.push_all_drain_all,
+    "batches": cycle.batches,
+    "adding in bulk": adding_in_bulk,
 }
-"""The work, and the most that it may cost."""
+QUICK = {
+    "memory a job": Work(lambda: memory.child("plain", 50_000)["bytes"], 1.15, 1),
+    "cycle, plain": in_memory(cycle.plain),
+    "cycle, priority+attempts": in_memory(cycle.with_options),
+    "cycle, dict result": in_memory(cycle.with_result),
+    "cycle, batches": in_memory(cycle.batches),
+    "cycle, steady": Work(lambda: cycle.plain(full_manager(), JOBS), 1.25, 8),
+    # In a short run it counts that SQLite compiles its statements and the writer finds its pace.
+    **{f"file, 20,000, {name}": on_a_file(work, 20_000) for name, work in ON_A_FILE.items()},
+}
+FULL = {
+    **QUICK,
+    **{f"file, 100,000, {name}": on_a_file(work, 100_000) for name, work in ON_A_FILE.items()},
+    "file, opening": Work(opening, 2 / 3, 1),
+}
 
 
 def start(stack: ExitStack, package_in: str | Path, name: str) -> Callable[[], float]:
@@ -115,7 +131,7 @@ def ratio(name: str, release: str) -> float:
     with ExitStack() as stack:
         ours, theirs = start(stack, ROOT, name), start(stack, release, name)
         ratios = []
-        for turn in range(1 if name in ("memory a job", "file, opening") else TURNS):
+        for turn in range(FULL[name].turns):
             found = {side: side() for side in turned([ours, theirs], turn)}
             ratios.append(found[ours] / found[theirs])
         return statistics.median(ratios)
@@ -129,7 +145,8 @@ def measure(settings: Settings) -> list[Row]:
     if archive.returncode:
         print(f"commit {COMMIT} is not in this clone: skipped")
         return []
-    rows = [Row(name, f"x {COMMIT}", [], floor=floor) for name, (_, floor) in WORK.items()]
+    chosen = QUICK if settings.quick else FULL
+    rows = [Row(name, f"x {COMMIT}", [], floor=work.most) for name, work in chosen.items()]
     with tempfile.TemporaryDirectory() as release:
         subprocess.run(["tar", "-x", "-C", release], input=archive.stdout, check=True)
         for _ in rounds(settings, "first release"):
@@ -139,5 +156,6 @@ def measure(settings: Settings) -> list[Row]:
 
 
 if __name__ == "__main__":
+    logging.disable(logging.WARNING)  # that a manager in memory is closed with jobs in it
     for _ in sys.stdin:
-        print(WORK[sys.argv[1]][0](), flush=True)
+        print(FULL[sys.argv[1]].run(), flush=True)
