@@ -45,8 +45,11 @@ settings.load_profile("fixed")
 
 from bunqueue_py.testing.pytest_plugin import no_thread_left  # noqa: E402 - the settings come first
 from tests.faulty_disk import Disk  # noqa: E402 - the same
+from tests.postgres.server import has_driver  # noqa: E402 - the same
 
 JOIN_GRACE = 2.0
+
+collect_ignore = [] if has_driver() else ["postgres"]
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -56,6 +59,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
+    if collect_ignore:
+        terminalreporter.write_line(
+            "Left out: tests/postgres, which need libpq or pip install -e '.[postgres]'"
+        )
     skipped = terminalreporter.stats.get("skipped", ())
     if left_out := [report for report in skipped if "no PostgreSQL" in str(report.longrepr)]:
         terminalreporter.write_line(

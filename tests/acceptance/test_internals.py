@@ -14,6 +14,7 @@ from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.types import FailureReason
+from tests.postgres.server import has_driver
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = ROOT / "bunqueue_py"
@@ -54,6 +55,8 @@ def test_every_file_on_a_page_exists(page: str) -> None:
 def test_a_name_before_a_file_is_defined_there(page: str) -> None:
     """As in: `Queue.add` (`client/queue.py`)."""
     for name, path in re.findall(r"`([\w.]+)`\s+\(`([\w/]+)\.py`", PROSE[page]):
+        if path.startswith("postgres/") and not has_driver():
+            pytest.skip("psycopg cannot be imported")
         module = import_module(f"bunqueue_py.{path.replace('/', '.')}")
         try:
             reduce(getattr, name.split("."), module)

@@ -86,8 +86,17 @@ class Server:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
+def has_driver():
+    """Without its `binary` part, psycopg cannot be imported unless the system has libpq."""
+    try:
+        import psycopg  # noqa: F401
+    except ImportError:
+        return False
+    return True
+
+
 def is_available():
-    return bool(os.environ.get(VARIABLE) or find_programs())
+    return has_driver() and bool(os.environ.get(VARIABLE) or find_programs())
 
 
 @contextmanager
