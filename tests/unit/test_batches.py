@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, TypeVar
@@ -16,6 +17,7 @@ from bunqueue_py import (
     Job,
     JobEvent,
     JobSpec,
+    JsonSerializer,
     KeepJobs,
     LockError,
     ManagerConfig,
@@ -203,6 +205,25 @@ def test_a_batch_changes_the_file_as_single_calls_do(seed: int, tmp_path: Path) 
             jobs = again.get_jobs("q")
             found.append((seen, [job.to_dict() for job in jobs]))
     assert found[0] == found[1]
+
+
+@pytest.mark.parametrize("on_a_file", [False, True])
+def test_other_calls_go_on_while_a_batch_is_encoded(on_a_file: bool, tmp_path: Path) -> None:
+    class Pulling(JsonSerializer):
+        def dumps(self, value: Any) -> bytes:
+            if value == "last":
+                pulled.append(other.submit(manager.pull, "q").result(10))
+            return super().dumps(value)
+
+    pulled: list[Job | None] = []
+    storage, config = (
+        tmp_path / "jobs.db" if on_a_file else None,
+        ManagerConfig(serializer=Pulling()),
+    )
+    with QueueManager(storage, config=config) as manager, ThreadPoolExecutor(1) as other:
+        earlier = manager.push("q", "earlier")
+        manager.push_batch("q", [("n", "first"), ("n", "last")])
+        assert pulled == [earlier]
 
 
 def test_the_same_job_twice_in_a_batch_is_completed_once(manager: QueueManager) -> None:

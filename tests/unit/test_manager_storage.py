@@ -77,6 +77,22 @@ def test_opening_a_file_leaves_the_garbage_collector_as_it_was(path: Path, runs:
         (gc.enable if before else gc.disable)()
 
 
+def test_the_garbage_collector_does_not_run_while_jobs_are_read(path: Path) -> None:
+    with opened(path) as manager:
+        manager.push_batch("q", [("n", 1)] * 5000)
+    phases: list[str] = []
+    thresholds = gc.get_threshold()
+    gc.set_threshold(100)  # a run for every 100 jobs, unless it is paused
+    gc.callbacks.append(lambda phase, _: phases.append(phase))
+    try:
+        manager = opened(path)
+    finally:
+        gc.callbacks.pop()
+        gc.set_threshold(*thresholds)
+    manager.close()
+    assert phases.count("start") < 25
+
+
 @pytest.mark.slow
 def test_opening_files_repeatedly_leaks_no_memory(path: Path) -> None:
     class Cycle:

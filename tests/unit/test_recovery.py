@@ -24,6 +24,7 @@ from bunqueue_py import (
     Ack,
     Backoff,
     Deduplication,
+    FlowNode,
     ForkedManagerError,
     JobSpec,
     ManagerConfig,
@@ -233,6 +234,21 @@ def test_a_minute_after_a_kill_recovered_jobs_are_prefetched_again(bench: Bench)
     bench.clock.advance(seconds=60)
     assert pulled(again).id == ids[0]
     assert [job.id for job in claimed(again, 10)] == ids[1:]
+
+
+def test_a_job_still_waits_for_its_many_children_after_a_kill(bench: Bench) -> None:
+    """More children than fit into the row of their parent."""
+    manager = bench.open()
+    manager.push("q")
+    parent = pulled(manager)
+    for _ in range(40):
+        parent.add_child(FlowNode("children", "child"))
+    manager.backend.do(engine_verb("run_end.wait_for_children"), parent.id, parent.token)
+    again = bench.reopen(manager)
+    for _ in range(40):
+        assert again.get_state(parent.id) == "waiting-children"
+        again.ack(pulled(again, "children"))
+    assert pulled(again).id == parent.id
 
 
 def test_a_regular_close_charges_no_attempt_and_keeps_the_order(bench: Bench) -> None:

@@ -500,7 +500,7 @@ def test_a_rebuild_keeps_only_held_keys_that_have_not_expired(house: House) -> N
 
 
 def many(manager: QueueManager, queue: str, **options: Any) -> list[Job]:
-    """So many jobs that the edges to them do not fit into the row of their dependent."""
+    """More dependencies than fit into the row of their dependent."""
     return manager.push_batch(queue, [JobSpec("n", **options)] * 40)
 
 
@@ -535,19 +535,25 @@ def test_a_completed_job_whose_many_dependencies_are_gone_can_run_again_after_a_
     assert house.pull().id == job.id
 
 
-def test_a_changed_edge_among_many_is_written_once_though_nothing_else_changed_in_its_shard(
+def test_a_changed_edge_among_many_is_written_though_nothing_else_changed_in_its_shard(
     path: Path,
 ) -> None:
+    def edges() -> list[Any]:
+        with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as connection:
+            return connection.execute("SELECT body FROM rest WHERE kind = 'edges'").fetchall()
+
     config = ManagerConfig(shards=2)  # "q" and "first" are in different shards
     storage = SqliteStorage(path, flush_interval=3600, max_lag=3600)  # writes only at a flush
     with QueueManager(storage, config=config) as manager:
         firsts = many(manager, "first")
         manager.push("q", depends_on=firsts, on_dependency_failure="ignore")
         manager.flush()
+        before = edges()
         firsts[0].discard()
         check(manager)
         manager.flush()
         check(manager)
+        assert edges() != before
 
 
 # -- dead letters ----------------------------------------------------------------------------------
