@@ -334,8 +334,8 @@ class OwnerCalls:
         return self._ask(link, kind, *values, waits=inf)
 
     def tell(self, kind: str, *values: Any) -> Any:
-        """Tells the owner something that the next one need not know. Never waits for that. Returns
-        the answer, `None` if there is no owner."""
+        """Calls the present owner. Does not wait for a new one, and does not repeat the call to it.
+        Returns the answer, or `None` if there is none."""
         if self._introducing.acquire(timeout=self._timeout_s):
             self._introducing.release()
         link = self._link

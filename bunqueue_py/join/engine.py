@@ -661,7 +661,7 @@ class JoinedEngine:
             kept.popitem(last=False)
 
     def _announce_closing(self, job_id: str, token: str | None) -> None:
-        """Waits for no owner. Also holds for a handler that asks only later."""
+        """Works without an owner. A handler that reads `job.cancelled` later sees it too."""
         self._cancellation(self.calls.tell, job_id, token).set(CLOSING)
 
     def _set_group_default(self, queue: str, worker: object, bound: int | None) -> None:

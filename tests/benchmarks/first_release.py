@@ -68,10 +68,10 @@ def adding_in_bulk(manager: QueueManager, jobs: int) -> float:
 
 
 class Work(NamedTuple):
-    """`most`: what it may cost. `turns`: fewer for work that takes long."""
+    """`floor`: the highest ratio allowed. `turns`: how often each side runs it in a round."""
 
     run: Callable[[], float]
-    most: float
+    floor: float
     turns: int
 
 
@@ -96,7 +96,7 @@ QUICK = {
     "cycle, dict result": in_memory(cycle.with_result),
     "cycle, batches": in_memory(cycle.batches),
     "cycle, steady": Work(lambda: cycle.plain(full_manager(), JOBS), 1.25, 8),
-    # In a short run it counts that SQLite compiles its statements and the writer finds its pace.
+    # Short runs show the start-up costs: compiling statements, and the writer's first commits.
     **{f"file, 20,000, {name}": on_a_file(work, 20_000) for name, work in ON_A_FILE.items()},
 }
 FULL = {
@@ -146,7 +146,7 @@ def measure(settings: Settings) -> list[Row]:
         print(f"commit {COMMIT} is not in this clone: skipped")
         return []
     chosen = QUICK if settings.quick else FULL
-    rows = [Row(name, f"x {COMMIT}", [], floor=work.most) for name, work in chosen.items()]
+    rows = [Row(name, f"x {COMMIT}", [], floor=work.floor) for name, work in chosen.items()]
     with tempfile.TemporaryDirectory() as release:
         subprocess.run(["tar", "-x", "-C", release], input=archive.stdout, check=True)
         for _ in rounds(settings, "first release"):
@@ -156,6 +156,6 @@ def measure(settings: Settings) -> list[Row]:
 
 
 if __name__ == "__main__":
-    logging.disable(logging.WARNING)  # that a manager in memory is closed with jobs in it
+    logging.disable(logging.WARNING)  # managers warn when they are closed with jobs in memory
     for _ in sys.stdin:
         print(FULL[sys.argv[1]].run(), flush=True)

@@ -39,7 +39,7 @@ def main() -> None:
         note("ended", job.id)
         return "done"
 
-    # No `Event`: the handler may interrupt its `wait`, and then waits for the lock that this holds.
+    # Not an `Event`: `set()` in a signal handler deadlocks if it interrupts `wait()`.
     signals: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
     with QueueManager(path, share=True) as manager:

@@ -508,6 +508,7 @@ def stored_jobs(
     try:
         (total,) = connection.execute("SELECT COUNT(*) FROM jobs").fetchone()
         for raws in _read_batches(connection):
+            # most batches have all payloads inline; this finds that out without a loop in Python
             if set(map(type, map(_data_of, raws))) != {bytes}:
                 raws = [_with_payload(connection, raw) for raw in raws]
             yield from decoder.rows(raws, with_payload=True)
