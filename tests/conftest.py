@@ -5,6 +5,7 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -48,6 +49,7 @@ from tests.faulty_disk import Disk  # noqa: E402 - the same
 from tests.postgres.server import has_driver  # noqa: E402 - the same
 
 JOIN_GRACE = 2.0
+TESTS = Path(__file__).resolve().parent
 
 collect_ignore = [] if has_driver() else ["postgres"]
 
@@ -90,6 +92,15 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> Iterator[Disk]:
     yield disk
     disk.mend()
     disk.gate.set()
+
+
+@pytest.fixture(
+    params=[TESTS.parent / "docs", *sorted(TESTS.glob("released/*/pages"))],
+    ids=lambda folder: "docs" if folder.name == "docs" else folder.parent.name,
+)
+def manual(request: pytest.FixtureRequest) -> Path:
+    """The folder of today's pages, then that of each release: their programs must all work."""
+    return request.param
 
 
 @pytest.fixture(scope="session")

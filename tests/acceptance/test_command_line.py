@@ -1,5 +1,6 @@
 """The command as a program: the transcripts of its page, terminals, pipes and signals."""
 
+import json
 import os
 import re
 import signal
@@ -65,6 +66,18 @@ def test_the_transcripts_of_the_page_hold_beside_a_running_program():
         for step in steps:
             line, _, expected = step.partition("\n")
             assert lasting_lines(subprocess.getoutput(line)) == lasting_lines(expected), line
+
+
+def test_the_program_of_the_page_runs_and_status_keeps_its_keys(manual):
+    program = blocks_of((manual / "command_line.md").read_text(encoding="utf-8"))[0]
+    Path("shop.py").write_text(program.code)
+    with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
+        with QueueManager("jobs.db", share="join") as manager:
+            until(lambda: manager.counts().failed == 3, "the payouts have failed")
+        (status,) = json.loads(subprocess.getoutput("bunqueue-py status --json payouts"))
+    released = {"queue": "payouts", "waiting": 0, "oldest_s": None, "running": 0, "later": 0}
+    released |= {"concurrency": 1, "dead": 3, "completed_last_hour": 0, "failed_last_hour": 3}
+    assert status.items() >= (released | {"paused": False, "paused_since": None}).items()
 
 
 def on_terminal(*arguments, columns=120, typed=b""):

@@ -23,16 +23,15 @@ from tests.acceptance.test_docs import blocks_of
 from tests.threads.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs" / "where_to_start_workers.md"
 TIMEOUT = 60
 
 pytestmark = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 
 
 @pytest.fixture
-def program(tmp_path: Path) -> Path:
+def program(manual: Path, tmp_path: Path) -> Path:
     """A folder with the files of the page."""
-    for block in blocks_of(PAGE.read_text(encoding="utf-8")):
+    for block in blocks_of((manual / "where_to_start_workers.md").read_text(encoding="utf-8")):
         name = re.match(r"# ([\w./]+\.py)\n", block.code)
         if name:
             file = tmp_path / name[1]

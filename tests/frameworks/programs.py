@@ -18,9 +18,9 @@ def needs(*modules: str) -> pytest.MarkDecorator:
     return pytest.mark.skipif(missing is not None, reason=f"{missing} is not installed")
 
 
-def write_page(name: str, folder: Path) -> None:
+def write_page(manual: Path, name: str, folder: Path) -> None:
     """Writes each block to the file that its first line names; settings are added to theirs."""
-    for block in blocks_of((ROOT / "docs" / "with" / f"{name}.md").read_text(encoding="utf-8")):
+    for block in blocks_of((manual / "with" / f"{name}.md").read_text(encoding="utf-8")):
         if block.language == "python":
             named = re.match(r"# ([\w/]+\.py)\n", block.code)
             assert named, f"{name}.md: the block in line {block.line} names no file"

@@ -18,10 +18,10 @@ needs_django_6 = needs("django", "django.tasks")
 
 
 @pytest.fixture
-def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
     python(tmp_path, "-m", "django", "startproject", "shop", ".")
-    write_page("django", tmp_path)
+    write_page(manual, "django", tmp_path)
     shutil.copy(Path(__file__).with_name("django_cases.py"), tmp_path)
     with (tmp_path / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
         # Django never closes a database in memory

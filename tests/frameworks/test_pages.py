@@ -40,14 +40,14 @@ def check_shop(port: int, admin_cookie: str) -> None:
 
 @needs_sockets
 @needs("flask", "gunicorn")
-def test_flask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from flask import Flask
 
     login = Flask("login")
     login.secret_key = "for this test"
     monkeypatch.setenv("FLASK_SECRET_KEY", login.secret_key)
     session = login.session_interface.get_signing_serializer(login).dumps({"is_admin": True})
-    write_page("flask", tmp_path)
+    write_page(manual, "flask", tmp_path)
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         serve(tmp_path, "bunqueue_py", "run", "shop:tasks", "--concurrency", "4") as workers,
@@ -60,9 +60,9 @@ def test_flask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @needs_sockets
 @needs("fastapi", "uvicorn")
-def test_fastapi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ADMIN_TOKEN", "for-this-test")
-    write_page("fastapi", tmp_path)
+    write_page(manual, "fastapi", tmp_path)
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         serve(tmp_path, "uvicorn", "shop:app", "--fd", str(listener.fileno()), listener=listener),
@@ -92,8 +92,8 @@ json.dump(events, sys.stdout)
 
 
 @needs("sentry_sdk")
-def test_sentry(tmp_path: Path) -> None:
-    write_page("sentry", tmp_path)
+def test_sentry(manual: Path, tmp_path: Path) -> None:
+    write_page(manual, "sentry", tmp_path)
     events = json.loads(python(tmp_path, "-c", WITH_A_TRANSPORT_THAT_PRINTS))
     charge, export = sorted(events, key=lambda event: event["tags"]["job"])
     assert charge["tags"] == {"queue": "bills", "job": "charge"}
@@ -106,8 +106,8 @@ def test_sentry(tmp_path: Path) -> None:
 
 
 @needs("structlog")
-def test_structlog(tmp_path: Path) -> None:
-    write_page("structlog", tmp_path)
+def test_structlog(manual: Path, tmp_path: Path) -> None:
+    write_page(manual, "structlog", tmp_path)
     lines = [json.loads(line) for line in python(tmp_path, "shop.py").splitlines()]
     own = [line for line in lines if "account" in line]
     assert [(line["queue"], line["job"], line["attempt"]) for line in own] == [
@@ -121,8 +121,8 @@ def test_structlog(tmp_path: Path) -> None:
 
 
 @needs("opentelemetry", "opentelemetry.sdk")
-def test_opentelemetry(tmp_path: Path) -> None:
-    write_page("opentelemetry", tmp_path)
+def test_opentelemetry(manual: Path, tmp_path: Path) -> None:
+    write_page(manual, "opentelemetry", tmp_path)
     printed = re.findall(r"^\{.*?^\}", python(tmp_path, "shop.py"), flags=re.M | re.S)
     spans = {span["name"]: span for span in map(json.loads, printed)}
     assert len(printed) == 4

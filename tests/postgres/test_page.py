@@ -3,14 +3,14 @@
 import psycopg
 import pytest
 
-from tests.acceptance.test_docs import ROOT, run_page
+from tests.acceptance.test_docs import run_page
 
 
 @pytest.mark.slow
-def test_the_code_of_the_page_runs(address, sql, schema, tmp_path):
+def test_the_code_of_the_page_runs(manual, address, sql, schema, tmp_path):
     pytest.importorskip("sqlalchemy")
     own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
-    page = (ROOT / "docs/postgres.md").read_text(encoding="utf-8")
+    page = (manual / "postgres.md").read_text(encoding="utf-8")
     page = page.replace("no-run: needs a server", "").replace("db/app", own.partition("://")[2])
     sql(f"create database {schema} template template0")
     try:

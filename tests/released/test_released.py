@@ -7,14 +7,18 @@ A folder here belongs to one release, named after it or its commit:
     *.sqlite*            the files, with their logs
     stories.json         what the program told of them then
     docs/                the code of each page of README and docs of that release
+    pages/               the code of pages that need a server; see the fixture `manual`
+    postgres.sql, .json  a dump of its schema, and what the program told of it
+    public.pickle        its public classes and functions
 
-To add a release, copy the newest folder, rename the program, extend it by what is new, and run it.
+To add a release, write a program like the newest one for what is new, and run it.
 A folder is never changed once its release is out.
 """
 
 import importlib.util
 import json
 import os
+import pickle
 import shutil
 import sqlite3
 import subprocess
@@ -105,6 +109,15 @@ def test_a_new_file_of_the_same_version_has_the_tables_of_the_release(
             tables.append((version, connection.execute("SELECT sql FROM sqlite_schema").fetchall()))
     (then, _), (now, _) = tables
     assert now > then or tables[0] == tables[1]
+
+
+@pytest.mark.parametrize("path", sorted(HERE.glob("*/public.pickle")), ids=lambda p: p.parent.name)
+def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None:
+    has_django_tasks = importlib.util.find_spec("django.tasks") is not None
+    for name, pickled in pickle.loads(path.read_bytes()).items():
+        module, _, attribute = name.rpartition(".")
+        if has_django_tasks or module != "bunqueue_py.django":
+            assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="each program starts as a fork")

@@ -1,0 +1,22 @@
+"""A schema that a release has written opens whole, and its jobs run."""
+
+import json
+
+import psycopg
+import pytest
+
+from tests.released.test_released import HERE, assert_same, program_of
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("dump", sorted(HERE.glob("*/postgres.sql")), ids=lambda p: p.parent.name)
+def test_a_dump_of_a_release_holds_what_it_held_and_its_jobs_run(dump, address, sql, schema):
+    own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
+    sql(f"create database {schema} template template0")
+    try:
+        with psycopg.connect(own, autocommit=True) as connection:
+            connection.execute(dump.read_text(encoding="utf-8"))
+        found = program_of(dump.parent).postgres_story(own)
+    finally:
+        sql(f"drop database {schema} with (force)")
+    assert_same(found, json.loads(dump.with_suffix(".json").read_text(encoding="utf-8")))
