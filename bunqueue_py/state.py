@@ -17,6 +17,7 @@ from .shard.shard import ShardMap
 from .storage.base import Storage, longest_value
 from .stores.dependencies import Dependencies
 from .stores.diagnostics import FailureLog, Timings
+from .stores.faults import Faults
 from .stores.outboxes import Outboxes
 from .stores.results import LogStore, ProofStore, ResultStore
 from .stores.schedules import Schedules
@@ -93,6 +94,7 @@ class State(_WeaklyReferable):
     timings: Timings | None
     """How long calls take; `None` if that is not measured."""
     failures: FailureLog
+    faults: Faults
     waits: LogThrottle
     """Logs waits that may never end."""
 
@@ -180,5 +182,6 @@ def build_state(
         timings=Timings(clock.elapsed_ns) if config.measure_times else None,
         counts_due=DueTime(alarm),
         failures=FailureLog(DueTime(alarm), clock.timeline_ms),
+        faults=Faults(),
         waits=LogThrottle("bunqueue_py.jobs", clock.timeline_ms),
     )

@@ -116,6 +116,7 @@ def report_from(
         problems.append(
             f"the storage has failed since {storage.failing_since.isoformat()}: {storage.error}"
         )
+    problems += state.faults.problems()
     if behind_ms >= state.periods.scheduler_late_after:
         problems.append(f"the background thread is {behind_ms / 1000:g} s late")
     problems += [
