@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import uuid_utils
 
+from . import forks
+
 if TYPE_CHECKING:
     import asyncio
 
@@ -155,7 +157,12 @@ class SystemIds:
         def token() -> str:
             return f"{prefix}{next(numbers)!r}"
 
-        self.job_id: Callable[[], str] = job_id
+        def salted_job_id() -> str:
+            return f"{uuid7()!s:.28}{prefix:.8}"
+
+        # After a fork without hooks, uuid_utils makes the same random bits in all children. It can
+        # only be reseeded by the thread that forked.
+        self.job_id: Callable[[], str] = salted_job_id if forks.missed_hooks else job_id
         self.token: Callable[[], str] = token
         self.random: Callable[[], float] = random.Random().random
 

@@ -7,6 +7,7 @@ import os
 import threading
 from typing import Any, Literal
 
+from . import forks
 from .config import ManagerConfig
 from .durations import shown
 from .errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
@@ -34,6 +35,8 @@ def get_default_manager() -> QueueManager:
     `QueueManager`.
     """
     global _manager
+    if _manager is None or _manager._in_memory is None:
+        forks.notice()
     with _lock:
         # in a worker's process, the one that an import has opened refuses all calls
         if _manager is None or (child_is_ready.is_set() and _manager.backend.is_inert):
@@ -81,6 +84,7 @@ def configure(
     """
     global _settings
     settings = (checked_storage(storage), share, ManagerConfig(**config))
+    forks.notice()
     with _lock:
         if _manager is not None:
             raise BunqueueError(
@@ -98,8 +102,7 @@ def _reset_in_child() -> None:
         _manager = None
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_reset_in_child)
+forks.on_fork(_reset_in_child)
 
 
 class LazyManager:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-import weakref
 from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial
@@ -12,6 +11,7 @@ from itertools import count
 from types import MethodType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from . import forks
 from .background import duties
 from .background.duties import Cleanup, LatePasses
 from .background.loop import BackgroundTask, PassResult, RetryPolicy
@@ -163,7 +163,7 @@ class LocalEngine(EngineBase):
                 state.alarm.start()
         # after the webhooks that the file has are loaded
         self.webhooks = LocalWebhooks(state, threaded=self.runs_threads)
-        _disown_after_fork(self)
+        forks.on_fork(self._disown)
         self.relay.start()
 
     def start_writing(self) -> None:
@@ -287,6 +287,7 @@ class LocalEngine(EngineBase):
         return min((m for m in moments if m is not None), default=None)
 
     def health(self) -> HealthReport:
+        forks.notice()
         self.check_open()
         behind = self.loop.behind_ms(self.clock.timeline_ms()) if self.runs_threads else 0
         report = health_report(
@@ -398,6 +399,7 @@ class LocalEngine(EngineBase):
 
     @property
     def is_forked(self) -> bool:
+        forks.notice()
         return self.state.shards.shards[0].gate == FORKED
 
     @property
@@ -420,19 +422,9 @@ class LocalEngine(EngineBase):
         entries = self.state.workers.entries()
         return any(entry.queue == queue for entry in entries) or self.others_wait(queue)
 
-
-def _disown_after_fork(engine: LocalEngine) -> None:
-    if not hasattr(os, "register_at_fork"):
-        return
-    reference = weakref.ref(engine)
-
-    def disown() -> None:
-        inherited = reference()
-        if inherited is None:
-            return
-        persist.disown_shards(inherited.state)
-        if inherited.state.storage is not None:
-            inherited.state.storage.disown()
-        inherited.warn_of_inherited_workers()
-
-    os.register_at_fork(after_in_child=disown)
+    def _disown(self) -> None:
+        """In a forked child: leaves the jobs and the file to the parent."""
+        persist.disown_shards(self.state)
+        if self.state.storage is not None:
+            self.state.storage.disown()
+        self.warn_of_inherited_workers()

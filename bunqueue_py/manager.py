@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar,
 
 from typing_extensions import Self
 
+from . import forks
 from .background.loop import TaskLoop
 from .client.calls import ManagerCalls
 from .client.job import Job
@@ -95,7 +96,6 @@ class QueueManager(ManagerCalls):
     [1, 2, 3]
     """
 
-    _engine: LocalEngine | JoinedEngine | PostgresEngine
     _sharing: Sharing | None = None
     _handler_package: str | None = None
     """In the testing kit, a waiting call runs handlers on its own stack, while it holds no lock.
@@ -111,6 +111,7 @@ class QueueManager(ManagerCalls):
         share: bool | Literal["join"] = False,
         _ids: Ids | None = None,
     ) -> None:
+        forks.notice()
         # In a worker's process, a manager that an import opens does nothing. A handler may join.
         joins = (
             share == "join" or isinstance(storage, PostgresStorage) or is_postgres_address(storage)
@@ -127,19 +128,22 @@ class QueueManager(ManagerCalls):
                 "give background=False and step with run_pending()"
             )
         config, clock = config or ManagerConfig(), clock or SystemClock()
-        ids = _ids or SystemIds()
+
+        def ids() -> Ids:
+            # new ones each time, or a forked child would issue the tokens of its parent
+            return _ids or SystemIds()
 
         def own(**options: Any) -> LocalEngine:
             assert not isinstance(kept, PostgresStorage)
             threaded = background and not inert
-            return self._make_engine(config, clock, ids, kept, threaded=threaded, **options)
+            return self._make_engine(config, clock, ids(), kept, threaded=threaded, **options)
 
         engine: LocalEngine | JoinedEngine | PostgresEngine
         if isinstance(kept, PostgresStorage):
             # a database is always shared, so a program may keep the `share` of its file
             if share != "join":
                 checked_bool(share, "share")
-            engine = self._make_postgres_engine(config, clock, ids, kept, threaded=background)
+            engine = self._make_postgres_engine(config, clock, ids(), kept, threaded=background)
         elif inert or share is False:
             engine = own()
             if inert:
@@ -156,8 +160,8 @@ class QueueManager(ManagerCalls):
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         self._closed: threading.Event | None = None
         super().__init__(engine)
-        self._drafting = cache(partial(drafting_state, config, clock, ids))
-        self.events = EventHub(self)
+        self._drafting = cache(lambda max_bytes: drafting_state(config, clock, ids(), max_bytes))
+        self._events = EventHub(self)
         if config.tracing is not False:
             from .observe import tracing
 
@@ -203,6 +207,26 @@ class QueueManager(ManagerCalls):
 
         return PostgresEngine(self, config, clock, ids, storage, threaded=threaded)
 
+    @property  # type: ignore[override]
+    def _engine(self) -> LocalEngine | JoinedEngine | PostgresEngine:
+        """Every call gets the engine here, so none uses a file or connection of the parent after a
+        fork."""
+        if self._in_memory is None:
+            forks.notice()
+        return self._current_engine
+
+    @_engine.setter
+    def _engine(self, engine: Any) -> None:
+        self._current_engine: LocalEngine | JoinedEngine | PostgresEngine = engine
+        in_memory = isinstance(engine, LocalEngine) and engine.state.storage is None
+        self._in_memory = engine if in_memory else None
+
+    @property
+    def events(self) -> EventHub:
+        """Listeners for the events of all queues."""
+        forks.notice()
+        return self._events
+
     @property
     def _postgres(self) -> PostgresEngine | None:
         return cast("PostgresEngine", self._engine) if self._engine.is_remote else None
@@ -213,7 +237,7 @@ class QueueManager(ManagerCalls):
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         super().__init__(engine)
         self._drafting.cache_clear()
-        self.events = EventHub(self)
+        self._events = EventHub(self)
 
     # for the testing kit and the project's own tests
 

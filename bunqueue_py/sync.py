@@ -33,6 +33,8 @@ from queue import SimpleQueue
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from . import forks
+
 if TYPE_CHECKING:
     import asyncio
 
@@ -213,14 +215,6 @@ def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
     return thread
 
 
-_forks: list[None] = []
-"""Has one entry for each fork between the first process and this one. Its length is faster to read
-than the process id."""
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=lambda: _forks.append(None))
-
-
 class ExitForkedChild:
     """Context manager around the call of a handler or listener. If that forks, and the child
     returns from the call too, the child exits here: it would go on as a copy of its parent, and
@@ -229,7 +223,7 @@ class ExitForkedChild:
     __slots__ = ("_before",)
 
     def __enter__(self) -> None:
-        self._before = len(_forks)
+        self._before = forks.generation
 
     def __exit__(
         self,
@@ -238,7 +232,7 @@ class ExitForkedChild:
         trace: TracebackType | None,
     ) -> None:
         # GeneratorExit: the child of another fork collects the coroutine as garbage, and goes on
-        if len(_forks) == self._before or kind is GeneratorExit:
+        if forks.generation == self._before or kind is GeneratorExit:
             return
         # the exit status that Python itself would use
         status = 0 if error is None else 1

@@ -83,6 +83,10 @@ class ManagerCalls(PartCalls):
 
     _tracing = Tracing()
 
+    _in_memory: Engine | None = None
+    """The engine, if it uses no file or connection. The most frequent calls look here first, since
+    `QueueManager._engine` is a property that checks for a fork."""
+
     def __init__(self, engine: Engine) -> None:
         self._engine_users: WeakSet[EngineUser] = WeakSet()
         self._engine_lock = make_lock("engine of a manager", LEAF)
@@ -151,7 +155,7 @@ class ManagerCalls(PartCalls):
             options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
         if deduplication is not None:
             options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
-        taker = (_JOINED.get() and self._transaction()) or self._engine
+        taker = (_JOINED.get() and self._transaction()) or self._in_memory or self._engine
         add = taker.push
         return add(
             queue if queue.__class__ is str else name_of_queue(queue),
@@ -183,7 +187,7 @@ class ManagerCalls(PartCalls):
         `ack` and `fail` need. `owner`: a name for the caller, shown if the lock expires. `group`:
         takes only jobs of that group, with `None` only jobs without one.
         """
-        take = self._engine.pull
+        take = (self._in_memory or self._engine).pull
         found = take(
             queue if queue.__class__ is str else name_of_queue(queue),
             1,
@@ -227,13 +231,13 @@ class ManagerCalls(PartCalls):
             job_id, token = job._id, job.token
         else:
             job_id, token = identify(job, token)
-        data = None
+        engine, data = self._in_memory or self._engine, None
         if result is not None:
             try:
-                data = self._engine.encode(result)
+                data = engine.encode(result)
             except Exception as error:  # the application's own serializer may raise anything
                 return self._unserializable(job_id, token, error)
-        ack = self._engine.ack
+        ack = engine.ack
         return ack(job_id, token, data)
 
     def ack_batch(self, items: Iterable[Ack]) -> list[Outcome]:
@@ -245,6 +249,7 @@ class ManagerCalls(PartCalls):
         """
         settled: list[tuple[str, str | None, bytes | None]] = []
         broken: list[tuple[int, str, str | None, Exception]] = []
+        engine = self._engine
         for item in _checked_items(items):
             if not isinstance(item, tuple) or len(item) != 3:
                 raise ValidationError(f"items must be Ack(job, result), not {shown(item)}")
@@ -256,7 +261,7 @@ class ManagerCalls(PartCalls):
             data = None
             if result is not None:
                 try:
-                    data = self._engine.encode(result)
+                    data = engine.encode(result)
                 except Exception as raised:  # as in ack
                     broken.append((len(settled), job_id, token, raised))
                     continue

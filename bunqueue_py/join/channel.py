@@ -14,6 +14,7 @@ from hashlib import sha256
 from typing import Any
 from weakref import WeakSet
 
+from .. import forks
 from ..clock import elapsed
 from ..durations import shown
 from ..errors import StorageError, ValidationError
@@ -58,8 +59,7 @@ def _close_inherited() -> None:
         inherited.close()
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_close_inherited)
+forks.on_fork(_close_inherited)
 
 
 def _ours(made: socket.socket) -> socket.socket:

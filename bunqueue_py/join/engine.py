@@ -13,6 +13,7 @@ from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from .. import forks
 from ..background.loop import BackgroundTask, PassResult, TaskLoop
 from ..client.engine import ManagedWorker, WaitHandle
 from ..client.job import Job
@@ -132,7 +133,7 @@ class JoinedEngine:
     crew_class: type[Any] | None = None
     is_inert = False
     is_remote = False
-    is_forked = False
+    _is_forked = False
     may_block = True
     batch_ms = 20
     return_after_ms = 100
@@ -325,12 +326,17 @@ class JoinedEngine:
     # -- life --------------------------------------------------------------------------------
 
     def check_open(self) -> None:
-        if self.is_forked:
+        if self._is_forked:
             raise ForkedManagerError(
                 "this worker or listener belongs to the parent process; make another in the child"
             )
         if self.calls.closed:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
+
+    @property
+    def is_forked(self) -> bool:
+        forks.notice()
+        return self._is_forked
 
     def health(self) -> HealthReport:
         self.check_open()
@@ -427,7 +433,7 @@ class JoinedEngine:
     def disown(self) -> None:
         """In a forked child: refuses all calls. Takes no lock, which the parent may have held."""
         self.calls.closed = True
-        self.is_forked = True
+        self._is_forked = True
 
     # -- how workers take jobs ---------------------------------------------------------------
 

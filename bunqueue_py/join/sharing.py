@@ -12,6 +12,7 @@ from importlib.metadata import PackageNotFoundError, version
 from math import inf
 from typing import Any, Literal, Protocol
 
+from .. import forks
 from ..client.engine import Engine
 from ..clock import Clock
 from ..config import ManagerConfig
@@ -224,9 +225,7 @@ class Sharing:
             self._answer_calls()
             self._takeover.end()
         self._is_made.set()
-        if hasattr(os, "register_at_fork"):
-            reference = weakref.ref(self)
-            os.register_at_fork(after_in_child=lambda: _join_in_child(reference))
+        forks.on_fork(self._join_in_child)
 
     def _answer_calls(self) -> None:
         if self._takeover is not None and self._server is not None:
@@ -325,7 +324,7 @@ class Sharing:
                 self._takeover.end()
         _log.warning("%s: this process owns it now, since the owner has ended", self._database)
 
-    def join_in_child(self) -> None:
+    def _join_in_child(self) -> None:
         """In a forked child: the manager joins the owner with its next call."""
         if self._joined is not None:
             self._joined.disown()
@@ -335,12 +334,6 @@ class Sharing:
             self._reset()
             self._joined = self._new_joined()
             manager._start_anew(self._joined)
-
-
-def _join_in_child(reference: weakref.ref[Sharing]) -> None:
-    sharing = reference()
-    if sharing is not None:
-        sharing.join_in_child()
 
 
 @cache

@@ -5,11 +5,11 @@ from __future__ import annotations
 
 import os
 import sys
-import threading
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from typing import Any, NamedTuple
 
+from .. import forks
 from ..errors import StorageError, ValidationError
 from ..storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
 
@@ -157,19 +157,13 @@ def _is_instance(value: Any, module: str, *classes: str) -> bool:
 
 # -- through connections of the relay --------------------------------------------------------------
 
-# A child that inherits an open connection would find the database locked for ever. So the relay's
-# connections live for a few statements, and a fork waits for them.
-_no_fork = threading.RLock()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(
-        before=_no_fork.acquire, after_in_parent=_no_fork.release, after_in_child=_no_fork.release
-    )
-
 
 @contextmanager
 def _connect(database: str, patience_s: float) -> Iterator[sqlite3.Connection]:
+    # A child that inherits an open connection would find the database locked for ever. So the
+    # relay's connections live for a few statements, and a fork waits for them.
     try:
-        with _no_fork, closing(open_connection(database, "mode=rw", patience_s)) as connection:
+        with forks.barrier, closing(open_connection(database, "mode=rw", patience_s)) as connection:
             yield connection
     except sqlite3.Error as error:
         if code_of(error) == BUSY:

@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -19,11 +20,13 @@ from typing import Any
 
 import pytest
 
+from bunqueue_py import QueueManager
 from tests.acceptance.test_docs import blocks_of
 from tests.threads.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT = 60
+UWSGI = shutil.which("uwsgi", path=os.path.dirname(sys.executable))
 
 pytestmark = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 
@@ -49,7 +52,7 @@ class Server:
         self._log = folder / f"{Path(command[0]).name}.log"
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", *command],
+                command if command[0] == UWSGI else [sys.executable, "-m", *command],
                 cwd=folder,
                 env={**os.environ, "PYTHONPATH": f"{folder}:{ROOT}", "PYTHONUNBUFFERED": "1"},
                 stdin=subprocess.DEVNULL,
@@ -126,6 +129,41 @@ def test_all_processes_of_a_server_add_to_one_queue(
         assert len(set(added)) == 20
         sent = worker.read_until(r"sent to (user\d+)\.", 20)
         assert sorted(sent) == sorted(f"user{n}" for n in range(20))
+
+
+UWSGI_APP = """
+import time
+from myapp.web import app, mail
+mail.add("welcome", {"to": "the first"})  # so that there is a connection to inherit
+mail.manager.flush()
+time.sleep(0.3)  # without its fork hooks, uWSGI must find the other threads asleep
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(UWSGI is None, reason="needs uwsgi, which is in the extra dev")
+@pytest.mark.parametrize(
+    "options",
+    [(), ("--py-call-uwsgi-fork-hooks",), ("--lazy-apps",)],
+    ids=["prefork", "hooks", "lazy"],
+)
+def test_all_processes_of_uwsgi_add_to_one_queue(
+    program: Path, listener: socket.socket, options: tuple[str, ...]
+) -> None:
+    (program / "site_app.py").write_text(UWSGI_APP)
+    port = listener.getsockname()[1]
+    command = [str(UWSGI), "--master", "--processes", "3", "--die-on-term", "--home", sys.prefix]
+    command += ["--worker-reload-mercy", "5"]
+    command += ["--http-socket", f"fd://{listener.fileno()}", "--module", "site_app:app", *options]
+    with serve(program, *command, listener=listener) as server:
+        # a child that is still loading would survive SIGTERM
+        server.read_until("spawned uWSGI worker", 3)
+        server.read_until("WSGI app 0 .* ready", 3 if "--lazy-apps" in options else 1)
+        with ThreadPoolExecutor(8) as pool:
+            bodies = [json.dumps({"to": f"user{n}."}) for n in range(20)]
+            added = list(pool.map(lambda body: ask(port, "POST", "/mail", body)["id"], bodies))
+        with QueueManager(program / "jobs.db", share="join") as manager:
+            assert [manager.get_job(one).data for one in added] == list(map(json.loads, bodies))
 
 
 @pytest.mark.slow

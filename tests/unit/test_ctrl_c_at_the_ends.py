@@ -58,7 +58,7 @@ PLACES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "in the recovery": (persist_module, "restore", breaks),
     "when the writer has begun": (Writer, "start", then_breaks(Writer.start)),
     "before the webhooks are there": (engine_module, "LocalWebhooks", breaks),
-    "at the very end": (engine_module, "_disown_after_fork", breaks),
+    "at the very end": (engine_module.forks, "on_fork", breaks),
 }
 
 

@@ -29,7 +29,9 @@ PACKAGE = "bunqueue_py"
 # bunqueue_py, with two exceptions: the foundation is several modules, and client is two rooms. Its
 # front (calls, engine, job, listeners, schedulers) is what managers are made of and runs the verbs;
 # the other modules use the engine only through that one.
-FOUNDATION = frozenset("errors types display durations serializers _json_tags clock sync".split())
+FOUNDATION = frozenset(
+    "errors types display durations serializers _json_tags clock forks sync".split()
+)
 # with the package's __init__, which runs before either of the two rooms
 CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "part_calls", "schedulers"})
 NOUNS = frozenset({"shard", "stores", "storage"})  # do not know each other

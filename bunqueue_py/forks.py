@@ -1,0 +1,96 @@
+"""Notices that this process was forked, and has every part of the library renew itself there.
+
+`os.fork` announces a fork by a hook. A server that forks in C, such as uWSGI, does not. So code
+that is about to use a file, socket or connection calls `notice`, which compares the process id.
+"""
+
+from __future__ import annotations
+
+import logging  # before the hook is registered, so that its locks are renewed first
+import os
+import threading
+from collections.abc import Callable
+from itertools import count
+from os import getpid
+from types import MethodType
+from weakref import WeakMethod
+
+_log = logging.getLogger("bunqueue_py.manager")
+
+generation = 0
+"""The number of noticed forks between the first process and this one. Much faster to read than the
+process id."""
+
+missed_hooks = False
+"""Whether a fork has bypassed Python's hooks, so that other packages do not know of it."""
+
+barrier = threading.RLock()
+"""`os.fork` waits while another thread holds this. Use it as `forks.barrier`: it is replaced in a
+child."""
+
+_pid = getpid()
+_renewing_pid = 0
+#: by process, since a fork may happen while another thread holds the lock
+_locks: dict[int, threading.RLock] = {}
+_callbacks: dict[int, Callable[[], Callable[[], object] | None]] = {}
+_numbers = count()
+
+
+def on_fork(callback: Callable[[], object]) -> None:
+    """Has `callback` called once in each forked child, in the order of registration. It must take
+    no lock that existed before the fork. A bound method does not keep its object alive."""
+    notice()  # an earlier fork is not one that this callback is for
+    number, forget = next(_numbers), _callbacks.pop
+    if isinstance(callback, MethodType):
+        _callbacks[number] = WeakMethod(callback, lambda _: forget(number, None))
+    else:
+        _callbacks[number] = lambda: callback
+
+
+def notice() -> None:
+    """Calls the callbacks if this process was forked without Python's hooks. Costs a system call,
+    so adding, pulling and acknowledging in memory do without it."""
+    if getpid() != _pid:
+        _renew(hooked=False)
+
+
+def _renew(*, hooked: bool) -> None:
+    global _pid, _renewing_pid, barrier, generation, missed_hooks
+    pid = getpid()
+    # other threads of the child wait here until everything is renewed
+    with _locks.setdefault(pid, threading.RLock()):
+        if pid in (_pid, _renewing_pid):
+            return
+        _renewing_pid = pid
+        generation += 1
+        missed_hooks = missed_hooks or not hooked
+        barrier = threading.RLock()
+        try:
+            for reference in _callbacks.copy().values():
+                try:
+                    if (callback := reference()) is not None:
+                        callback()
+                except Exception:  # any kind: the other managers must still be renewed
+                    _log.exception("a manager could not be renewed after a fork")
+        finally:
+            _pid, _renewing_pid = pid, 0
+            _locks.clear()
+
+
+def _before_fork() -> None:
+    notice()
+    barrier.acquire()
+
+
+def _after_fork() -> None:
+    global _pid
+    _pid = 0  # in a new PID namespace, a child can have the id of its parent
+    _renew(hooked=True)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_before_fork,
+        after_in_parent=lambda: barrier.release(),
+        after_in_child=_after_fork,
+    )
