@@ -290,9 +290,7 @@ class LocalEngine(EngineBase):
         forks.notice()
         self.check_open()
         behind = self.loop.behind_ms(self.clock.timeline_ms()) if self.runs_threads else 0
-        report = health_report(
-            self.state, behind, [*self.checks.problems(), *self.relay.problems()]
-        )
+        report = health_report(self.state, behind, self.checks.problems())
         return replace(report, owner=os.getpid(), joined=self.joined())
 
     def backup(self, path: PathInput) -> None:

@@ -822,6 +822,7 @@ _READS = frozenset(
         flows.ignored_failures,
         flows.unprocessed_children,
         outbox.id_in_queue,
+        outbox.leave_deletion_to_adds,
         outbox.register_outbox,
         outbox.watch_outbox,
         query.counts,

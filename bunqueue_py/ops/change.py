@@ -31,6 +31,7 @@ from .sections import (
     changing,
     check_open,
     commit_to_await,
+    look_up,
     ttl_due,
     wait_for_writer,
 )
@@ -179,7 +180,7 @@ def _do_with_record(
     `JobNotFoundError`."""
     check_open(state)
     while True:
-        record = state.index.get(job_id)
+        record = look_up(state, job_id)
         if record is not None:
             if queue_name is not None and record.queue.name != queue_name:
                 raise not_found_error(job_id)
@@ -200,7 +201,7 @@ def find_record(state: State, job_id: str, queue_name: str | None) -> tuple[JobR
     """The record with that id, and its queue. Raises `JobNotFoundError`, also if it is not in the
     given queue."""
     check_open(state)
-    record = state.index.get(job_id)
+    record = look_up(state, job_id)
     if record is None:
         raise archive.missing_job_error(state, job_id, queue_name)
     if queue_name is not None and record.queue.name != queue_name:

@@ -54,6 +54,7 @@ from .sections import (
     after_lock,
     changing,
     check_gate,
+    look_up,
     refuse_push,
     wait_for_commit,
     wait_for_writer,
@@ -194,7 +195,7 @@ def add_flows(
     durable = any(records[i].options.durable for i in flow.special)
     if storage is not None and (durable or storage.troubled):
         refuse_push(state, durable=durable)
-    parent_record = None if parent is None else state.index.get(parent.job_id)
+    parent_record = None if parent is None else look_up(state, parent.job_id)
     if parent is not None and parent_record is None:
         raise missing_job_error(state, parent.job_id, None)
     queues: dict[str, QueueState] = {}

@@ -7,11 +7,12 @@ and the receipt last. So a row without a receipt was never taken, whenever a pro
 from __future__ import annotations
 
 import json
+import os
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from ..errors import SerializationError, ValidationError
+from ..errors import SerializationError, StorageError, ValidationError
 from ..model.codec import row_from_parts, row_parts
 from ..model.flow_node import FlowPlan
 from ..model.job import JobRecord
@@ -20,7 +21,7 @@ from ..model.rows import DATA, QUEUE, JobRow, record_from
 from ..shard.shard import Shard
 from ..state import State
 from ..stores.dependencies import GONE
-from ..stores.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
+from ..stores.outboxes import ALIAS_KIND, DELETED_BY_ADDS, OUTBOX_KIND, RECEIPT_KIND
 from .admit import admission_error, admit
 from .dependencies import dependency_status
 from .flows import FlowDraft, add_drafts
@@ -74,6 +75,11 @@ def register_outbox(state: State, database: str) -> str:
         raise ValidationError(
             "this connection is to the queue's own file: keep the application's tables in another"
         )
+    if not os.path.exists(database):
+        raise StorageError(
+            f"the process that owns the queue cannot find the database {database!r}, so it could "
+            "not take jobs from it: give all processes access to that file under the same path"
+        )
     if database not in outboxes.databases:
         _store(state, OUTBOX_KIND, [database], True)
         if state.storage is not None:
@@ -82,9 +88,22 @@ def register_outbox(state: State, database: str) -> str:
     return outboxes.name
 
 
-def watch_outbox(state: State, database: str, row_id: str) -> None:
-    """A transaction that is still open has written that row."""
+def leave_deletion_to_adds(state: State, database: str) -> None:
+    """Stores that the relay must not write to the database. From now on the application's own
+    connections delete the rows that were taken, when they add jobs."""
+    if database not in state.outboxes.deleted_by_adds:
+        _store(state, OUTBOX_KIND, [database], DELETED_BY_ADDS)
+        state.outboxes.deleted_by_adds[database] = []
+
+
+def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
+    """A transaction that is still open has written that row. Returns the rows that it is to delete;
+    if it does not, a later one gets them."""
     state.outboxes.watch(database, row_id)
+    taken = state.outboxes.deleted_by_adds.get(database, [])
+    if taken:
+        state.outboxes.deleted_by_adds[database] = []
+    return taken
 
 
 def id_in_queue(state: State, job_id: str) -> str | None:
@@ -144,7 +163,7 @@ def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
 
 
 def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
-    """Those rows are deleted for good."""
+    """Those rows are deleted permanently."""
     outboxes = state.outboxes
     # the application may still know a duplicate only by the id in its row
     for row_id in row_ids:

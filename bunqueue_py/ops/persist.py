@@ -35,7 +35,7 @@ from ..shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
 from ..shard.unique_keys import terms_apply
 from ..state import State
 from ..storage.base import BeginCommit, Recovered
-from ..stores.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
+from ..stores.outboxes import ALIAS_KIND, DELETED_BY_ADDS, OUTBOX_KIND, RECEIPT_KIND
 from ..stores.results import LogLine, Proof
 from ..stores.subscriptions import WEBHOOK_KIND
 from ..sync import SHARD, age_objects, collector_paused, make_lock
@@ -218,6 +218,8 @@ def restore(
                 restore_minutes(state, _queue_of(state, queue_name), hour, body)
         elif kind == OUTBOX_KIND:
             state.outboxes.databases.add(key)
+            if body == DELETED_BY_ADDS:
+                state.outboxes.deleted_by_adds[key] = []
         elif kind == ALIAS_KIND:
             state.outboxes.ids[key] = str(body)
             state.outboxes.stored_aliases.add(key)

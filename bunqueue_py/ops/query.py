@@ -32,7 +32,7 @@ from ..state import State
 from ..types import JobCounts, JobState
 from . import archive
 from .push import ensure_queue
-from .sections import changing, check_gate, check_open
+from .sections import changing, check_gate, check_open, look_up
 
 ALL_STATES = (
     JobState.WAITING,
@@ -49,7 +49,7 @@ def get_job(state: State, job_id: str) -> JobSnapshot | None:
     """A snapshot of the job; `None` if there is none. Reads the disk if only the file has the
     job."""
     while True:
-        record = state.index.get(job_id)
+        record = look_up(state, job_id)
         if record is None:
             row = archive.read_archived_job(state, job_id)
             if row is not None:
@@ -68,6 +68,9 @@ def get_job(state: State, job_id: str) -> JobSnapshot | None:
 
 def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> JobSnapshot | None:
     """A snapshot of the queue's newest job with that custom id; `None` if there is none."""
+    if state.outboxes.databases:
+        check_open(state)
+        state.outboxes.catch_up()
     queue = state.queues.get(queue_name)
     if queue is None:
         return None
@@ -96,7 +99,7 @@ def get_result(state: State, job_id: str) -> Any:
 
     Raises `ResultExpiredError` if the result was deleted to make room for newer ones.
     """
-    record = state.index.get(job_id)
+    record = look_up(state, job_id)
     if record is not None:
         has_result = record.state == COMPLETED and record.result_size >= 0
     else:

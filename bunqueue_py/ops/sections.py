@@ -455,6 +455,17 @@ def after_change(state: State, shard: Shard, commit: int = 0, job_id: str | None
         state.storage.wait_for_writer()
 
 
+def look_up(state: State, job_id: str) -> JobRecord | None:
+    """The record with an id that a caller has given. Its job may have been committed just now, and
+    still be in an outbox. Called without a lock."""
+    record = state.index.get(job_id)
+    if record is None and state.outboxes.databases and state.proofs.get(job_id) is None:
+        check_open(state)
+        state.outboxes.catch_up()
+        return state.index.get(job_id)
+    return record
+
+
 def flush(state: State, timeout_ms: int | None) -> None:
     """Returns once everything that was accepted so far is on disk."""
     state.outboxes.take_committed()

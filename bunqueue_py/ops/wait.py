@@ -23,7 +23,7 @@ from ..types import JobState
 from . import archive, explain
 from .push import ensure_queue
 from .query import decode, decode_result
-from .sections import check_gate
+from .sections import check_gate, look_up
 
 if TYPE_CHECKING:
     import asyncio
@@ -240,7 +240,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
 def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
     """Registers the watcher, or gives it the outcome at once if the job has ended. Returns `None`
     if there is no such job."""
-    record = state.index.get(job_id)
+    record = look_up(state, job_id)
     if record is None:
         return None
     queue: QueueState = record.queue

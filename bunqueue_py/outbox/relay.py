@@ -2,12 +2,13 @@
 
 SQLite does not tell of commits. So each write to an outbox is announced, and the relay reads the
 table until it sees that row. It deletes rows only when the writes have paused, since a second
-writer can make transactions of the application fail. With nothing left to do, it has no thread.
+writer can make transactions of the application fail. Where even that would make them fail,
+it leaves the rows for the application's next add to delete. With nothing left to do, it has no
+thread.
 """
 
 from __future__ import annotations
 
-import logging
 import os
 import threading
 from contextlib import suppress
@@ -15,14 +16,11 @@ from dataclasses import dataclass, field
 
 from ..clock import SystemIds
 from ..errors import BunqueueError, ManagerClosedError, StorageError
-from ..model.events import log
 from ..ops.outbox import drop_receipts, take_row
 from ..state import State
 from ..storage.sqlite.storage import SqliteStorage
 from ..sync import LEAF, make_lock, spawn
-from .table import DatabaseLocked, Row, lock_and_delete, read_rows
-
-_log = logging.getLogger("bunqueue_py.storage")
+from .table import DatabaseLocked, Row, deleted_rows, lock_and_delete, read_rows
 
 POLL_MS = 10
 PAUSE_MS = 1_000
@@ -46,6 +44,7 @@ class _Watch:
     ended: str | None = None
     #: rows up to this number have been read
     last_number: int = 0
+    written_ms: int = 0
     delete_ms: int = 0
     retry_ms: int = 0
     #: since when a read is due, and has not succeeded
@@ -53,23 +52,27 @@ class _Watch:
     #: why rows were refused, by their id
     refused: dict[str, str] = field(default_factory=dict)
     error: str | None = None
+    #: an error has kept a row that was announced from being read
+    missed_row: bool = False
+    #: a caller has waited for its lock in vain, and no read has succeeded since
+    stays_locked: bool = False
 
     @property
     def awaits_commit(self) -> bool:
         """Whether new rows may appear at any moment."""
         return self.ended != self.written
 
-    def problem(self) -> str | None:
-        """What keeps its jobs from the queue."""
-        refused = list(self.refused.items())
+    def problems(self) -> dict[str, str | None]:
+        """What keeps its jobs from the queue, by the key of the fault."""
+        name, error, rows = f"the outbox in {self.database!r}", None, None
         if self.error is not None:
-            return f"the outbox in {self.database!r} cannot be emptied: {self.error}"
-        if refused:
-            return (
-                f"the outbox in {self.database!r} has rows that cannot be taken over "
+            error = f"{name} cannot be emptied: {self.error}"
+        if refused := list(self.refused.items()):
+            rows = (
+                f"{name} has rows that cannot be taken over "
                 f"({len(refused):,}), such as {refused[0][0]}: {refused[0][1]}"
             )
-        return None
+        return {name: error, f"rows of {name}": rows}
 
 
 class Relay:
@@ -87,6 +90,7 @@ class Relay:
         self._wake = threading.Event()
         outboxes, storage = state.outboxes, state.storage
         outboxes.watch, outboxes.take_committed = self.watch, self.take_committed
+        outboxes.catch_up = self.catch_up
         if isinstance(storage, SqliteStorage):
             outboxes.name = storage.real_path
         else:
@@ -106,7 +110,7 @@ class Relay:
 
     def watch(self, database: str, row_id: str) -> None:
         """A transaction that is still open has written that row."""
-        now = self._state.now()
+        now, no_thread = self._state.now(), None
         with self._lock:
             if database not in self._watches:
                 self._watches[database] = _Watch(database, ended=_UNKNOWN, retry_ms=now + RETRY_MS)
@@ -114,31 +118,55 @@ class Relay:
             if not watch.awaits_commit:
                 watch.unread_ms = now
                 self._wake.set()
-            watch.written, watch.ended = row_id, None
-            if len(self._receipts(watch)) < MAX_RECEIPTS:
+            watch.written, watch.written_ms, watch.ended = row_id, now, None
+            if len(self._receipts(database)) < MAX_RECEIPTS:
                 watch.delete_ms = now + PAUSE_MS
             if self._threaded and not self._runs:
-                with suppress(RuntimeError):  # Python is ending: `close` takes the rows
+                try:
                     self._thread = spawn("outbox", self._run)
                     self._runs = True
+                except RuntimeError as error:
+                    no_thread = f"jobs wait in outboxes until a later add starts a thread: {error}"
+        # if Python is ending, `close` takes the rows
+        if no_thread and threading.main_thread().is_alive():
+            self._state.faults.begin("outbox thread", no_thread)
+        else:
+            self._state.faults.end("outbox thread")
 
     def take_committed(self) -> None:
         """Takes the rows that are committed now. Raises `StorageError` for a database that stays
-        locked; of other errors `problems` will tell."""
+        locked; `health()` tells of other errors."""
         for watch in list(self._watches.values()):
             try:
-                if watch.awaits_commit:
-                    with suppress(StorageError):
-                        self._take(watch, _PATIENCE_S)
+                self._take_now(watch, _PATIENCE_S)
             except DatabaseLocked as error:
                 raise StorageError(
                     f"jobs may wait in the outbox in {watch.database!r}, which is locked: this has "
                     "to wait for the commit of the transaction that holds the lock"
                 ) from error
 
-    def problems(self) -> list[str]:
-        """Sentences for `health()`."""
-        return [text for watch in list(self._watches.values()) if (text := watch.problem())]
+    def catch_up(self) -> None:
+        """Takes the rows that are committed now, from the databases that can be read."""
+        for watch in list(self._watches.values()):
+            try:
+                # the caller's own transaction may hold the lock, and make many more lookups
+                self._take_now(watch, 0 if watch.stays_locked else _PATIENCE_S)
+            except DatabaseLocked:
+                watch.stays_locked = True
+
+    def _take_now(self, watch: _Watch, patience_s: float) -> None:
+        if watch.awaits_commit:
+            with suppress(StorageError):  # the next step meets it too, and reports it
+                self._take(watch, patience_s)
+            self._report(watch)
+
+    def _report(self, watch: _Watch) -> None:
+        with self._taking:  # or an older report could replace a newer one
+            for key, text in watch.problems().items():
+                if text is None:
+                    self._state.faults.end(key)
+                else:
+                    self._state.faults.begin(key, text)
 
     def close(self, timeout: float | None) -> bool:
         """Ends the thread, and takes the last rows. Returns whether the thread ended in time."""
@@ -149,9 +177,14 @@ class Relay:
             self._thread.join(timeout)
             if self._thread.is_alive():
                 return False
-        for watch in list(self._watches.values()) if timeout != 0 else ():
+        if timeout == 0:
+            return True
+        for watch in list(self._watches.values()):
             watch.delete_ms = 0
             self._look_at(watch)
+        for database in list(self._state.outboxes.deleted_by_adds):
+            with suppress(DatabaseLocked, StorageError):  # the rows keep their receipts
+                self._delete_taken(database, alone=True)
         return True
 
     def _run(self) -> None:
@@ -176,7 +209,7 @@ class Relay:
         return sum(self._look_at(watch) for watch in list(self._watches.values()))
 
     def _look_at(self, watch: _Watch) -> int:
-        now, written, had_problem = self._state.now(), watch.written, watch.problem()
+        now, written = self._state.now(), watch.written
         if not watch.awaits_commit and now < watch.delete_ms:
             return 0
         taken, is_empty = 0, False
@@ -185,20 +218,26 @@ class Relay:
             watch.unread_ms = now
             if now >= watch.delete_ms:
                 watch.delete_ms = now + (RETRY_MS if watch.refused else PAUSE_MS)
-                self._delete_taken(watch)
-                # we had the write lock, so a row that is not there now was rolled back
+                by_adds = watch.database in self._state.outboxes.deleted_by_adds
+                if by_adds:
+                    has_ended = self._offer_taken(watch, now)
+                else:
+                    self._delete_taken(watch.database)
+                    has_ended = True  # we had the write lock
                 taken += self._take(watch, 0, anew=True)
-                watch.ended, watch.error = written, None
-                is_empty = not (watch.refused or self._receipts(watch))
+                if has_ended:  # so a row that is not there now was rolled back
+                    watch.ended = written
+                watch.error, watch.missed_row = None, False
+                is_empty = not watch.refused and (by_adds or not self._receipts(watch.database))
         except DatabaseLocked as error:
             watch.error = str(error) if now - watch.unread_ms > RETRY_MS else None
         except Exception as error:
-            watch.ended, watch.delete_ms = written, now + RETRY_MS
+            watch.missed_row |= watch.ended != written and written != _UNKNOWN
+            watch.ended, watch.delete_ms, watch.error = written, now + RETRY_MS, str(error)
             # a deleted database has no jobs for us; each start looks whether it is back
-            is_empty = not os.path.exists(watch.database)
-            watch.error = None if is_empty else str(error)
-        if not had_problem and watch.problem():
-            log(_log, logging.WARNING, "%s", watch.problem())
+            if not watch.missed_row and not os.path.exists(watch.database):
+                is_empty, watch.error, watch.refused = True, None, {}
+        self._report(watch)
         with self._lock:
             if is_empty and not watch.awaits_commit and self._watches.get(watch.database) is watch:
                 del self._watches[watch.database]
@@ -222,7 +261,7 @@ class Relay:
                     watch.last_number = row.number
                     if row.id == watch.written:
                         watch.ended = row.id
-            watch.refused = refused
+            watch.refused, watch.stays_locked = refused, False
         return taken
 
     def _take_row(self, database: str, row: Row) -> int:
@@ -232,15 +271,35 @@ class Relay:
             raise BunqueueError(f"it is for the queue in {row.target!r}, and there is no such file")
         return 0
 
-    def _receipts(self, watch: _Watch) -> set[str]:
-        return self._state.outboxes.receipts.get(watch.database, set())
+    def _receipts(self, database: str) -> set[str]:
+        return self._state.outboxes.receipts.get(database, set())
 
-    def _delete_taken(self, watch: _Watch) -> None:
-        state = self._state
+    def _stored_receipts(self, database: str) -> set[str]:
+        """The rows that may be deleted, because their jobs are on disk."""
         with self._taking:
-            row_ids = set(self._receipts(watch))
-        if row_ids and state.storage is not None:
-            state.storage.flush(RETRY_MS)
-        lock_and_delete(watch.database, row_ids)
+            row_ids = set(self._receipts(database))
+        if row_ids and self._state.storage is not None:
+            self._state.storage.flush(RETRY_MS)
+        return row_ids
+
+    def _delete_taken(self, database: str, *, alone: bool = False) -> None:
+        row_ids = self._stored_receipts(database)
+        lock_and_delete(database, row_ids, alone=alone)
         with self._taking:
-            drop_receipts(state, watch.database, row_ids)
+            drop_receipts(self._state, database, row_ids)
+
+    def _offer_taken(self, watch: _Watch, now: int) -> bool:
+        """Leaves the taken rows for the next add to delete. Returns whether the transactions that
+        have written so far are known to have ended."""
+        row_ids = self._stored_receipts(watch.database)
+        deleted = deleted_rows(watch.database, row_ids)
+        with self._taking:
+            drop_receipts(self._state, watch.database, deleted)
+        self._state.outboxes.deleted_by_adds[watch.database] = list(row_ids - deleted)
+        if not watch.awaits_commit:
+            return True
+        if now < watch.written_ms + PAUSE_MS:
+            return False
+        # only the lock can tell of a rollback; it is released without a commit
+        lock_and_delete(watch.database, ())
+        return True

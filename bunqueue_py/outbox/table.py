@@ -12,21 +12,24 @@ from typing import Any, NamedTuple
 from .. import forks
 from ..errors import StorageError, ValidationError
 from ..storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
+from ..storage.sqlite.paths import sync_file, sync_folder
 
+# Without "main.", SQLite would also look for the table in attached and temporary databases.
 # Without a rowid, an add leaves the application's last_insert_rowid() as it is.
-_CREATE = """CREATE TABLE IF NOT EXISTS bunqueue_outbox (
+_CREATE = """CREATE TABLE IF NOT EXISTS main.bunqueue_outbox (
     number INTEGER PRIMARY KEY,
     id TEXT NOT NULL UNIQUE,
     target TEXT NOT NULL,
     body TEXT NOT NULL
 ) WITHOUT ROWID"""
 # The time in microseconds keeps the numbers rising after the table was emptied.
-_INSERT = """INSERT INTO bunqueue_outbox (number, id, target, body) VALUES (
+_INSERT = """INSERT INTO main.bunqueue_outbox (number, id, target, body) VALUES (
     max(
-        coalesce((SELECT max(number) FROM bunqueue_outbox), 0) + 1,
+        coalesce((SELECT max(number) FROM main.bunqueue_outbox), 0) + 1,
         CAST(julianday('now') * 86400e6 AS INTEGER)
     ), ?, ?, ?
 )"""
+_DELETE = "DELETE FROM main.bunqueue_outbox WHERE id = ?"
 _PAGE_BYTES = 2**20
 
 
@@ -49,7 +52,7 @@ class DatabaseLocked(Exception):
 def database_of(given: Any) -> str:
     """The path of the connection's database. Raises `ValidationError` unless jobs can be written
     in a transaction of it."""
-    with _cursor_of(given) as cursor:
+    with _cursor_of(_outside_savepoints(given)) as cursor:
         path = cursor.execute("PRAGMA database_list").fetchall()[0][2]
     if not path:
         raise ValidationError(
@@ -59,12 +62,28 @@ def database_of(given: Any) -> str:
     return os.path.realpath(os.fsdecode(path))
 
 
+def keeps_snapshots(given: Any) -> bool:
+    """Whether the connection has sqlite3's `autocommit=False`. It is then always in a deferred
+    transaction, and after a read it cannot write if another connection has committed since."""
+    return getattr(_sqlite_connection(_outside_savepoints(given)), "autocommit", None) is False
+
+
 def begin_for_sqlalchemy(given: Any) -> None:
     """SQLAlchemy leaves BEGIN to the driver, which sends none before a SAVEPOINT. The end of a
     `begin_nested()` would then commit its jobs, whatever becomes of the outer transaction."""
     if hasattr(given, "begin_nested"):
-        with _cursor_of(given) as cursor:
+        with _cursor_of(_outside_savepoints(given)) as cursor:
             _begin(cursor)
+
+
+def _outside_savepoints(given: Any) -> Any:
+    """A session sends its SAVEPOINT when it is first asked for its connection. Its outermost
+    transaction has the same connection, and sends none."""
+    with _refusing_errors():
+        session = given() if _is_instance(given, "sqlalchemy.orm", "scoped_session") else given
+        if _is_instance(session, "sqlalchemy.orm", "Session") and session.in_nested_transaction():
+            return session.get_transaction().connection(None)
+    return given
 
 
 def _begin(cursor: sqlite3.Cursor) -> None:
@@ -74,6 +93,7 @@ def _begin(cursor: sqlite3.Cursor) -> None:
 
 def insert_rows(given: Any, rows: Sequence[tuple[str, str, str]]) -> None:
     """Writes all rows of (id, target, body) or none, in the connection's transaction."""
+    begin_for_sqlalchemy(given)
     with _cursor_of(given) as cursor:
         _begin(cursor)
         # no savepoint can begin while the application reads from an UPDATE ... RETURNING
@@ -86,6 +106,17 @@ def insert_rows(given: Any, rows: Sequence[tuple[str, str, str]]) -> None:
                     raise
                 cursor.execute(_CREATE)
                 cursor.executemany(_INSERT, rows)
+
+
+def delete_rows(given: Any, row_ids: Collection[str]) -> None:
+    """Deletes rows that were taken, in the connection's transaction. An error is only raised if it
+    has ended the transaction; otherwise the rows are left for a later add."""
+    with _cursor_of(given) as cursor:
+        try:
+            cursor.executemany(_DELETE, zip(row_ids))
+        except sqlite3.Error:
+            if not cursor.connection.in_transaction:
+                raise
 
 
 @contextmanager
@@ -124,7 +155,7 @@ def driver_connection(given: Any) -> Any:
     """The connection behind that of SQLAlchemy or Django. Asked anew for each write, since a
     session takes another one after a commit."""
     found = given
-    try:
+    with _refusing_errors():
         if _is_instance(found, "sqlalchemy.orm", "Session", "scoped_session"):
             found = found.connection()
         if _is_instance(found, "sqlalchemy.engine", "Connection"):
@@ -135,9 +166,15 @@ def driver_connection(given: Any) -> Any:
             found.validate_thread_sharing()
             found.ensure_connection()
             found = found.connection
-    except Exception as error:
-        raise ValidationError(f"the connection cannot be used: {error}") from error
     return found
+
+
+@contextmanager
+def _refusing_errors() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # each library has error classes of its own
+        raise ValidationError(f"the connection cannot be used: {error}") from error
 
 
 def _sqlite_connection(given: Any) -> sqlite3.Connection:
@@ -190,14 +227,32 @@ def read_rows(database: str, after: int, patience_s: float) -> list[Row]:
     return rows
 
 
-def lock_and_delete(database: str, row_ids: Collection[str]) -> None:
-    """Deletes those rows. Takes the write lock even for none: getting it shows that every
-    transaction that had written before has ended."""
+def deleted_rows(database: str, row_ids: set[str]) -> set[str]:
+    """Those of the rows that the application has deleted, and that no power cut can bring back."""
     with _connect(database, 0) as connection:
+        rows = (
+            connection.execute("SELECT id FROM bunqueue_outbox") if _has_table(connection) else ()
+        )
+        deleted = row_ids.difference(row_id for (row_id,) in rows)
+    if deleted:  # the application may not sync its commits
+        try:
+            sync_file(f"{database}-wal")
+        except FileNotFoundError:
+            sync_folder(os.path.dirname(database))  # the commit was the removal of a journal
+    return deleted
+
+
+def lock_and_delete(database: str, row_ids: Collection[str], *, alone: bool = False) -> None:
+    """Deletes those rows. Takes the write lock even for none: getting it shows that every
+    transaction that had written before has ended. `alone`: raises `DatabaseLocked` if another
+    connection may be reading."""
+    with _connect(database, 0) as connection:
+        if alone:
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")
         # a row that came back after a power cut would have no receipt any more
         connection.execute("PRAGMA synchronous = EXTRA")
         connection.execute("PRAGMA fullfsync = ON")
-        connection.execute("BEGIN IMMEDIATE")
+        connection.execute("BEGIN EXCLUSIVE" if alone else "BEGIN IMMEDIATE")
         if row_ids and _has_table(connection):
-            connection.executemany("DELETE FROM bunqueue_outbox WHERE id = ?", zip(row_ids))
+            connection.executemany(_DELETE, zip(row_ids))
             connection.execute("COMMIT")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -14,17 +14,20 @@ from ..clock import Clock, Ids
 from ..config import ManagerConfig
 from ..errors import ManagerClosedError, StorageError
 from ..model.checks import checked_queue_name
+from ..model.events import log
 from ..model.flow_node import FlowPlan
 from ..model.job import JobRecord
 from ..model.options import ONLY_NAMES, JobSpec, OptionsCache, PerJobOptions
 from ..model.rows import ID, JobRow, row_of
 from ..ops.dependents import links_of
 from ..ops.flows import draft_flow, link_flow
-from ..ops.outbox import describe_jobs, register_outbox, watch_outbox
+from ..ops.outbox import describe_jobs, leave_deletion_to_adds, register_outbox, watch_outbox
 from ..ops.push import draft, draft_batch, link_dependencies
 from ..state import State, build_state
 from ..types import JobState
-from .table import begin_for_sqlalchemy, database_of, insert_rows
+from .table import begin_for_sqlalchemy, database_of, delete_rows, insert_rows, keeps_snapshots
+
+_log = logging.getLogger("bunqueue_py.storage")
 
 _Drafted = tuple[JobRow, PerJobOptions]
 
@@ -48,6 +51,8 @@ class OutboxTransaction:
         self._state = drafting
         self._database = database_of(connection)
         self._target = manager._do(register_outbox, self._database)
+        if keeps_snapshots(connection):
+            manager._do(leave_deletion_to_adds, self._database)
         begin_for_sqlalchemy(connection)
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
@@ -96,9 +101,20 @@ class OutboxTransaction:
             return
         rows = [(jobs[-1][0][ID], self._target, describe_jobs(jobs, flow=flow)) for jobs in units]
         insert_rows(self._connection, rows)
-        # the rows are written: if nobody hears of them now, the next owner finds them
-        with suppress(StorageError, ManagerClosedError):
-            self._manager._do(watch_outbox, self._database, rows[-1][0])
+        try:
+            taken = self._manager._do(watch_outbox, self._database, rows[-1][0])
+        except (StorageError, ManagerClosedError) as error:
+            # not raised, because the rows are written
+            log(
+                _log,
+                logging.WARNING,
+                "the queue could not be told of jobs in the outbox in %r, and takes them after the "
+                "next add to that outbox or at its next start: %s",
+                *(self._database, error),
+            )
+        else:
+            if taken:
+                delete_rows(self._connection, taken)
 
     def _job_of(self, row: JobRow, *, flow: bool = False) -> Job:
         job = UncommittedJob.written(self._manager, row, in_flow=flow)

@@ -10,12 +10,14 @@ from sortedcontainers import SortedSet
 ALIAS_KIND = "alias"
 OUTBOX_KIND = "outbox"
 RECEIPT_KIND = "receipt"
+DELETED_BY_ADDS = "deleted by adds"
+"""Stored for a database of `Outboxes.deleted_by_adds`; for any other, `True`."""
 _REMEMBERED = 100_000
 
 
 class Outboxes:
     """The databases with an outbox, and the rows that were taken from them. The relay sets the
-    name and the two functions, and its lock guards the receipts."""
+    name and the functions, and its lock guards the receipts."""
 
     def __init__(self) -> None:
         #: what rows for this engine have in the column `target`
@@ -24,7 +26,12 @@ class Outboxes:
         self.watch: Callable[[str, str], None] = lambda database, row_id: None
         #: has the relay take the committed rows now, on the caller's thread
         self.take_committed: Callable[[], object] = lambda: None
+        #: the same for a lookup, which does not fail if a database is locked
+        self.catch_up: Callable[[], object] = lambda: None
         self.databases: set[str] = set()
+        #: the databases that the relay must not write to, each with the rows for its next add to
+        #: delete
+        self.deleted_by_adds: dict[str, list[str]] = {}
         #: by database, the ids of rows whose jobs are in the queue, and that may not be deleted yet
         self.receipts: dict[str, set[str]] = {}
         #: row id -> job id, for the latest rows. The two differ only for a duplicate

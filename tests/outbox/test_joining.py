@@ -1,9 +1,11 @@
 """Jobs that are added inside a transaction of the application."""
 
 import asyncio
+import logging
 import os
 import re
 import sqlite3
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -103,6 +105,70 @@ def test_a_rollback_takes_jobs_back_also_to_a_savepoint(manager, shop):
     assert arrived(manager) == [2, 4]
     with pytest.raises(JobStateError, match="rolled back"):
         lost.refresh()
+
+
+@pytest.mark.parametrize("other", ["users", "temp"])
+def test_the_row_goes_into_the_main_database(manager, shop, tmp_path, other):
+    shop.execute("ATTACH ? AS users", [str(tmp_path / "users.db")])
+    shop.execute(f"CREATE TABLE {other}.bunqueue_outbox (number, id, target, body)")
+    with shop, manager.joining(shop):
+        manager.push("q", 1)
+    assert arrived(manager) == [1]
+    assert shop.execute(f"SELECT * FROM {other}.bunqueue_outbox").fetchall() == []
+
+
+def wait_briefly(manager, job_id):
+    with pytest.raises(WaitTimeoutError):
+        manager.wait_for(job_id, timeout=0)
+    return True
+
+
+LOOKUPS = {
+    "get_job": lambda manager, job_id: manager.get_job(job_id).data == 1,
+    "get_state": lambda manager, job_id: manager.get_state(job_id) == "delayed",
+    "wait_for": wait_briefly,
+    "change_delay": lambda manager, job_id: manager.change_delay(job_id, 5),
+    "remove": lambda manager, job_id: manager.remove(job_id) or not arrived(manager),
+    "get_flow": lambda manager, job_id: FlowProducer(manager).get(job_id).job.id == job_id,
+    "custom_id": lambda manager, _: manager.get_job(queue="q", custom_id="c").data == 2,
+    "depends_on": lambda manager, job_id: manager.push_batch(
+        "q", [JobSpec("later", depends_on=[job_id])]
+    ),
+}
+
+
+@pytest.mark.parametrize("lookup", LOOKUPS)
+def test_an_id_is_known_right_after_the_commit(manager, shop, lookup):
+    with shop, manager.joining(shop):
+        job_id = manager.push("q", 1, delay=60).id
+        manager.push("q", 2, delay=60, custom_id="c")
+        assert manager.get_job(job_id) is None
+    assert LOOKUPS[lookup](manager, job_id)
+
+
+def test_an_id_is_known_right_after_the_commit_in_a_shared_file(shop, tmp_path):
+    async def wait(job_id):
+        with pytest.raises(WaitTimeoutError):
+            await joined.aio.wait_for(job_id, timeout=0.001)
+        return True
+
+    with (
+        QueueManager(tmp_path / "jobs.db", share=True),
+        QueueManager(tmp_path / "jobs.db", share="join") as joined,
+    ):
+        for lookup in (LOOKUPS["get_job"], wait_briefly, lambda _, i: asyncio.run(wait(i))):
+            with shop, joined.joining(shop):
+                job_id = joined.push("q", 1, delay=60).id
+            assert lookup(joined, job_id)
+
+
+def test_a_lookup_does_not_fail_under_the_lock_of_its_own_transaction(manager, shop, monkeypatch):
+    monkeypatch.setattr("bunqueue_py.outbox.relay._PATIENCE_S", 0)
+    shop.execute("BEGIN EXCLUSIVE")
+    with shop, manager.joining(shop):
+        job_id = manager.push("q").id
+        assert manager.get_job(job_id) is None
+    assert manager.get_state(job_id) == "waiting"
 
 
 def test_options_mean_what_they_mean_outside(manager, shop):
@@ -288,6 +354,107 @@ def test_health_tells_of_a_database_that_stays_locked(manager, shop, clock, monk
     assert manager.health().ok
 
 
+def errors(caplog):
+    return [record.getMessage() for record in caplog.records if record.levelno >= logging.ERROR]
+
+
+def test_a_refused_row_is_logged_once_whoever_meets_it_first(manager, shop, clock, caplog):
+    with shop, manager.joining(shop):
+        manager.push("q", depends_on=["unknown"])
+    manager.flush()
+    for _ in range(3):
+        assert not manager.health().ok
+        clock.advance(seconds=5)
+        manager.run_pending()
+    assert errors(caplog) == list(manager.health().problems)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="an open file cannot be renamed")
+def test_health_tells_of_a_database_that_is_gone_with_its_jobs(
+    manager, shop, tmp_path, clock, caplog
+):
+    with shop, manager.joining(shop):
+        manager.push("q", 1)
+    os.rename(tmp_path / "shop.db", tmp_path / "away.db")
+    for _ in range(3):
+        assert arrived(manager) == []
+        assert not manager.health().ok
+        clock.advance(seconds=5)
+    assert errors(caplog) == list(manager.health().problems)
+    with pytest.raises(StorageError, match="cannot find the database"), manager.joining(shop):
+        pass
+    os.rename(tmp_path / "away.db", tmp_path / "shop.db")
+    assert arrived(manager) == [1]
+    assert manager.health().ok
+
+
+def test_health_tells_that_no_thread_could_be_started(shop, monkeypatch):
+    def refuse(thread):
+        raise RuntimeError("can't start new thread")
+
+    with QueueManager() as manager:
+        with monkeypatch.context() as patch, shop, manager.joining(shop):
+            patch.setattr(threading.Thread, "start", refuse)
+            manager.push("q", 1)
+        assert "can't start new thread" in manager.health().problems[0]
+        with shop, manager.joining(shop):
+            manager.push("q", 2)
+        assert manager.pull("q", timeout=30).data == 1
+        assert manager.health().ok
+
+
+@pytest.fixture
+def strict(shop, tmp_path):
+    """A connection that is always in a transaction."""
+    if sys.version_info < (3, 12):
+        pytest.skip("needs sqlite3's autocommit")
+    shop.execute("PRAGMA journal_mode = wal").fetchall()
+    shop.close()
+    with closing(sqlite3.connect(tmp_path / "shop.db", autocommit=False)) as connection:
+        yield connection
+
+
+def pause_between_read_and_write(manager, connection, clock):
+    rows(connection)
+    done = arrived(manager)
+    clock.advance(seconds=1)
+    manager.run_pending()
+    with connection:
+        connection.execute("INSERT INTO orders VALUES (1)")
+    return done
+
+
+def test_without_autocommit_the_next_add_deletes_the_rows(manager, strict, clock):
+    for n, commits in enumerate([True, True, False, True]):
+        with manager.joining(strict):
+            manager.push("q", n)
+        strict.commit() if commits else strict.rollback()
+        assert pause_between_read_and_write(manager, strict, clock) == [n] * commits
+        assert rows(strict) == 1
+        assert manager.health().ok
+
+
+def test_without_autocommit_no_restart_writes_or_repeats_a_job(open_manager, strict, clock):
+    with open_manager() as manager:
+        with strict, manager.joining(strict):
+            manager.push("q", 1, remove_on_complete=True)
+        rows(strict)
+        manager.run_pending()
+        manager.ack(manager.pull("q"))
+    with open_manager() as manager:
+        assert pause_between_read_and_write(manager, strict, clock) == []
+        strict.close()
+
+
+def test_without_autocommit_rows_go_once_nobody_can_be_reading(open_manager, strict, tmp_path):
+    with open_manager() as manager:
+        with strict, manager.joining(strict):
+            manager.push("q", 1)
+        strict.close()
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as shop:
+        assert rows(shop) == 0
+
+
 def test_the_next_start_takes_new_rows_and_none_twice(open_manager, shop):
     with open_manager() as manager, manager.joining(shop):
         manager.push("q", 1, remove_on_complete=True)
@@ -446,3 +613,39 @@ def test_sqlalchemy(manager, shop, tmp_path, kind):
         manager.joining(given),
     ):
         pass
+
+
+@pytest.mark.parametrize("scoped", [False, True])
+def test_a_savepoint_of_a_session_does_not_commit_its_jobs(manager, shop, tmp_path, scoped):
+    sqlalchemy, orm = pytest.importorskip("sqlalchemy"), pytest.importorskip("sqlalchemy.orm")
+    url = f"sqlite:///{tmp_path}/shop.db"
+    make = orm.sessionmaker(sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool))
+    with closing(orm.scoped_session(make) if scoped else make()) as session:
+        with session.begin_nested(), manager.joining(session):
+            manager.push("q", "joined in the savepoint")
+        session.rollback()
+        with manager.joining(session):
+            manager.push("q", "committed")
+            session.commit()
+            with session.begin_nested():
+                manager.push("q", "in the second transaction of the block")
+            session.rollback()
+    assert arrived(manager) == ["committed"]
+
+
+@pytest.mark.slow
+def test_the_recipe_keeps_alembic_from_dropping_the_table(manager, shop, tmp_path):
+    sqlalchemy = pytest.importorskip("sqlalchemy")
+    autogenerate = pytest.importorskip("alembic.autogenerate")
+    migration = pytest.importorskip("alembic.migration")
+    with shop, manager.joining(shop):
+        manager.push("q")
+    page = (Path(__file__).parents[2] / "docs" / "transactions.md").read_text()
+    recipe = {}
+    exec(re.search(r"def include_name.*?\n\n", page, re.DOTALL)[0], recipe)
+    url = f"sqlite:///{tmp_path}/shop.db"
+    with sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool).connect() as connection:
+        options = {"include_name": recipe["include_name"]}
+        context = migration.MigrationContext.configure(connection, opts=options)
+        changes = autogenerate.compare_metadata(context, sqlalchemy.MetaData())
+    assert [(change, table.name) for change, table in changes] == [("remove_table", "orders")]
