@@ -123,7 +123,7 @@ def against_huey(settings: Settings) -> list[Row]:
         print("huey not installed: skipped")
         return []
     ours = settings.size(quick=10_000, full=20_000)
-    name = "SQLite, worker against huey"
+    name = "SQLite, batched against huey's commit per job"
     theirs = settings.size(quick=500, full=2_000)
     thing = Thing(name, partial(by_ours, ours), partial(by_huey, theirs))
     found: Samples = interleave([thing], settings, "SQLite against huey")[name]
