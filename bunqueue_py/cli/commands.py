@@ -320,6 +320,12 @@ def retry_jobs(given: Namespace) -> int:
         return NO
     with find_place(given).changing() as manager:
         done = manager.dlq_retry_all(given.all, spread=given.spread or 0, **filters)
+        left = manager.dlq_causes(given.all, **filters)
+    if left:
+        say(
+            f"{counted(sum(cause.count for cause in left), 'dead letter')} could not be retried; "
+            f"to see why: bunqueue-py retry {left[0].newest_id}"
+        )
     return _report(given, "retried", done)
 
 

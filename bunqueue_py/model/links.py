@@ -7,7 +7,7 @@ dependency. Guarded by the lock of the waiting job's shard.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -81,6 +81,33 @@ def policy_of(code: int) -> int:
 def is_child(code: int) -> bool:
     """Whether the other job is a child."""
     return code & _CHILD != 0
+
+
+def continues_parent(links: Links | LinksRow | None) -> bool:
+    """Whether the loss of this job lets its parent run at once. A call that deletes many jobs takes
+    these last, so that a parent which also loses a required job fails instead of running."""
+    return links is not None and links.on_failure == CONTINUE
+
+
+def dependencies_first(jobs: Mapping[str, Iterable[str]]) -> Iterator[str]:
+    """Yields the ids in their order, but holds each back until those of its dependencies that are
+    among them have been yielded. `jobs` has the dependencies of each id."""
+    missing: dict[str, int] = {}
+    dependents: dict[str, list[str]] = {}
+    done: set[str] = set()
+    for job_id, others in jobs.items():
+        for other in others:
+            if other in jobs and other not in done:
+                missing[job_id] = missing.get(job_id, 0) + 1
+                dependents.setdefault(other, []).append(job_id)
+        free = [] if job_id in missing else [job_id]
+        for each in free:  # grows in the loop
+            yield each
+            done.add(each)
+            for dependent in dependents.pop(each, ()):
+                missing[dependent] -= 1
+                if not missing[dependent]:
+                    free.append(dependent)
 
 
 class Links:

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import islice
 
 from ..errors import JobStateError, LockError
 from ..model.failure import Failure
 from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
 from ..shard.deadlines import TTL
-from ..shard.finished import Finished
 from ..shard.queue_state import QueueState
 from ..shard.unique_keys import begin_terms, key_conflict
 from ..state import State
@@ -20,7 +18,7 @@ from .admit import refuse_taken_key, take_key
 from .archive import not_found_error
 from .cleanup import request_cleanup
 from .dependencies import failed_dependency, gate_again
-from .dependents import links_of, note_effect
+from .dependents import in_retry_order, links_of, note_effect
 from .effects import emit, mark, mark_data, mark_revived
 from .finish import fail_for_good, has_retention_age, notify_if_empty, remove_job
 from .push import ensure_queue
@@ -29,6 +27,7 @@ from .sections import (
     after_change,
     after_lock,
     changing,
+    check_gate,
     check_open,
     commit_to_await,
     look_up,
@@ -216,31 +215,31 @@ def require_present(state: State, record: JobRecord) -> None:
 
 
 def retry_all(state: State, queue_name: str, job_state: JobState, limit: int | None) -> int:
-    """Runs failed or completed jobs again, the oldest first: at most `limit`, and at most as many
-    as there are at the start. Skips jobs whose key or custom id belongs to another live job. Works
-    in batches, so that others get the lock in between. Returns how many run again."""
+    """Runs the jobs again that are failed, or completed, at the start: the oldest first, but a
+    dependency before its dependents, and at most `limit`. Skips jobs that `retry` would refuse.
+    Works in batches, so that others get the lock in between. Returns how many run again."""
     queue = ensure_queue(state, queue_name)
-    shard = queue.shard
-    done, there, left = 0, -1, 0
-    refused: set[str] = set()
-    while True:
+    shard, failed = queue.shard, job_state is JobState.FAILED
+    with queue.lock:
+        check_gate(state, shard)
+        records = list((queue.dead.records if failed else queue.completed).values())
+    if failed:
+        records = in_retry_order(records)
+    done, wanted = 0, FAILED if failed else COMPLETED
+    for i in range(0, len(records), _BATCH):
         with queue.lock, changing(state, shard):
             now = state.now()
-            kept: Finished | dict[str, JobRecord]
-            kept = queue.dead.records if job_state is JobState.FAILED else queue.completed
-            if there < 0:
-                there = len(kept)
-                left = there if limit is None else min(limit, there)
-            fresh = (record for record in kept.values() if record.id not in refused)
-            batch = list(islice(fresh, min(_BATCH, left - done, there - done - len(refused))))
-            for record in batch:
-                if refusal_of_retry(state, queue, record, now) is None:
+            for record in records[i : i + _BATCH]:
+                if (
+                    done != limit
+                    and record.state == wanted
+                    and state.index.get(record.id) is record
+                    and refusal_of_retry(state, queue, record, now) is None
+                ):
                     revive(state, queue, record, now)
                     done += 1
-                else:
-                    refused.add(record.id)
         after_change(state, shard)
-        if not batch or done >= left:
+        if done == limit:
             break
     if state.alarm.needs_start:
         state.alarm.start()

@@ -7,18 +7,20 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from heapq import merge
-from itertools import islice, takewhile
+from itertools import chain, islice, takewhile
 from typing import NamedTuple
 
 from ..errors import JobStateError
 from ..model.job import JobRecord
 from ..model.limits import Limits
+from ..model.links import continues_parent
 from ..shard.groups import Group
 from ..shard.queue_state import QueueState
 from ..shard.ready_queue import Stamped
 from ..state import State
 from ..types import JobState
 from .cleanup import purge_from_file, request_cleanup, request_cleanup_at
+from .dependents import links_of
 from .effects import emit, mark_group, mark_queue
 from .finish import delete_record, notify_if_empty, notify_watchers
 from .push import ensure_queue
@@ -50,7 +52,7 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
     start. Works in batches, so that others get the lock in between. Returns how many."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
-    gone, left = 0, None
+    gone, left, others_left = 0, None, True
     while True:
         with queue.lock, changing(state, shard):
             now = state.now()
@@ -61,7 +63,9 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
                     queue.anchored.count_due(state.wall())
                 )
                 left = queue.pending if delayed else queue.ready_count + due
-            batch = _pending_batch(queue, min(_DRAIN_BATCH, left), delayed=delayed)
+            size = min(_DRAIN_BATCH, left)
+            batch = _pending_batch(queue, size, delayed=delayed, others_left=others_left)
+            others_left = bool(batch) and not continues_parent(links_of(batch[-1]))
             for record in batch:
                 delete_record(state, queue, record, remember=False)
                 notify_watchers(queue, record.id, "removed", None)
@@ -80,18 +84,22 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
     return gone
 
 
-def _pending_batch(queue: QueueState, limit: int, *, delayed: bool) -> list[JobRecord]:
-    """Up to `limit` pending records, which stay in their places."""
+def _pending_batch(
+    queue: QueueState, limit: int, *, delayed: bool, others_left: bool
+) -> list[JobRecord]:
+    """Up to `limit` pending records, which stay in their places. Children whose loss lets their
+    parent continue come only when no other record is left;
+    without `others_left`, that is known."""
     batch: list[JobRecord] = []
+    last: list[JobRecord] = []
     sources = [*queue.ready_streams(True), *queue.ready_streams(False)]
     if delayed:
         sources += [iter(queue.delayed.members.values()), iter(queue.anchored.members.values())]
-    for source in sources:
-        for record in source:
-            if len(batch) >= limit:
-                return batch
-            batch.append(record)
-    return batch
+    for record in chain.from_iterable(sources):
+        if len(batch) >= limit or (len(last) >= limit and not others_left):
+            break
+        (last if continues_parent(links_of(record)) else batch).append(record)
+    return (batch + last)[:limit]
 
 
 def obliterate(state: State, queue_name: str, *, force: bool) -> int:
@@ -103,7 +111,7 @@ def obliterate(state: State, queue_name: str, *, force: bool) -> int:
     with queue.lock, changing(state, shard):
         if queue.active and not force:
             raise active_jobs_error(queue_name, len(queue.active))
-        records = list(queue.records())
+        records = sorted(queue.records(), key=lambda record: continues_parent(links_of(record)))
         for record in records:
             delete_record(state, queue, record, remember=False)
             notify_watchers(queue, record.id, "removed", None)

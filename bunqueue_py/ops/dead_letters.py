@@ -19,6 +19,7 @@ from ..shard.finished import dead_letter_info
 from ..shard.queue_state import QueueState
 from ..state import State
 from .change import find_record, refusal_of_retry, refuse_retry, require_present, revive
+from .dependents import in_retry_order
 from .effects import emit, mark_queue
 from .finish import delete_record, remove_job
 from .push import ensure_queue
@@ -186,8 +187,9 @@ def retry_dead_letters(
     queue = state.queues.get(queue_name)
     if queue is None:
         return 0
-    batches = list(_letter_batches(state, queue, wanted))
-    total = sum(map(len, batches))
+    records = in_retry_order(chain.from_iterable(_letter_batches(state, queue, wanted)))
+    total = len(records)
+    batches = (records[i : i + _LETTERS_AT_ONCE] for i in range(0, total, _LETTERS_AT_ONCE))
     delays = (spread_ms * i // total for i in range(total))
     return sum(_retry_batch(state, queue, batch, wanted, delays) for batch in batches)
 

@@ -5,11 +5,19 @@
 from __future__ import annotations
 
 from binascii import b2a_base64
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from ..model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord
-from ..model.links import EDGES_A_ROW, INLINE_EDGES, MET, UNMET, Links, status_of
+from ..model.links import (
+    EDGES_A_ROW,
+    INLINE_EDGES,
+    MET,
+    UNMET,
+    Links,
+    dependencies_first,
+    status_of,
+)
 from ..shard.dirty import Dirty
 from ..shard.queue_state import QueueState
 from ..shard.shard import Shard
@@ -119,6 +127,18 @@ def links_of(record: JobRecord) -> Links | None:
     """The record's links to other jobs; `None` if it has none."""
     extras = record.extras
     return None if extras is None else extras.links
+
+
+def in_retry_order(records: Iterable[JobRecord]) -> list[JobRecord]:
+    """The records with each dependency before its dependents, which cannot be retried while it is
+    failed. Needs no lock."""
+    by_id = {record.id: record for record in records}
+    # `tuple()` is one step of the interpreter
+    edges = {
+        job_id: () if (links := links_of(record)) is None else tuple(links.edges)
+        for job_id, record in by_id.items()
+    }
+    return [by_id[job_id] for job_id in dependencies_first(edges)]
 
 
 def release_edges(state: State, queue: QueueState, record: JobRecord, links: Links) -> None:

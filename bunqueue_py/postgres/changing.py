@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..client.job import Job
 from ..model.checks import checked_name, checked_queue_name
+from ..model.links import continues_parent, dependencies_first
 from ..model.settings import DeadLetterFilter, DlqSettings, StallSettings
 from ..ops import admit, change, control, dead_letters, expiry, flows, query, sections
 from ..types import JobState
@@ -57,10 +58,23 @@ def remove_dependency(engine: PostgresEngine, job_id: str, other: str) -> bool:
 # -- many jobs -------------------------------------------------------------------------------------
 
 
-def _batches(jobs: Iterable[Job]) -> Iterator[list[str]]:
-    ids = (job.id for job in jobs)
-    while batch := list(islice(ids, PAGE)):
+def _batches(ids: Iterable[str]) -> Iterator[list[str]]:
+    rest = iter(ids)
+    while batch := list(islice(rest, PAGE)):
         yield batch
+
+
+def _in_retry_order(jobs: Iterable[Job]) -> Iterator[str]:
+    return dependencies_first({job.id: (*job.depends_on, *job.children_ids) for job in jobs})
+
+
+def _hold_back(jobs: Iterable[Job], last: list[Job]) -> Iterator[Job]:
+    """Yields the jobs, but puts those into `last` that are to be deleted last."""
+    for job in jobs:
+        if job._extras is not None and continues_parent(job._extras.links):
+            last.append(job)
+        else:
+            yield job
 
 
 def _delete(
@@ -68,7 +82,7 @@ def _delete(
 ) -> list[str]:
     return [
         job_id
-        for ids in _batches(jobs)
+        for ids in _batches(job.id for job in jobs)
         for job_id in engine.db.change("delete_jobs", ids, states, remember)
     ]
 
@@ -76,7 +90,9 @@ def _delete(
 @answers(control.drain)
 def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
     states = (*_READY, JobState.DELAYED) if delayed else _READY
-    gone = len(_delete(engine, walk(engine, queue, states), states, remember=False))
+    last: list[Job] = []
+    jobs = _hold_back(walk(engine, queue, states), last)
+    gone = sum(len(_delete(engine, part, states, remember=False)) for part in (jobs, last))
     if gone:
         engine.db.change("announce_deletions", queue, "drained", gone, True)
     return gone
@@ -87,11 +103,15 @@ def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
     if not force and (active := counts(engine, queue).active):
         raise control.active_jobs_error(queue, active)
     gone = 0
+    last: list[Job] = []
     # dependents first, or they would fail; then as jobs move, so that none gets behind the walk
     waiting = JobState.WAITING_CHILDREN, JobState.DELAYED
     for state in (*waiting, *_READY, JobState.ACTIVE, *_FINISHED):
         jobs = walk(engine, queue, [state], newest_first=True)
+        if state is not JobState.WAITING_CHILDREN:
+            jobs = _hold_back(jobs, last)
         gone += len(_delete(engine, jobs, query.ALL_STATES, remember=False))
+    gone += len(_delete(engine, last, query.ALL_STATES, remember=False))
     engine.db.change("announce_deletions", queue, "obliterated", gone, False)
     return gone
 
@@ -120,8 +140,10 @@ def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFil
 
 @answers(change.retry_all)
 def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
-    done = 0
-    for ids in _batches(walk(engine, queue, [state])):
+    done, jobs = 0, walk(engine, queue, [state])
+    for ids in _batches(
+        _in_retry_order(jobs) if state is JobState.FAILED else (job.id for job in jobs)
+    ):
         most = len(ids) if limit is None else min(len(ids), limit - done)
         if not most:
             break
@@ -133,7 +155,7 @@ def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | 
 def retry_dead_letters(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
 ) -> int:
-    batches = list(_batches(matching_letters(engine, queue, wanted)))
+    batches = list(_batches(_in_retry_order(matching_letters(engine, queue, wanted))))
     total, done = sum(map(len, batches)), 0
     for ids in batches:
         delays = [spread_ms * (done + i) // total for i in range(len(ids))]

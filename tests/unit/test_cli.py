@@ -195,3 +195,14 @@ def test_a_command_deletes_no_jobs_that_the_application_keeps(run, path):
         manager.ack_batch([(job, None, None) for job in manager.pull_batch("q", 51_000)])
     assert run("pause", "q")[0] == 0
     assert QueueManager.open_readonly(path).counts().completed == 51_000
+
+
+def test_retry_all_says_how_many_dead_letters_are_left(run, path):
+    with QueueManager(path) as manager:
+        manager.push("q").discard()
+        gone = manager.push("other")
+        left = manager.push("q", depends_on=[gone])
+        gone.remove()
+    code, out, err = run("retry", "--all", "q", "--yes", "--json")
+    assert (code, json.loads(out)) == (0, {"retried": 1})
+    assert f"1 dead letter could not be retried; to see why: bunqueue-py retry {left.id}" in err

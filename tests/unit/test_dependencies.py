@@ -12,6 +12,7 @@ from bunqueue_py import (
     Deduplication,
     DuplicateJobError,
     FlowError,
+    FlowNode,
     Job,
     JobSpec,
     JobStateError,
@@ -708,3 +709,45 @@ def test_a_dependency_that_is_only_in_the_file_is_found_and_leaves_a_proof_when_
         run(Queue("b", manager))
         assert str(manager.get_state(job)) == "waiting"
         check(manager)
+
+
+# -- calls for many jobs ---------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("of_dead_letters", [True, False])
+def test_retry_all_revives_dependents_that_are_listed_before_their_dependencies(
+    queue: Queue, clock: VirtualClock, of_dead_letters: bool
+) -> None:
+    first = queue.add("first")
+    second = queue.add("second", depends_on=[first])
+    third = queue.add("third", depends_on=[second])
+    kill(queue)
+    clock.advance(seconds=1)
+    first.retry()
+    kill(queue)
+    assert queue.dlq.entries()[-1].job == first
+    assert (queue.dlq.retry_all() if of_dead_letters else queue.retry_all()) == 3
+    assert [run(queue) for _ in range(3)] == [first, second, third]
+
+
+@pytest.mark.parametrize("options", [{}, {"group": "g"}, {"priority": -1}, {"delay": 600}])
+@pytest.mark.parametrize("way", ["drain", "obliterate"])
+def test_a_job_fails_if_one_call_removes_its_dependency_and_an_optional_child(
+    queue: Queue, other: Queue, way: str, options: dict[str, Any]
+) -> None:
+    job = other.add("ship", depends_on=[queue.add("pay", **options)])
+    job.add_child(FlowNode("a", "optional", on_failure="continue_parent"))
+    assert getattr(queue, way)() == 2
+    assert (state(job), job.failed_reason) == ("failed", "dependency_failed")
+
+
+def test_drain_takes_an_optional_child_after_a_dependency_in_a_later_batch(
+    queue: Queue, other: Queue
+) -> None:
+    dependency = queue.add("pay", delay=600)
+    job = other.add("ship", depends_on=[dependency])
+    job.add_child(FlowNode("a", "optional", on_failure="continue_parent"))
+    queue.add_bulk([("filler", None)] * 1001)
+    dependency.promote()
+    assert queue.drain() == 1003
+    assert state(job) == "failed"

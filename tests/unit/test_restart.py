@@ -14,6 +14,8 @@ import pytest
 from bunqueue_py import (
     Backoff,
     Deduplication,
+    FlowNode,
+    FlowProducer,
     GroupFullError,
     Job,
     JobSpec,
@@ -627,3 +629,19 @@ def test_clean_finds_the_oldest_jobs_after_a_restart(house: House) -> None:
     gone = house.queue.clean(3, state="waiting")
     assert len(gone) == 4
     assert [job.data for job in house.queue.get_jobs("waiting")] == order[4:]
+
+
+def test_retry_all_revives_whole_chains_after_a_restart(tmp_path: Path) -> None:
+    house = House(tmp_path / "jobs.db")
+    for _ in range(20):
+        FlowProducer(house.manager).chain([FlowNode("q", step) for step in "abc"])
+    while job := house.manager.pull("q"):
+        if job.name == "a":
+            house.manager.ack(job)
+        else:
+            house.manager.fail(job, "down", unrecoverable=True)
+    house.manager.push("q", delay=3600)
+    house.manager.close()
+    house.open()
+    with house.manager as manager:
+        assert Queue("q", manager).dlq.retry_all() == 40
