@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import os
 import subprocess
@@ -28,6 +29,7 @@ from bunqueue_py import (
     SqliteStorage,
     StorageError,
     StorageLockedError,
+    Tasks,
     ValidationError,
     configure,
 )
@@ -504,3 +506,54 @@ def test_a_python_without_sqlite_supports_only_queues_in_memory(tmp_path: Path) 
         """,
         tmp_path,
     )
+
+
+@pytest.mark.parametrize("use", [QueueManager, SqliteStorage, Tasks])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "service=shop",
+        "sslmode=require password=hunter2",
+        " dbname = shop",
+        "'password=hunter2 host=/var/run/postgresql'",
+        "keepalives=1 password=hunter2",
+        "Server=db;Password=hunter2",
+        "Data Source=jobs.db",
+        "${DATABASE_URL}",
+        "${DATA:-/data}/jobs.db",
+        "$DATABASE_URL",
+        "$(DATABASE_URL)",
+        "%DATABASE_URL%",
+        "{{ database_url }}",
+    ],
+)
+def test_a_connection_string_or_unexpanded_variable_does_not_become_a_file(
+    use: Any, text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValidationError, match="looks like") as raised:
+        use(text)
+    assert "hunter2" not in str(raised.value)
+    assert not os.listdir()
+
+
+def test_files_with_such_names_open_if_they_exist_or_are_clearly_paths(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    os.mkdir("year=2026")
+    os.mkdir("user=ann")
+    names = ["year=2026/jobs.db", "user=ann/jobs", "./x=y", "a=1 b=2.db", "cost$.db"]
+    for name in (*names, "./service=shop", "service=shop", "./${URL}", "${URL}"):
+        QueueManager(name).close()
+        assert os.path.exists(name)
+
+
+@posix
+def test_a_file_system_without_locks_is_named(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr("fcntl.flock", refuse)
+    with pytest.raises(StorageError, match="local disk"):
+        QueueManager(path)

@@ -109,6 +109,11 @@ def explained(error: sqlite3.Error | UnicodeDecodeError | OSError, path: str) ->
     if isinstance(error, OSError):
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             return StorageFullError(f"{where}: {_TEXTS[_FULL]}")
+        if error.errno in (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP):
+            return StorageError(
+                f"{where}: {error.strerror}. The file system lacks locks or another feature that "
+                "SQLite needs: keep the file on a local disk, or use PostgreSQL"
+            )
         return StorageError(f"{where}: {error.strerror or error}")
     if isinstance(error, UnicodeDecodeError):
         return StorageCorruptError(f"{where}: {_TEXTS[CORRUPT]}")

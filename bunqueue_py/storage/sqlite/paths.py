@@ -45,6 +45,7 @@ def path_text(path: object, option: str) -> str:
     cannot be a file's name."""
     try:
         text = os.fsdecode(path)  # type: ignore[arg-type]
+        _refuse_setting(text, option)
         _refuse_address(text, option)
         os.fsencode(text)
     except TypeError:  # also if `__fspath__` returns another type
@@ -62,17 +63,38 @@ def path_text(path: object, option: str) -> str:
 
 # `Path` turns "//" into "/". A "scheme" of one letter is a drive on Windows.
 _ADDRESS = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(?:/(.*)|.*@)", re.S)
-_LIBPQ_KEYWORDS = re.compile(r"(?:host|port|dbname|user|password)=\S* +\w+=")
+_KEYWORDS = re.compile(
+    r"""[\s"']* (?: data\ source \s*=
+        | (?: host | hostaddr | port | dbname | user | password | passfile | service | options
+            | ssl\w+ | \w+_timeout | application_name | target_session_attrs
+            | server | database | username | dsn | driver
+          ) \s*= (?! [^\s;]* \.(?:db|sqlite3?)$ )
+        | [\w\ ]+ = [^/;=]* [\s;] \w+ \s*= (?! .* \.(?:db|sqlite3?)$ )  # any two pairs
+    )""",
+    re.I | re.X,
+)
+"""The beginning of a connection string of libpq, ODBC or .NET; not a name like `user=17.db`."""
+_VARIABLE = re.compile(r"\$\{.+\}|\$\(\w+\)|\{\{.+\}\}|^\$[A-Z_][A-Z0-9_]*$|^%\w+%$")
+
+
+def _refuse_setting(text: str, option: str) -> None:
+    """Raises `ValidationError` for a connection string, or a variable that was not expanded: a new
+    file of that name would hide the mistake. The message leaves out the text, which may contain a
+    password."""
+    text = text[:MAX_PATH_BYTES]
+    if _KEYWORDS.match(text):
+        problem = "a connection string of keywords: write postgresql://user:password@host/database"
+    elif _VARIABLE.search(text):
+        problem = "a variable that was not expanded: pass its value"
+    else:
+        return
+    if not (os.path.lexists(text) or os.path.isdir(os.path.dirname(text))):
+        raise ValidationError(f"{option} looks like {problem}, or write ./ before a file's name")
 
 
 def _refuse_address(text: str, option: str) -> None:
     """Raises `ValidationError` for the address of a server, and for a path written as a URL. The
     message leaves out whatever may contain a password."""
-    if _LIBPQ_KEYWORDS.match(text):
-        raise ValidationError(
-            f"{option} looks like keywords of libpq: write postgresql://user:password@host/database"
-            ", or ./ before the name of a file"
-        )
     found = _ADDRESS.search(text)
     if found is None:
         return
