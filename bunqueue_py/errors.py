@@ -93,6 +93,10 @@ class CronError(BunqueueError, ValueError):
         self.field = field
 
 
+class CronExtraError(CronError, ImportError):
+    """The extra `cron` is not installed."""
+
+
 class FlowError(BunqueueError):
     """A flow was refused: it has a cycle or an unknown dependency, is too deep or too large, or a
     custom id belongs to a live job. Nothing has been changed."""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from zoneinfo import ZoneInfo, available_timezones
 
 from ..durations import shown
-from ..errors import CronError, ValidationError
+from ..errors import CronError, CronExtraError, ValidationError
 
 if TYPE_CHECKING:
     from cronsim import CronSim
@@ -131,7 +131,7 @@ def parsed(text: str) -> tuple[list[str], CronSim]:
     try:
         from cronsim import CronSim, CronSimError
     except ImportError as error:
-        raise CronError(
+        raise CronExtraError(
             "cron expressions need the extra 'cron': pip install bunqueue-py[cron]. "
             "every= needs nothing",
             field="cron",
