@@ -34,7 +34,7 @@ from .effects import (
 from .finish import delete_record, notify_watchers
 
 _log = logging.getLogger("bunqueue_py.recover")
-_REBUILT = "an exception broke off a critical section; shard %d was rebuilt from its records"
+_REBUILT = "an exception interrupted a call; shard %d was rebuilt from its records"
 
 
 def check_gate(state: State, shard: Shard) -> None:
@@ -85,7 +85,7 @@ def rebuild(state: State, shard: Shard) -> None:
     right. Wakes all waiters, so that no wake-up is lost, and marks everything for the file."""
     shard.gate = BROKEN
     # after the release, because a logging handler is code of the application
-    shard.after.append(lambda: _log.warning(_REBUILT, shard.index))
+    shard.after.append(lambda: _log.debug(_REBUILT, shard.index))
     rebuild_indexes(state, shard)
     for queue in shard.queues.values():
         rebuild_schedules(state, queue)

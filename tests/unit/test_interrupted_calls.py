@@ -3,6 +3,7 @@ missed."""
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable, Iterator
 from types import FrameType
@@ -29,6 +30,11 @@ VERBS: dict[str, tuple[str, Verb]] = {
 """Each with a function that it calls while the structures are being changed."""
 
 REBUILT = "was rebuilt from its records"
+
+
+@pytest.fixture(autouse=True)
+def debug_log(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.DEBUG, "bunqueue_py")
 
 
 @pytest.mark.parametrize("name", VERBS)
@@ -114,6 +120,7 @@ def test_a_call_that_rebuilds_an_interrupted_shard_makes_its_deferred_calls(
     break_off(manager)
     {**PUSHES, **OTHERS}[verb](manager, held)
     assert calls == ["deferred"]
-    assert "was rebuilt from its records" in caplog.text
+    # users can do nothing about it
+    assert {record.levelname for record in caplog.records if REBUILT in record.message} == {"DEBUG"}
     assert not shard.after
     assert not shard.gate
