@@ -281,6 +281,13 @@ def in_child_of_worker() -> bool:
     return process is not None and process.current_process().name.startswith(CHILD_NAME)
 
 
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    """The event loop that runs on this thread, if any. Never imports asyncio: that takes long, and
+    Ctrl-C in between leaves it broken. Another thread may be importing it at this moment."""
+    ask = getattr(sys.modules.get("asyncio.events"), "_get_running_loop", None)
+    return None if ask is None else ask()
+
+
 MAX_THREADS = 32
 AIO_THREAD = "aio"
 """The threads that make blocking calls for coroutines are named `bunqueue-aio-<n>`. Such a call

@@ -535,8 +535,6 @@ class Worker(Emitter[WorkerEvent]):
 def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew | AsyncCrew:
     """Returns a crew for that handler. Raises `ValidationError` for options that exclude each
     other."""
-    from .async_crew import AsyncCrew
-
     engine, options = setup.engine, setup.options
     batch = options.batch
     if options.recycle is not None and options.executor != "process":
@@ -560,6 +558,8 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
                 "prefetch is for handlers on threads: a coroutine handler has each of its "
                 "`concurrency` jobs running, and none waits"
             )
+        from .async_crew import AsyncCrew
+
         threads, call = None, checked.call
         if isinstance(call, HandlersByName) and call.are_mixed:
             threads = ThreadPool(f"{setup.name}-hand", options.concurrency)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from ..errors import JobNotFoundError, WaitTimeoutError
@@ -11,6 +10,7 @@ from ..model.failure import one_line
 from ..model.job import ACTIVE, GATED, JobRecord
 from ..model.rows import JobSnapshot, current_snapshot
 from ..state import State
+from ..sync import running_loop
 from ..types import JobCounts, JobState
 from .dependents import links_of
 
@@ -43,11 +43,7 @@ class Caller(NamedTuple):
 
     @classmethod
     def here(cls, state: State, *, blocking: bool) -> Caller:
-        import asyncio
-
-        job, loop = current_snapshot(), None
-        with suppress(RuntimeError):  # no loop runs on this thread
-            loop = asyncio.get_running_loop() if blocking else None
+        job, loop = current_snapshot(), running_loop() if blocking else None
         return cls(job if job is not None and job._manager is state.manager else None, loop)
 
     def holds_up(

@@ -7,7 +7,6 @@ Times are seconds of the real monotonic clock.
 from __future__ import annotations
 
 import logging
-import sys
 import threading
 from collections.abc import Callable
 from functools import partial
@@ -18,7 +17,7 @@ from ...clock import Clock
 from ...durations import shown
 from ...errors import StorageCorruptError, StorageError, StorageFullError, WaitTimeoutError
 from ...model.rows import Marks, no_marks
-from ...sync import LEAF, STORAGE, make_lock, spawn, wait_for_event
+from ...sync import LEAF, STORAGE, make_lock, running_loop, spawn, wait_for_event
 from ..base import Changed, Collect, CommitWait, Count, StorageHealth
 from .commits import Committer
 from .connection import explained, sqlite3
@@ -725,14 +724,7 @@ def _may_wait(*, full: bool) -> bool:
     ours = thread.name.startswith("bunqueue-") and not thread.name.startswith("bunqueue-aio-")
     if ours and not (full and hasattr(thread, "bunqueue_slot")):
         return False
-    asyncio = sys.modules.get("asyncio")
-    if asyncio is None:
-        return True
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return True
-    return False
+    return running_loop() is None
 
 
 def _with_message(
