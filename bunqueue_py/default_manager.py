@@ -15,6 +15,7 @@ from .manager import QueueManager, checked_storage
 from .postgres.storage import PostgresStorage
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput
+from .storage.sqlite.storage import SqliteStorage
 from .sync import child_is_ready, in_child_of_worker
 from .types import Duration
 
@@ -24,6 +25,28 @@ SHARE = "BUNQUEUE_SHARE"
 _lock = threading.Lock()
 _manager: QueueManager | None = None
 _settings: tuple[Any, Any, ManagerConfig] | None = None
+
+declared_files: dict[str, str] = {}
+"""The files of lazy managers: absolute path -> the relative one that the program gave."""
+files_of_parent: dict[str, str] = {}
+"""The same of the parent, in a worker's process."""
+
+
+def _declared(given: object) -> Storage | PostgresStorage | None:
+    storage = checked_storage(given)
+    if isinstance(storage, SqliteStorage) and not os.path.isabs(storage._given_path):
+        declared_files[storage._path] = storage._given_path
+    return storage
+
+
+def _as_in_parent(storage: Storage | PostgresStorage | None) -> Storage | PostgresStorage | None:
+    """A worker's process imports the program in the parent's current folder. If the parent has
+    changed folder since its own import, a relative path must still name the parent's file."""
+    if isinstance(storage, SqliteStorage) and storage._path not in files_of_parent:
+        for path, given in files_of_parent.items():
+            if given == storage._given_path:
+                storage._path = path
+    return storage
 
 
 def get_default_manager() -> QueueManager:
@@ -42,7 +65,7 @@ def get_default_manager() -> QueueManager:
         if _manager is None or (child_is_ready.is_set() and _manager.backend.is_inert):
             if _settings is not None:
                 storage, share, config = _settings
-                _manager = QueueManager(storage, config=config, share=share)
+                _manager = QueueManager(_as_in_parent(storage), config=config, share=share)
             else:
                 _manager = _from_environment()
         return _manager
@@ -53,7 +76,9 @@ def _from_environment() -> QueueManager:
     if not path:
         return QueueManager()
     try:
-        return QueueManager(path, share=_share_from(os.environ.get(SHARE)))
+        return QueueManager(
+            _as_in_parent(_declared(path)), share=_share_from(os.environ.get(SHARE))
+        )
     except (StorageError, ValidationError) as error:
         # names the variable, since the caller has given no path
         error.args = (f"{DATA_PATH}: {error}", *error.args[1:])
@@ -83,7 +108,7 @@ def configure(
     argument.
     """
     global _settings
-    settings = (checked_storage(storage), share, ManagerConfig(**config))
+    settings = (_declared(storage), share, ManagerConfig(**config))
     forks.notice()
     with _lock:
         if _manager is not None:
@@ -115,7 +140,7 @@ class LazyManager:
         config: ManagerConfig | None,
         share: bool | Literal["join"],
     ) -> None:
-        self._storage = checked_storage(storage)
+        self._storage = _declared(storage)
         self._config = config
         self._share = self._storage is not None and share
         self._manager: QueueManager | None = None
@@ -132,7 +157,9 @@ class LazyManager:
                 raise ManagerClosedError("this manager was closed before its first use")
             # a worker's process may be killed at any time, and its parent has the file open
             share = "join" if self._share and in_child_of_worker() else self._share
-            manager = self._manager or QueueManager(self._storage, config=self._config, share=share)
+            manager = self._manager or QueueManager(
+                _as_in_parent(self._storage), config=self._config, share=share
+            )
             if not manager.backend.is_inert:
                 self._manager = manager
             return manager

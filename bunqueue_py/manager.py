@@ -607,7 +607,8 @@ def checked_storage(given: object) -> Storage | PostgresStorage | None:
     if is_postgres_address(given):
         return PostgresStorage(str(given))
     if isinstance(given, (str, bytes, os.PathLike)):
-        return SqliteStorage(absolute(given, "storage"))
+        absolute(given, "storage")  # so that an error names this argument
+        return SqliteStorage(given)
     if isinstance(given, type) or not hasattr(given, "wait_committed"):
         raise ValidationError(
             "storage must be None or MemoryStorage() for memory, a path or SqliteStorage(path), "

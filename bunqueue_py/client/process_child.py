@@ -27,6 +27,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from .. import errors
 from ..clock import Clock, SystemClock
+from ..default_manager import files_of_parent
 from ..durations import ms_to_moment, shown, to_ms
 from ..errors import (
     BunqueueError,
@@ -336,12 +337,14 @@ class ProcessSettings(NamedTuple):
     max_bytes: int
     takes_batches: bool
     instrument: str | None
+    declared_files: dict[str, str]
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     """The main function of a worker's process."""
     # Ctrl-C in a terminal reaches all its processes. The parent decides when this one ends
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    files_of_parent.update(settings.declared_files)
     try:
         serializer = unpack_serializer(settings.serializer)
         paths = settings.handler

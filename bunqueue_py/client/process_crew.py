@@ -15,6 +15,7 @@ from functools import partial
 from multiprocessing.connection import Connection
 from typing import Any
 
+from ..default_manager import declared_files
 from ..durations import shown
 from ..errors import BunqueueError, LockError, ManagerClosedError, ValidationError
 from ..model.cancel import CANCELLED, CLOSING
@@ -284,6 +285,7 @@ class ProcessCrew(Crew):
             engine.max_data_bytes,
             options.batch is not None,
             setup.tracing.in_process,
+            dict(declared_files),
         )
         #: `_run_in_child` for each slot
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap

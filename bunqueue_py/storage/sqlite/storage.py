@@ -65,6 +65,7 @@ class SqliteStorage:
     __slots__ = (
         "__weakref__",
         "_disowned",
+        "_given_path",
         "_lock",
         "_path",
         "_session",
@@ -89,6 +90,7 @@ class SqliteStorage:
         answer_timeout: Duration = 30,
     ) -> None:
         self._path = absolute(path, "path")
+        self._given_path = os.fsdecode(path)
         self._settings = StorageSettings(
             flush_interval_ms=to_ms(flush_interval, "flush_interval"),
             max_lag_ms=to_ms(max_lag, "max_lag", zero=False),
