@@ -51,6 +51,19 @@ def counted(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
+def with_error_type(error: str, error_type: str | None) -> str:
+    """Returns the text of an error with the full name of the exception's class.
+
+    >>> with_error_type("Declined: no funds", "shop.bank.Declined")
+    'shop.bank.Declined: no funds'
+    """
+    if error_type is None:
+        return error
+    name, colon, message = error.partition(": ")
+    is_named = name == error_type.rpartition(".")[2]
+    return f"{error_type}{colon}{message}" if is_named else f"{error_type}: {error}"
+
+
 def as_json_value(value: Any, hides: Callable[[str], object] | None = None, depth: int = 0) -> Any:
     """Converts decoded data to what strict JSON can hold. The values of keys and fields for which
     `hides` is true are replaced."""

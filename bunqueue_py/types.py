@@ -59,7 +59,10 @@ and is checked at run time."""
 
 
 class FailureReason(str, Enum):
-    """Why a job failed for good. Members are strings."""
+    """Why a job or one of its attempts failed. Members are strings.
+
+    As the reason of an `Attempt`, `UNKNOWN` means that the attempt raised; see its `error_type`.
+    """
 
     MAX_ATTEMPTS_EXCEEDED = "max_attempts_exceeded"
     UNRECOVERABLE = "unrecoverable"
@@ -293,6 +296,7 @@ class LimitStatus:
 class Attempt:
     """One failed run of a job. `duration` is in seconds.
 
+    `reason`: a `FailureReason`. It is "unknown" if the attempt raised; see `error_type`.
     `error_type`: the class of the exception, such as "ValueError" or "shop.bank.GatewayTimeout";
     `None` if the run ended without one. `worker`: the name of its worker, or the `owner` of a pull.
     """

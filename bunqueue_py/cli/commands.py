@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 from ..client.calls import ManagerCalls
 from ..client.job import Job
-from ..display import as_json_value, counted, time_span
+from ..display import as_json_value, counted, time_span, with_error_type
 from ..durations import to_ms
 from ..errors import (
     BunqueueError,
@@ -27,6 +27,7 @@ from ..errors import (
 from ..model.failure import one_line
 from ..model.figures import QueueOverview
 from ..model.search import SearchTerms
+from ..model.tracebacks import as_text, has_details
 from ..postgres.storage import is_postgres_address
 from .output import (
     DONE,
@@ -194,14 +195,18 @@ def show_job(given: Namespace) -> int:
     lines, before = [f"{job.name} of {job.queue}: {_summary(job, now)}"], None
     for run in job.failed_attempts:
         took = "-" if run.duration is None else time_span(run.duration)
-        text = "the same" if run.error == before else run.error
+        named = with_error_type(run.error, run.error_type)
+        text = "the same" if named == before else named
         lines.append(
             f"  {run.attempt}  {_local(run.failed_at)}  {took}  {run.worker or '-'}  {text}"
         )
-        before = run.error
-    if job.error is not None and job.error != before:
+        before = named
+    if job.error is not None and job.error not in [run.error for run in job.failed_attempts[-1:]]:
         lines.append(f"  {job.error}")
-    lines += [line for line in job.stacktrace if line.startswith("  File ")][-1:]
+    if has_details(job.stacktrace):
+        lines += [f"  {line}" for line in as_text(job.stacktrace).split("\n")]
+    else:
+        lines += [line for line in job.stacktrace if line.startswith("  File ")][-1:]
     lines += [f"log     {_local(line.at)}  {line.level}  {line.text}" for line in log]
     for title, value in values.items():
         if value is not None:

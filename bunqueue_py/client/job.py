@@ -192,7 +192,7 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def stacktrace(self) -> list[str]:
-        """The last lines of that error's traceback, up to `stack_trace_limit`."""
+        """The lines of that error's traceback, shortened to `stack_trace_limit`."""
         extras = self._extras
         return [] if extras is None or extras.failure is None else list(extras.failure.stack)
 

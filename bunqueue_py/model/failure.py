@@ -1,18 +1,17 @@
-"""`Failure`: what is stored of an exception. That is its text and the end of its traceback, both of
-limited length.
+"""`Failure`: what is stored of an exception. That is its text and its traceback, both of limited
+length.
 """
 
 from __future__ import annotations
 
-import traceback
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from ..types import FailureReason
+from .tracebacks import traceback_lines, trimmed
 
 MAX_ERROR_CHARACTERS = 8_192
 _MAX_LINE_CHARACTERS = 1_000
 _MAX_STACK_LINES = 1_000
-_HEADER = "Traceback (most recent call last):\n"
 
 
 class Failure(NamedTuple):
@@ -96,9 +95,12 @@ def describe(error: BaseException | str) -> tuple[str, tuple[str, ...]]:
     try:
         message = str(error)
     except BaseException as broken:  # the application's __str__ may raise anything
-        message = f"(its text is not to be had: __str__ raised {type(broken).__name__})"
+        message = f"(its text is unavailable: __str__ raised {type(broken).__name__})"
     text = bounded(f"{kind}: {message}" if message else kind)
-    return text, _stack(error, text)
+    trace = plain_attribute(error, "__traceback__")
+    lines = traceback_lines(cast("BaseException", error), trace, text)
+    stack = tuple(bounded(line, _MAX_LINE_CHARACTERS) for line in lines)
+    return text, trimmed(stack, _MAX_STACK_LINES)
 
 
 def type_of_error(error: BaseException | str) -> str | None:
@@ -110,41 +112,3 @@ def type_of_error(error: BaseException | str) -> str | None:
     # multiprocessing has a name of its own for the main module
     path = path.removeprefix("builtins:").replace("__mp_main__:", "__main__:")
     return bounded(path.replace(":", "."), _MAX_LINE_CHARACTERS)
-
-
-def _stack(error: BaseException | str, text: str) -> tuple[str, ...]:
-    try:
-        # only the innermost frames, because a recursion may have 10,000
-        frames = traceback.extract_tb(
-            plain_attribute(error, "__traceback__"), limit=-_MAX_STACK_LINES // 2
-        )
-        entries = _cause(error) + frames.format()
-        lines = [line for entry in entries for line in entry.rstrip("\n").split("\n")]
-    except Exception:  # source files that cannot be read, broken loaders
-        lines = []
-    lines.append(text)
-    return tuple(bounded(line, _MAX_LINE_CHARACTERS) for line in lines[-_MAX_STACK_LINES:])
-
-
-def _cause(error: BaseException | str) -> list[str]:
-    """Returns what Python prints above a traceback about the exceptions that caused it, without the
-    first `Traceback` line."""
-    cause = plain_attribute(error, "__cause__")
-    why = "The above exception was the direct cause of the following exception:"
-    if cause is None and not plain_attribute(error, "__suppress_context__"):
-        cause = plain_attribute(error, "__context__")
-        why = "During handling of the above exception, another exception occurred:"
-    if cause is None:
-        return []
-    limit = -_MAX_STACK_LINES // 2
-    try:
-        trace = plain_attribute(cause, "__traceback__")
-        shown = traceback.format_exception(type(cause), cause, trace, limit=limit)
-    except Exception:  # an exception whose attributes cannot be read
-        return []
-    return [*shown[shown[0] == _HEADER :], f"\n{why}\n\n{_HEADER}"]
-
-
-def trimmed(stack: tuple[str, ...], limit: int) -> tuple[str, ...]:
-    """Returns the last `limit` lines; none for 0."""
-    return stack[-limit:] if limit else ()

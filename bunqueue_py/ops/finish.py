@@ -5,9 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 from ..model.cancel import LOCK_LOST
-from ..model.failure import Failure, trimmed
+from ..model.failure import Failure
 from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, AttemptRow, JobRecord
 from ..model.options import Keep
+from ..model.tracebacks import trimmed
 from ..shard.deadlines import RETENTION
 from ..shard.queue_state import QueueState, finished_size
 from ..shard.ready_queue import departed_key, seq_of

@@ -11,9 +11,10 @@ from typing import NamedTuple
 
 from ..errors import LockError, StorageError
 from ..model.cancel import LOCK_LOST
-from ..model.failure import Failure, trimmed, undecodable_of
+from ..model.failure import Failure, undecodable_of
 from ..model.job import COMPLETED, FAILED, PENDING, REMOVED, AttemptRow, JobRecord
 from ..model.rows import JobSnapshot
+from ..model.tracebacks import trimmed
 from ..shard.deadlines import TTL
 from ..shard.queue_state import QueueState
 from ..shard.ready_queue import seq_of
@@ -323,7 +324,7 @@ def fail_run(
     record.requeue(decision.retry_at_ms, now, "retrying", charged=row, lost=lost)
     ready = queue.place(record, now)
     mark(queue, record)
-    log_failure(state, queue, record, failure, charged=row, wait_ms=decision.retry_at_ms - now)
+    log_failure(state, queue, record, whole, charged=row, wait_ms=decision.retry_at_ms - now)
     if state.events.any:
         carried = {
             "error": failure.error,

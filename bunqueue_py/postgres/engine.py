@@ -110,6 +110,9 @@ class PostgresEngine(EngineBase):
         self.session = Session(self)
         self.adder = OwnAdder(self)
         self.runs = Runs(self)
+        #: for the log, the tracebacks that are being reported, by job id and error. The server only
+        #: gets the lines that it stores
+        self.whole_stacks: dict[tuple[str, str], tuple[str, ...]] = {}
         self.duties = Duties(self)
         self.feed = EventFeed(self)
         self.webhooks = StoredWebhooks(self)
@@ -248,10 +251,9 @@ class PostgresEngine(EngineBase):
             ):
                 signals.append((kind, subject))
             elif kind == "failure":
-                queue, name, job_id, attempt, failure, wait_ms = subject
-                self.state.failures.failed(
-                    queue, name, job_id, attempt, failure_from(failure), wait_ms
-                )
+                queue, name, job_id, attempt, (reason, text, kept), wait_ms = subject
+                failure = failure_from((reason, text, self.whole_stacks.get((job_id, text), kept)))
+                self.state.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
             elif kind == "deliveries":
                 self.webhooks.wake()
             elif kind == "overflow":

@@ -18,6 +18,7 @@ from ..model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOw
 from ..model.failure import Failure, undecodable_of
 from ..model.hurry import hurried
 from ..model.rows import OPTIONS
+from ..model.tracebacks import trimmed
 from ..ops import admit, run_end, workers
 from ..ops.tally import note_run
 from ..types import ANY, FailureReason, GroupChoice, Outcome
@@ -328,18 +329,23 @@ def fail(
     error_type: str | None = None,
 ) -> run_end.FailResult:
     run = engine.db.value(
-        "select json_build_array(attempts_made, options::text) from $.job "
-        "where id = $1 and state = 'active' and (token = $2) is not false",
+        "select json_build_array(attempts_made, options::text, "
+        "state = 'active' and (token = $2) is not false) from $.job where id = $1",
         job_id,
         token,
     )
-    wait_ms = 0 if run is None else back_off(engine, run[0], run[1], error)
+    wait_ms = back_off(engine, run[0], run[1], error) if run and run[2] else 0
+    kept = trimmed(stack, options_from(run[1], 1).stack_trace_limit) if run else ()
     reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
     if undecodable_of(error) == job_id:
         reason = FailureReason.UNDECODABLE
-    refused, will_retry = engine.db.change(
-        "fail", job_id, token, Failure(reason, text, stack), wait_ms, error_type, work_done
-    )
+    engine.whole_stacks[job_id, text] = stack
+    try:
+        refused, will_retry = engine.db.change(
+            "fail", job_id, token, Failure(reason, text, kept), wait_ms, error_type, work_done
+        )
+    finally:
+        engine.whole_stacks.pop((job_id, text), None)
     return run_end.FailResult(Outcome(refused is None, refused), will_retry)
 
 

@@ -6,9 +6,11 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 
+from ..display import time_span
 from ..model.events import PERIOD_MS, log
 from ..model.failure import Failure, one_line
 from ..model.figures import Distribution, Histogram, distribution
+from ..model.tracebacks import as_text, group_members
 from ..sync import LEAF, make_lock
 from ..types import FailureReason
 from .tasks import DueTime
@@ -59,10 +61,13 @@ class FailureLog:
         which = "" if attempt is None else ", attempt {} of {}".format(*attempt)
         text = one_line(failure.error)
         if wait_ms is None:
-            stack = "\n".join(("", "Traceback (most recent call last):", *failure.stack))
-            after = stack if failure.stack else ""
+            after = f"\n{as_text(failure.stack)}" if failure.stack else ""
         else:
-            after = f"; runs again {f'in {wait_ms / 1000:g} s' if wait_ms > 0 else 'at once'}"
+            # the text of a group says nothing about what went wrong
+            if members := group_members(failure.stack):
+                text += f" [{one_line('; '.join(members))}]"
+            wait = f"{wait_ms / 1000:g} s" if wait_ms < 60_000 else time_span(wait_ms / 1000)
+            after = f"; runs again {f'in {wait}' if wait_ms > 0 else 'at once'}"
         log(
             _log,
             level,

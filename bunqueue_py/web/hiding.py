@@ -14,7 +14,7 @@ from json.encoder import encode_basestring
 from typing import Any, NamedTuple
 
 from ..client.job import Job
-from ..display import HIDDEN, as_json_value
+from ..display import HIDDEN, as_json_value, with_error_type
 from ..durations import shown
 from ..errors import BunqueueError, SerializationError, ValidationError
 from ..model.failure import bounded
@@ -247,7 +247,10 @@ class RedactedJob:
 
     @property
     def attempts(self) -> list[Attempt]:
-        return [replace(run, error=self.clean(run.error)) for run in self._job.failed_attempts]
+        return [
+            replace(run, error=with_error_type(self.clean(run.error), run.error_type))
+            for run in self._job.failed_attempts
+        ]
 
     @property
     def log(self) -> list[LogEntry]:

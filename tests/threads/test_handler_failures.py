@@ -4,11 +4,14 @@ jobs: on threads, as a coroutine, in a process."""
 from __future__ import annotations
 
 import logging
+import sys
 import threading
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+import bunqueue_py
 from bunqueue_py import (
     BatchOptions,
     Job,
@@ -18,7 +21,14 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from tests.fixtures.process_handlers import die, end_badly, end_badly_later, raise_it
+from tests.fixtures.process_handlers import (
+    die,
+    end_badly,
+    end_badly_later,
+    raise_from,
+    raise_from_later,
+    raise_it,
+)
 from tests.threads.waiting import TIMEOUT
 
 ENDINGS = {
@@ -137,3 +147,21 @@ def test_an_exception_is_logged_once(
 def test_a_process_that_dies_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     text = final_failure(caplog, die, executor="process")
     assert "died while it ran the job" in text
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs notes and exception groups")
+@pytest.mark.parametrize("kind", ["threads", "coroutines", *SLOW])
+def test_causes_notes_and_members_of_groups_are_stored(kind: str) -> None:
+    handler = raise_from_later if "coroutines" in kind else raise_from
+    with QueueManager() as manager:
+        queue = Queue("q", manager)
+        with Worker(queue, **{**KINDS[kind], "handler": handler}):
+            for data, lines in [
+                ("cause", ["the bottom", "RuntimeError: sync failed", "order 17"]),
+                ("group", ["ExceptionGroup: several", "the bottom", "KeyError: 'second'"]),
+            ]:
+                with pytest.raises(JobFailedError) as caught:
+                    queue.add("n", data, attempts=1).result(timeout=TIMEOUT)
+                text = "\n".join(caught.value.stacktrace)
+                assert all(line in text for line in (*lines, "in raise_from", "in deep")), text
+                assert str(Path(bunqueue_py.__file__).parent) not in text

@@ -206,3 +206,14 @@ def test_retry_all_says_how_many_dead_letters_are_left(run, path):
     code, out, err = run("retry", "--all", "q", "--yes", "--json")
     assert (code, json.loads(out)) == (0, {"retried": 1})
     assert f"1 dead letter could not be retried; to see why: bunqueue-py retry {left.id}" in err
+
+
+def test_a_job_is_shown_with_the_class_and_the_cause_of_its_error(run, path):
+    error = json.JSONDecodeError("bad", "", 0)
+    error.__cause__ = ConnectionError("cut off")
+    with QueueManager(path) as manager:
+        job = manager.push("q", attempts=1)
+        manager.fail(manager.pull("q"), error)
+    _, out, _ = run("job", job.id)
+    assert "json.decoder.JSONDecodeError: bad" in out
+    assert "ConnectionError: cut off" in out

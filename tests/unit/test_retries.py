@@ -1,5 +1,6 @@
 """Attempts, back-off, timeouts, lost runs, and the reasons of final failures."""
 
+import builtins
 import math
 import sys
 from collections.abc import Iterator
@@ -470,6 +471,54 @@ def test_the_stack_trace_limit_keeps_the_last_lines(
         job.result(timeout=0)
     assert caught.value.stacktrace == lines
     assert job.error == "ValueError: the bottom", "the limit is about the trace alone"
+
+
+def raised_from(cause: Exception) -> Exception:
+    try:
+        raise RuntimeError("sync failed") from cause
+    except RuntimeError as error:
+        return error
+
+
+def test_a_cause_outlasts_frames_and_the_log_has_all_lines(
+    manager: QueueManager, caplog: pytest.LogCaptureFixture
+) -> None:
+    def kept(limit: int) -> list[str]:
+        job = held(manager, stack_trace_limit=limit, attempts=1)
+        manager.fail(job, raised_from(raised(20)))
+        return job.refresh().stacktrace
+
+    assert kept(1) == ["RuntimeError: sync failed"]
+    assert kept(2) == ["ValueError: the bottom", "RuntimeError: sync failed"]
+    innermost, cause, outer, _ = kept(4)
+    assert (innermost[-7:], cause) == ("in ping", "ValueError: the bottom")
+    assert outer.endswith("in raised_from")
+    assert caplog.records[-1].getMessage().count("in pong") > 5
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs notes and exception groups")
+def test_the_members_of_a_group_are_stored_and_logged(
+    manager: QueueManager, caplog: pytest.LogCaptureFixture
+) -> None:
+    noted = KeyError("second")
+    noted.add_note("order 17")
+    group = builtins.ExceptionGroup("several", [raised(20), noted])
+    job = held(manager, stack_trace_limit=4)
+    manager.fail(job, group)
+    assert [line.lstrip(" |") for line in job.refresh().stacktrace] == [
+        "ExceptionGroup: several (2 sub-exceptions)",
+        "ValueError: the bottom",
+        "KeyError: 'second'",
+        "order 17",
+    ]
+    assert "[ValueError: the bottom; KeyError: 'second']; runs again" in caplog.text
+
+
+def test_a_long_back_off_is_logged_in_days(
+    manager: QueueManager, caplog: pytest.LogCaptureFixture
+) -> None:
+    manager.fail(held(manager, backoff=Backoff.fixed(90_000, jitter=0)), "no")
+    assert caplog.records[-1].getMessage().endswith("runs again in 1 d 1 h")
 
 
 @pytest.mark.parametrize("limit", [-1, 1001, 1.5, None, True])

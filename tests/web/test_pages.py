@@ -1,6 +1,7 @@
 """The dashboard's pages, buttons and refusals, through its WSGI application."""
 
 import html
+import json
 import re
 
 import pytest
@@ -301,3 +302,9 @@ def test_bad_requests_are_refused(h):
     manager = h.manager
     manager.close()
     assert web.get().status_code == 503
+
+
+def test_an_attempt_shows_the_class_of_its_exception(h):
+    job = fail(h.manager, json.JSONDecodeError("bad", "", 0))
+    page = client(h.manager).get(query_string={"page": "job", "id": job.id}).text
+    assert "json.decoder.JSONDecodeError: bad" in page

@@ -1,0 +1,150 @@
+"""A traceback as the lines that are stored: formatting them, and choosing which to keep.
+
+The lines are those that Python prints, without the first `Traceback (most recent call last):`. An
+exception's own line, with its class and message, is one entry even if the message has line breaks.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from enum import IntEnum, auto
+from traceback import TracebackException, extract_tb
+from types import TracebackType
+from typing import NamedTuple
+
+_HEADER = "Traceback (most recent call last):"
+_MAX_FRAMES = 500
+"""Of each exception. These are the innermost, because a recursion may have 10,000."""
+
+_FRAME = '  File "'
+_LIBRARY_FRAME = _FRAME + os.path.dirname(os.path.dirname(__file__)) + os.sep
+#: what Python puts before each line of an exception group
+_MARGIN = re.compile(r"^(?: {2})+[|+] ?")
+_GROUP = ("  + ", "  | ", "  +-")
+_OUTERMOST_MARGIN = len(_GROUP[0])
+_DECORATION = re.compile(
+    rf"[ ~^]+|(?:Exception Group )?{re.escape(_HEADER)}|(?:-\+)?-{{16}}.*"
+    r"|  \[Previous line repeated .*"
+)
+_LINKS = (
+    "The above exception was the direct cause of the following exception:",
+    "During handling of the above exception, another exception occurred:",
+)
+
+
+class _Kind(IntEnum):
+    """What a line is. A shortened traceback keeps the first of these longest."""
+
+    RAISED = auto()  # the own line of the exception that ended the attempt
+    EXCEPTION = auto()  # that of a cause, or of a member of a group
+    NOTE = auto()
+    FRAME = auto()
+    DECORATION = auto()
+    LIBRARY = auto()
+
+
+class _Line(NamedTuple):
+    kind: _Kind
+    margin: int
+    text: str
+
+
+def traceback_lines(error: BaseException, trace: TracebackType | None, text: str) -> list[str]:
+    """Formats an exception with its causes, notes and members. `text` is its own line."""
+    try:
+        whole = TracebackException(type(error), error, trace, limit=-_MAX_FRAMES)
+        parts, own = list(whole.format()), list(whole.format_exception_only())
+        if parts[-len(own) :] == own:  # not for a group, which ends with its members
+            # a SyntaxError begins with indented lines
+            at = next(i for i, part in enumerate(own) if not part.startswith(" "))
+            parts[at - len(own)] = f"{text}\n"
+    except Exception:  # the attributes of the application's exceptions may raise anything
+        parts = [*_frames_only(trace), f"{text}\n"]
+    lines = []
+    for part in parts:
+        has_lines = _without_margin(part).startswith((_FRAME, "\n"))
+        lines += part[:-1].split("\n") if has_lines else [part.removesuffix("\n")]
+    return lines[lines[0] == _HEADER :]
+
+
+def _frames_only(trace: TracebackType | None) -> list[str]:
+    try:
+        return extract_tb(trace, limit=-_MAX_FRAMES).format()
+    except Exception:  # source files that cannot be read, broken loaders
+        return []
+
+
+def trimmed(stack: tuple[str, ...], limit: int) -> tuple[str, ...]:
+    """Returns at most `limit` of the lines. The library's frames are dropped first, then outer
+    frames. Each exception's own line and its notes are kept longest.
+
+    >>> trimmed(('  File "a.py", line 1', '  File "b.py", line 2', "KeyError: 1", "a note"), 3)
+    ('  File "b.py", line 2', 'KeyError: 1', 'a note')
+    """
+    if len(stack) <= limit:
+        return stack
+    # `depth` counts the frames between a line and its exception, which comes below it
+    depth, has_raised = 0, False
+    ranks: list[tuple[_Kind, int, bool, int]] = []
+    for at, (kind, margin, text) in reversed(list(enumerate(_parse(stack)))):
+        if kind is _Kind.FRAME:
+            is_first = text.startswith(_FRAME)
+            ranks.append((kind, 0 if text in _LINKS else depth, not is_first, -at))
+            depth += is_first
+        elif kind is not _Kind.LIBRARY:
+            if kind is _Kind.EXCEPTION:
+                depth = 0
+                if not has_raised and margin <= _OUTERMOST_MARGIN:
+                    kind, has_raised = _Kind.RAISED, True
+            ranks.append((kind, 0, False, at))
+    return tuple(stack[at] for at in sorted(abs(rank[-1]) for rank in sorted(ranks)[:limit]))
+
+
+def as_text(stack: Sequence[str]) -> str:
+    """Joins the lines as Python prints them, without the last line break."""
+    begins_with_group = stack and stack[0].startswith(_GROUP)
+    return "\n".join(stack if begins_with_group else [_HEADER, *stack])
+
+
+def has_details(stack: Sequence[str]) -> bool:
+    """Whether there is more than one exception, or a note."""
+    return sum(line.kind <= _Kind.NOTE for line in _parse(stack)) > 1
+
+
+def group_members(stack: Sequence[str]) -> list[str]:
+    """The own lines of the exceptions inside groups."""
+    return [
+        text
+        for kind, margin, text in _parse(stack)
+        if kind is _Kind.EXCEPTION and margin > _OUTERMOST_MARGIN
+    ]
+
+
+def _parse(stack: Sequence[str]) -> Iterator[_Line]:
+    """Reads the kinds from the text, since the lines may have come from another process."""
+    kind = frame = _Kind.FRAME
+    margin = 0
+    for line in stack:
+        # a line of source code may look like the margin of a member, but only outside of groups
+        text = _without_margin(line) if margin or line.startswith(_GROUP) else line
+        before, margin = margin, len(line) - len(text)
+        if not text:
+            yield _Line(_Kind.DECORATION, margin, text)
+            continue
+        if text.startswith(_FRAME):
+            kind = frame = _Kind.LIBRARY if text.startswith(_LIBRARY_FRAME) else _Kind.FRAME
+        elif _DECORATION.fullmatch(text):
+            kind = _Kind.LIBRARY if kind is _Kind.LIBRARY else _Kind.DECORATION
+        elif text in _LINKS:
+            kind = _Kind.FRAME
+        elif kind <= _Kind.NOTE and margin == before:
+            kind = _Kind.NOTE
+        else:
+            kind = frame if text.startswith("    ") else _Kind.EXCEPTION
+        yield _Line(kind, margin, text)
+
+
+def _without_margin(line: str) -> str:
+    return _MARGIN.sub("", line, count=1)
