@@ -12,7 +12,7 @@ from typing import Any
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
-from django.tasks import Task, TaskContext, TaskResult
+from django.tasks import Task, TaskContext, TaskResult, task_backends
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued, task_finished, task_started
@@ -24,12 +24,14 @@ from ..client.worker import Worker
 from ..default_manager import LazyManager
 from ..errors import ResultExpiredError, UnrecoverableError, ValidationError
 from ..manager import QueueManager
+from ..model.failure import RemoteError, describe, remote_of
 from ..model.options import checked_queue_name
 from ..model.rows import CURRENT_JOB
 from ..tasks import TaskWorkers
+from .misconfiguration import check_overlap, warn_if_testing
 from .results import finished, import_task, result_of, through_json
 
-_OPTIONS = ("path", "share", "config", "manager", "job", "tasks", "worker")
+_OPTIONS = ("path", "share", "config", "manager", "job", "tasks", "worker", "warn_in_tests")
 
 # Django knows no retries, so a task that was written for it may not be safe to repeat.
 _JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
@@ -47,6 +49,7 @@ class Backend(BaseTaskBackend):
       use. Or `manager`: one that is open, such as that of a `Harness`.
     - `job`: job options for all tasks. `tasks`: further ones, by the dotted path of a task.
     - `worker`: options of `Worker`.
+    - `warn_in_tests`: `False` if Django's test runner is meant to add jobs to this `path`.
     """
 
     supports_async_task = supports_defer = supports_get_result = supports_priority = True
@@ -88,6 +91,7 @@ class Backend(BaseTaskBackend):
                 moment = timezone.make_aware(moment, timezone.get_default_timezone())
             own["run_at"], data["run_after"] = moment, moment.isoformat()
         options = merged_options(self._job_options(path), own)
+        warn_if_testing(self)
         job = self.manager.push(task.queue_name, data, name=path, **options)
         result = result_of(job, self.alias)
         task_enqueued.send(type(self), task_result=result)
@@ -120,7 +124,7 @@ class Backend(BaseTaskBackend):
                 raise ValidationError(f"queue {name!r} is not in QUEUES: {sorted(self.queues)}")
         return TaskWorkers([_Runner(self, name, options).worker for name in names], lambda: None)
 
-    def check(self, **kwargs: Any) -> list[checks.Error]:
+    def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
         """Returns what is wrong with the settings, for `manage.py check`. Opens no file."""
         problems = [
             f"OPTIONS has {name!r}, which is none of {', '.join(_OPTIONS)}"
@@ -138,7 +142,24 @@ class Backend(BaseTaskBackend):
         except (ImproperlyConfigured, InvalidTask, TypeError, ValidationError) as error:
             problems.append(str(error))
         where = f"TASKS[{self.alias!r}]"
-        return [checks.Error(problem, obj=where, id="bunqueue.E001") for problem in problems]
+        messages = [checks.Error(problem, obj=where, id="bunqueue.E001") for problem in problems]
+        for other in task_backends.all():
+            if other.alias == self.alias:
+                break  # each pair is reported once, by the later backend
+            if isinstance(other, Backend):
+                messages += check_overlap(self, other)
+        return messages
+
+
+class _BadReturnValue(UnrecoverableError):
+    """Keeps a task that has run from being retried, and is reported as its cause, which is the
+    exception that Django's own backends report."""
+
+    def __init__(self, cause: Exception) -> None:
+        super().__init__(str(cause))
+        cause.add_note("The task has run, but returned no JSON. It is not retried.")  # type: ignore[attr-defined,unused-ignore]
+        path = f"{type(cause).__module__}:{type(cause).__qualname__}"
+        remote_of(self, RemoteError(*describe(cause), (path,)))
 
 
 class _Runner:
@@ -165,11 +186,13 @@ class _Runner:
         try:
             return through_json(value)
         except (TypeError, ValueError, RecursionError) as error:
-            raise UnrecoverableError(f"the task has run, but returned no JSON: {error}") from error
+            raise _BadReturnValue(error) from error
 
     def _on_failed(self, job: Job, error: BaseException, will_retry: bool) -> None:
         if will_retry:
             return
+        if isinstance(error, _BadReturnValue):
+            error = error.__cause__ or error
         trace = error.__traceback__
         try:
             raise error  # receivers, Django's own too, look for it in `sys.exc_info()`

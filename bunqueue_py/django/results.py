@@ -19,8 +19,10 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from ..client.job import Job
+from ..display import with_error_type
 from ..model.failure import type_of_error
-from ..types import JobState
+from ..model.tracebacks import as_text
+from ..types import Attempt, JobState
 
 _STATUS = {
     JobState.ACTIVE: TaskResultStatus.RUNNING,
@@ -99,12 +101,23 @@ def _with_value(result: TaskResult, value: Any) -> TaskResult:
 
 
 def _errors_of(job: Job) -> list[TaskError]:
-    errors = [_task_error(run.error_type, run.error) for run in job.failed_attempts]
-    if errors and job.stacktrace:
-        errors[-1] = replace(errors[-1], traceback="\n".join(job.stacktrace))
-    if not errors and job.error:  # it has failed without a run
-        errors.append(_task_error(None, job.error))
-    return errors
+    runs = job.failed_attempts
+    if not runs and job.error:  # it has failed without a run
+        return [_task_error(None, f"{job.error}\n")]
+    return [
+        _task_error(run.error_type, _traceback_of(run, job.stacktrace if run is runs[-1] else []))
+        for run in runs
+    ]
+
+
+def _traceback_of(run: Attempt, stack: list[str]) -> str:
+    """Returns what `format_exception` gives, as far as it is stored. The stored line of the
+    exception lacks the module of its class, and the end of a long message."""
+    own = with_error_type(run.error, run.error_type).removeprefix("__main__.")
+    if not stack:
+        return f"{own}\n"
+    at = max((i for i, line in enumerate(stack) if line[:200] == run.error[:200]), default=None)
+    return as_text([own if i == at else line for i, line in enumerate(stack)]) + "\n"
 
 
 def _task_error(error_type: str | None, traceback: str) -> TaskError:

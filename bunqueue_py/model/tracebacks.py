@@ -104,8 +104,9 @@ def trimmed(stack: tuple[str, ...], limit: int) -> tuple[str, ...]:
 
 def as_text(stack: Sequence[str]) -> str:
     """Joins the lines as Python prints them, without the last line break."""
-    begins_with_group = stack and stack[0].startswith(_GROUP)
-    return "\n".join(stack if begins_with_group else [_HEADER, *stack])
+    # a group has a header of its own, and a cause that was never raised has none
+    needs_header = len(stack) < 2 or stack[0].startswith(_FRAME)
+    return "\n".join([_HEADER, *stack] if needs_header else stack)
 
 
 def has_details(stack: Sequence[str]) -> bool:

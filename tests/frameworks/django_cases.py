@@ -3,14 +3,17 @@
 import asyncio
 import sys
 import threading
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from asgiref.sync import sync_to_async
 from django.contrib.auth.models import User
+from django.core import checks
 from django.core.management import CommandError, call_command
-from django.db import connections, transaction
+from django.db import connection, connections, transaction
 from django.tasks import default_task_backend as backend
 from django.tasks import task
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
@@ -40,6 +43,19 @@ def flaky(context, failures):
 @task
 def no_json():
     return {1, 2}
+
+
+class Declined(Exception):
+    pass
+
+
+@task
+async def declined(grouped):
+    error = Declined("no funds " * 200)
+    error.add_note("order 17")
+    if grouped:
+        raise ExceptionGroup("several", [error])  # noqa: F821 - Django 6 needs Python 3.12
+    raise error from KeyError("account")
 
 
 @task
@@ -168,6 +184,22 @@ class OnTheHarness(TestCase):
         result = no_json.enqueue()
         h.drain(raise_errors=False)
         h.assert_failed(result.id, "unrecoverable")
+        result.refresh()
+        assert [error.exception_class for error in result.errors] == [TypeError]
+        assert "TypeError: Unsupported type" in result.errors[0].traceback
+
+    def test_a_traceback_is_what_python_formats(self):
+        def note(task_result, **rest):
+            seen.append(task_result.errors[0].traceback)
+
+        h = self.start()
+        self.listen(note, task_finished)
+        chained, grouped = declined.enqueue(False), declined.enqueue(True)
+        h.drain(raise_errors=False)
+        self.assertEqual(declined.get_result(chained.id).errors[0].traceback, seen[0])
+        stored = declined.get_result(grouped.id).errors[0].traceback
+        assert stored.partition("no funds")[0] == seen[1].partition("no funds")[0]
+        assert "| order 17\n" in stored
 
     def test_a_job_that_is_no_task_is_a_dead_letter_and_has_no_result(self):
         h = self.start()
@@ -225,6 +257,19 @@ class OnTheHarness(TestCase):
                 (problem,) = backend.check()
                 assert words in problem.msg
 
+    def test_two_backends_with_one_queue_get_a_warning(self):
+        for path, queues, expected in [
+            (Path("jobs.db").absolute(), ["default", "other"], 1),
+            ("jobs.db", [], 1),
+            ("jobs.db", ["other"], 0),
+            ("other.db", ["default"], 0),
+        ]:
+            first = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
+            second = {**first, "QUEUES": queues, "OPTIONS": {"path": path}}
+            with override_settings(TASKS={"default": first, "second": second}):
+                found = [(each.id, each.level) for each in checks.run_checks()]
+            assert found == [("bunqueue.W001", checks.WARNING)] * expected
+
     def test_wrong_use_of_the_command(self):
         h = self.start()
         for argument, words in [
@@ -258,6 +303,15 @@ class OnThreads(TransactionTestCase):
                 transaction.set_rollback(not commits)
         assert backend.manager.counts().total == 1
 
+    def test_a_result_is_known_right_after_a_joined_commit(self):
+        with transaction.atomic(), backend.manager.joining(connection):
+            result = echo.enqueue()
+        assert echo.get_result(result.id).status == "READY"
+
+    def test_a_path_that_a_test_has_set_gets_no_warning(self):
+        with warnings.catch_warnings(action="error"):
+            echo.enqueue()
+
     def test_connections_are_closed_after_each_run(self):
         with backend.workers():
             for each in (query, async_query):
@@ -276,3 +330,13 @@ class OnThreads(TransactionTestCase):
 
         with backend.workers():
             asyncio.run(view())
+
+
+class OnTheRealQueue(TestCase):
+    def test_a_warning_names_the_setting(self):
+        with (
+            override_settings(USE_TZ=True),
+            warnings.catch_warnings(action="error"),
+            pytest.raises(RuntimeWarning, match=r"TASKS\['default'\]"),
+        ):
+            echo.enqueue()

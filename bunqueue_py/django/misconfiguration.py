@@ -1,0 +1,78 @@
+# Django ships no types.
+# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
+"""Finds settings that are valid, but send tasks to workers that they are not meant for."""
+
+from __future__ import annotations
+
+import os
+import sys
+import warnings
+from collections.abc import Mapping
+from typing import Any
+
+from django.conf import settings
+from django.core import checks
+from django.tasks.backends.base import BaseTaskBackend
+
+from ..errors import ValidationError
+from ..manager import checked_storage
+from ..postgres.storage import PostgresStorage
+from ..storage.sqlite.storage import SqliteStorage
+
+
+def check_overlap(backend: BaseTaskBackend, other: BaseTaskBackend) -> list[checks.Warning]:
+    """Warns if two backends have a queue in common. A job does not store its backend."""
+    place = _place_of(backend.options)
+    # an empty QUEUES allows any name
+    common = (backend.queues or other.queues) & (other.queues or backend.queues)
+    if place is None or place != _place_of(other.options):
+        return []
+    if not common and (backend.queues or other.queues):
+        return []
+    queues = f"the queues {sorted(common)}" if common else "all queues"
+    return [
+        checks.Warning(
+            f"shares its storage and {queues} with TASKS[{other.alias!r}], so the workers of each "
+            "backend also run the tasks of the other",
+            hint='Give them different QUEUES, or a different "path" in OPTIONS.',
+            obj=f"TASKS[{backend.alias!r}]",
+            id="bunqueue.W001",
+        )
+    ]
+
+
+def _place_of(options: Mapping[str, Any]) -> object:
+    """A value that is equal for options that lead to the same jobs."""
+    if options.get("path") is None:
+        return options.get("manager")
+    try:
+        storage = checked_storage(options["path"])
+    except ValidationError:  # the backend's own check reports it
+        return None
+    if isinstance(storage, PostgresStorage):
+        return storage._address, storage.schema
+    return (
+        os.path.realpath(storage._path) if isinstance(storage, SqliteStorage) else options["path"]
+    )
+
+
+def warn_if_testing(backend: BaseTaskBackend) -> None:
+    """Warns if a test is about to add a job to the storage that the project's settings name."""
+    # `setup_test_environment` creates the outbox, for Django's runner and for pytest-django
+    if not hasattr(sys.modules.get("django.core.mail"), "outbox"):
+        return
+    project = settings
+    while hasattr(inner := getattr(project, "default_settings", None), "is_overridden"):
+        project = inner  # what `override_settings` has wrapped
+    options = project.TASKS.get(backend.alias, {}).get("OPTIONS", {})
+    if options.get("path") is None or not backend.options.get("warn_in_tests", True):
+        return
+    place = _place_of(options)
+    if isinstance(place, (str, tuple)) and place == _place_of(backend.options):
+        warnings.warn(
+            f"a test adds a job to the real queue in TASKS[{backend.alias!r}]['OPTIONS']['path'], "
+            "which Django's test runner does not replace. Override the setting TASKS in tests, or "
+            'set "warn_in_tests": False in OPTIONS if this path is only used by tests',
+            RuntimeWarning,
+            stacklevel=4,  # the caller of `Task.enqueue`
+        )
