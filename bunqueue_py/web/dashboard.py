@@ -10,6 +10,7 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from enum import Enum, auto
+from functools import wraps
 from http import HTTPStatus
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -34,6 +35,12 @@ _log = logging.getLogger("bunqueue_py.web")
 
 MAX_QUERY = 16_384
 MAX_BODY = 65_536
+
+_NOT_FROM_OWN_PAGE = (
+    "A change is only accepted from the dashboard's own pages. Over plain HTTP, the Origin header "
+    "must match Host or X-Forwarded-Host, including the port. Behind a proxy, pass on the Host "
+    "header unchanged (nginx: proxy_set_header Host $http_host), or set X-Forwarded-Port."
+)
 
 _STATUS_OF_ERROR = {
     JobNotFoundError: 404,
@@ -101,6 +108,8 @@ class Dashboard:
             raise ValidationError(f"may must be a function of the request, not {shown(may)}")
         self._manager, self._may, self._title = manager, may, title
         self._hider = Hider(hide)
+        # uvicorn takes a bound method for an application of the older ASGI 2
+        self.asgi = _as_function(self.asgi)  # type: ignore[method-assign]
 
     # -- the three ways in -------------------------------------------------------------------
 
@@ -120,12 +129,12 @@ class Dashboard:
     django.csrf_exempt = True  # type: ignore[attr-defined]  # see `_is_from_own_page`
 
     async def asgi(self, scope: Any, receive: Any, send: Any) -> None:
-        """The ASGI application, for Starlette, FastAPI and others."""
+        """The ASGI application, for Starlette, FastAPI and others, or for a server such as uvicorn.
+        Raises `ValidationError` for a protocol other than HTTP, WebSocket and lifespan."""
         import asyncio
 
         if scope["type"] != "http":
-            if scope["type"] == "websocket":
-                await send({"type": "websocket.close"})
+            await _answer_other_protocol(scope["type"], receive, send)
             return
         try:
             answer = await asyncio.to_thread(self._may, scope)
@@ -186,6 +195,26 @@ class Dashboard:
         return Reply(status, {}, render("problem", title=self._title, heading=heading, text=text))
 
 
+def _as_function(method: Callable[..., Awaitable[None]]) -> Any:
+    @wraps(method)
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        await method(scope, receive, send)
+
+    return asgi
+
+
+async def _answer_other_protocol(protocol: str, receive: Any, send: Any) -> None:
+    if protocol == "websocket":
+        await send({"type": "websocket.close"})
+    elif protocol == "lifespan":
+        event = None
+        while event != "lifespan.shutdown":
+            event = (await receive())["type"]
+            await send({"type": f"{event}.complete"})
+    else:
+        raise ValidationError(f"the dashboard serves HTTP, not the ASGI protocol {shown(protocol)}")
+
+
 def _request_of(environ: Mapping[str, Any]) -> Request:
     headers = {
         name.removeprefix("HTTP_").replace("_", "-").lower(): str(value)
@@ -229,7 +258,7 @@ def _refusal(request: Request, access: Access) -> Reply | None:
         if not length.isdecimal() or float(length) > MAX_BODY:
             return _plain(413, "The request is too large.")
         if not _is_from_own_page(request.headers):
-            return _plain(403, "A change counts only from the dashboard's own pages.")
+            return _plain(403, _NOT_FROM_OWN_PAGE)
     return None
 
 
@@ -239,8 +268,12 @@ def _is_from_own_page(headers: Mapping[str, str]) -> bool:
         return headers["sec-fetch-site"] == "same-origin"
     # over plain HTTP, browsers send only this one
     origin = headers.get("origin", "").partition("://")[2]
-    forwarded = headers.get("x-forwarded-host", "").partition(",")[0].strip()
-    return bool(origin) and origin in (headers.get("host"), forwarded)
+    forwarded, port = (
+        headers.get(f"x-forwarded-{part}", "").partition(",")[0].strip()
+        for part in ("host", "port")
+    )
+    hosts = [host for host in (headers.get("host"), forwarded) if host]
+    return any(origin == host or (port and origin == f"{host}:{port}") for host in hosts)
 
 
 def _plain(status: int, text: str) -> Reply:

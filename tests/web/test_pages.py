@@ -1,13 +1,23 @@
-"""The dashboard's pages, buttons and refusals, through its WSGI application."""
+"""The dashboard's pages, buttons and refusals, mostly through its WSGI application."""
 
+import asyncio
 import html
 import json
 import re
 
 import pytest
+import uvicorn
 from werkzeug.test import Client
 
-from bunqueue_py import FlowNode, FlowProducer, JobSpec, JsonSerializer, ManagerConfig, QueueManager
+from bunqueue_py import (
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    JsonSerializer,
+    ManagerConfig,
+    QueueManager,
+    ValidationError,
+)
 from bunqueue_py.testing import Harness, hang
 from bunqueue_py.web import Dashboard
 
@@ -256,6 +266,9 @@ def test_a_button_does_only_what_its_page_showed(h):
         ("change", OWN, 303),
         ("change", {"Origin": "http://localhost"}, 303),
         ("change", {"Origin": "http://shop.example", "X-Forwarded-Host": "shop.example"}, 303),
+        ("change", {"Origin": "http://localhost:81", "X-Forwarded-Port": "81"}, 303),
+        ("change", {"Origin": "http://localhost:82", "X-Forwarded-Port": "81"}, 403),
+        ("change", {"Origin": "http://:81", "X-Forwarded-Port": "81"}, 403),
         ("change", {}, 403),
         ("change", {"Origin": "null"}, 403),
         ("change", {"Origin": "http://localhost:81"}, 403),
@@ -308,3 +321,31 @@ def test_an_attempt_shows_the_class_of_its_exception(h):
     job = fail(h.manager, json.JSONDecodeError("bad", "", 0))
     page = client(h.manager).get(query_string={"page": "job", "id": job.id}).text
     assert "json.decoder.JSONDecodeError: bad" in page
+
+
+def test_a_refused_origin_names_the_headers_that_a_proxy_must_pass_on(h):
+    reply = client(h.manager).post("?do=pause&queue=q", headers={"Origin": "http://localhost:81"})
+    assert "Host $http_host" in reply.text
+
+
+def test_uvicorn_recognises_the_asgi_application(h):
+    dashboard = Dashboard(h.manager, may=lambda scope: "look")
+    config = uvicorn.Config(dashboard.asgi, log_config=None, ws="none")
+    config.load()
+    assert config.interface == "asgi3"
+
+
+def test_asgi_answers_lifespan_and_refuses_unknown_protocols(h):
+    coming, sent = ["lifespan.shutdown", "lifespan.startup"], []
+
+    async def receive():
+        return {"type": coming.pop()}
+
+    async def send(message):
+        sent.append(message["type"])
+
+    application = Dashboard(h.manager, may=lambda scope: "look").asgi
+    asyncio.run(application({"type": "lifespan"}, receive, send))
+    assert sent == ["lifespan.startup.complete", "lifespan.shutdown.complete"]
+    with pytest.raises(ValidationError, match="webtransport"):
+        asyncio.run(application({"type": "webtransport"}, receive, send))
