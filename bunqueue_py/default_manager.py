@@ -81,7 +81,10 @@ def _from_environment() -> QueueManager:
         )
     except (StorageError, ValidationError) as error:
         # names the variable, since the caller has given no path
-        error.args = (f"{DATA_PATH}: {error}", *error.args[1:])
+        hint = (
+            f". In the environment, share=True is {SHARE}=1" if "share=True" in str(error) else ""
+        )
+        error.args = (f"{DATA_PATH}: {error}{hint}", *error.args[1:])
         raise
 
 

@@ -155,3 +155,14 @@ def test_the_dashboard_is_served_to_those_who_have_its_link(dead_letter):
         with QueueManager("jobs.db", share=True) as manager:
             assert status_of("POST", f"{url.path}?do=pause&queue=q") == 303
             assert manager.is_paused("q")
+
+
+@pytest.mark.parametrize("arguments", [["run", "shop:tasks"], ["web", "--serializer", "shop:json"]])
+def test_sigterm_ends_process_1_during_the_import(arguments):
+    as_process_1 = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
+    if subprocess.getstatusoutput(" ".join([*as_process_1, "true"]))[0]:
+        pytest.skip("needs the right to use unshare")
+    QueueManager("jobs.db").close()
+    Path("shop.py").write_text("import signal\nsignal.raise_signal(signal.SIGTERM)")
+    with running(*as_process_1, *COMMAND, *arguments) as process:
+        assert process.wait(TIMEOUT) == 128 + signal.SIGTERM

@@ -456,6 +456,17 @@ def test_the_default_manager_shares_the_file_that_the_environment_names(
             assert other.read() == str(owner.pid)
 
 
+def test_a_refusal_names_the_variable_that_shares_the_file(owner: Program, path: Path) -> None:
+    code = """
+    try:
+        get_default_manager()
+    except StorageError as error:
+        say(error)
+    """
+    with program(path, code, BUNQUEUE_DATA_PATH=str(path)) as other:
+        assert "BUNQUEUE_SHARE=1" in other.read()
+
+
 def test_a_bad_value_in_the_environment_is_named(path: Path) -> None:
     made = {"BUNQUEUE_DATA_PATH": str(path), "BUNQUEUE_SHARE": "yes"}
     code = """
