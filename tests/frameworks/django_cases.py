@@ -196,7 +196,7 @@ class OnTheHarness(TestCase):
         self.listen(note, task_finished)
         chained, grouped = declined.enqueue(False), declined.enqueue(True)
         h.drain(raise_errors=False)
-        self.assertEqual(declined.get_result(chained.id).errors[0].traceback, seen[0])
+        assert declined.get_result(chained.id).errors[0].traceback == seen[0]
         stored = declined.get_result(grouped.id).errors[0].traceback
         assert stored.partition("no funds")[0] == seen[1].partition("no funds")[0]
         assert "| order 17\n" in stored
