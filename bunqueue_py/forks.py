@@ -13,7 +13,7 @@ from collections.abc import Callable
 from itertools import count
 from os import getpid
 from types import MethodType
-from weakref import WeakMethod
+from weakref import ref
 
 _log = logging.getLogger("bunqueue_py.manager")
 
@@ -32,7 +32,7 @@ _pid = getpid()
 _renewing_pid = 0
 #: by process, since a fork may happen while another thread holds the lock
 _locks: dict[int, threading.RLock] = {}
-_callbacks: dict[int, Callable[[], Callable[[], object] | None]] = {}
+_callbacks: dict[int, Callable[[], object]] = {}
 _numbers = count()
 
 
@@ -42,9 +42,10 @@ def on_fork(callback: Callable[[], object]) -> None:
     notice()  # an earlier fork is not one that this callback is for
     number, forget = next(_numbers), _callbacks.pop
     if isinstance(callback, MethodType):
-        _callbacks[number] = WeakMethod(callback, lambda _: forget(number, None))
+        function, owner = callback.__func__, ref(callback.__self__, lambda _: forget(number, None))
+        _callbacks[number] = lambda: (found := owner()) is not None and function(found)
     else:
-        _callbacks[number] = lambda: callback
+        _callbacks[number] = callback
 
 
 def notice() -> None:
@@ -66,10 +67,9 @@ def _renew(*, hooked: bool) -> None:
         missed_hooks = missed_hooks or not hooked
         barrier = threading.RLock()
         try:
-            for reference in _callbacks.copy().values():
+            for callback in _callbacks.copy().values():
                 try:
-                    if (callback := reference()) is not None:
-                        callback()
+                    callback()
                 except Exception:  # any kind: the other managers must still be renewed
                     _log.exception("a manager could not be renewed after a fork")
         finally:

@@ -27,7 +27,7 @@ from .model.figures import HealthReport
 from .model.job import JobRecord
 from .observe.health import Checks, health_report
 from .observe.webhooks import LocalWebhooks
-from .ops import dependencies, persist, pull, push, run_end, sections, workers
+from .ops import dependencies, flows, persist, pull, push, run_end, sections, workers
 from .ops.cleanup import clean_up_soon
 from .outbox.relay import Relay
 from .shard.shard import FORKED, INERT
@@ -39,7 +39,7 @@ from .storage.sqlite.storage import SqliteStorage
 from .stores.subscriptions import Subscription
 from .stores.tasks import DueTime
 from .stores.workers import WorkerEntry
-from .sync import contention
+from .sync import contention, in_daemonic_child
 from .types import Outcome
 from .types import Report as FileReport
 
@@ -47,6 +47,8 @@ _log = logging.getLogger("bunqueue_py.manager")
 
 LAST_FLUSH_MS = 1_000
 """A close waits at least this long for the last jobs to be written."""
+
+_BULK_ADDS: Container[object] = frozenset({push.push_batch, flows.add_flows})
 
 P = ParamSpec("P")
 _T = TypeVar("_T")
@@ -80,7 +82,9 @@ class LocalEngine(EngineBase):
         self.retry = self._add_tasks()
         # bound like methods, which Python calls faster than a `partial`
         self.begin: Callable[[str, str | None], bool] = MethodType(pull.begin_handler, state)
-        self.push: Callable[..., Any] = MethodType(push.push, state)
+        self.push: Callable[..., Any] = (
+            MethodType(push.push, state) if storage is None else self._push_to_file
+        )
         self.pull: Callable[..., Any] = MethodType(pull.pull, state)
         self.ack: Callable[[str, str | None, bytes | None], Outcome] = MethodType(
             run_end.ack, state
@@ -290,7 +294,10 @@ class LocalEngine(EngineBase):
         forks.notice()
         self.check_open()
         behind = self.loop.behind_ms(self.clock.timeline_ms()) if self.runs_threads else 0
-        report = health_report(self.state, behind, self.checks.problems())
+        known = self.checks.problems()
+        if isinstance(self.state.storage, SqliteStorage):
+            known += self.state.storage.problems()
+        report = health_report(self.state, behind, known)
         return replace(report, owner=os.getpid(), joined=self.joined())
 
     def backup(self, path: PathInput) -> None:
@@ -324,7 +331,16 @@ class LocalEngine(EngineBase):
     def do(
         self, verb: Callable[Concatenate[State, P], _T], /, *args: P.args, **options: P.kwargs
     ) -> _T:
-        return verb(self.state, *args, **options)
+        found = verb(self.state, *args, **options)
+        if verb in _BULK_ADDS and self.state.storage is not None and in_daemonic_child():
+            self.state.storage.flush()
+        return found
+
+    def _push_to_file(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Any:
+        job = push.push(self.state, queue, data, name, options)
+        if in_daemonic_child() and self.state.storage is not None:
+            self.state.storage.flush()
+        return job
 
     def check_open(self) -> None:
         sections.check_open(self.state)

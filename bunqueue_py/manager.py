@@ -45,7 +45,15 @@ from .state import State
 from .storage.base import MemoryStorage, Storage
 from .storage.sqlite.paths import PathInput, absolute, without_address
 from .storage.sqlite.storage import SqliteStorage
-from .sync import MANAGER, child_is_ready, in_child_of_worker, make_lock, spawn, wait_for_event
+from .sync import (
+    MANAGER,
+    child_is_ready,
+    in_child_of_worker,
+    in_multiprocessing_child,
+    make_lock,
+    spawn,
+    wait_for_event,
+)
 from .types import ANY, Duration, GroupChoice
 from .types import Report as FileReport
 
@@ -452,7 +460,8 @@ class QueueManager(ManagerCalls):
 
     def health(self) -> HealthReport:
         """Reports the state of background tasks, storage and workers, handlers that are overdue,
-        and any problems, in sentences. Never blocks; on PostgreSQL, for a few seconds at most."""
+        and any problems, in sentences. Never blocks; on PostgreSQL or while the owner of a
+        shared file does not answer, for a few seconds at most."""
         return self._engine.health()
 
 
@@ -671,6 +680,23 @@ def _before_pools_end() -> None:
             # atexit tries to write again, and reports the error
             with contextlib.suppress(StorageError):
                 manager.close(EXIT_TIMEOUT)
+    if in_multiprocessing_child():
+        # Python waits for this thread, whereas such a child may never call `atexit`
+        threading.Thread(target=_close_after_threads, name="bunqueue-exit", daemon=False).start()
+
+
+def _close_after_threads() -> None:
+    """Closes all managers when the other non-daemon threads have ended, as `atexit` would."""
+    me = threading.current_thread()
+    while others := [
+        t for t in threading.enumerate() if not t.daemon and t is not me and t.is_alive()
+    ]:
+        others[0].join()
+    for manager in list(_opened):
+        try:
+            manager._at_exit()
+        except StorageError as error:
+            _log.error("%s", error)
 
 
 def _application_runs(managers: Sequence[QueueManager]) -> bool:

@@ -22,7 +22,7 @@ from ..local_engine import LocalEngine
 from ..model.job import JobRecord
 from ..storage.base import Storage
 from ..storage.sqlite.database import VERSION as SCHEMA
-from ..storage.sqlite.ownership import read_owner
+from ..storage.sqlite.ownership import OwnedByOtherPath, read_owner
 from ..storage.sqlite.storage import SqliteStorage
 from .channel import HAS_SOCKETS, Disconnected, OwnerSilent
 from .engine import JoinedEngine
@@ -101,7 +101,7 @@ class Sharing:
         self._is_closing = self._is_closed = False
         self._pause = threading.Lock()
         self._pause.acquire()
-        storage.share()
+        storage.share(creates=True)
 
     def _reset(self) -> None:
         self._server: Server | None = None
@@ -136,6 +136,8 @@ class Sharing:
                 # those that have joined it take over first: only they can repeat their last calls
                 if read_owner(f"{self._database}.lock").peers:
                     own_from = self._clock.effort()[0] + PATIENCE_S * 1000
+            except OwnedByOtherPath as error:
+                problem, limit_ms = StorageLockedError(str(error)), self._lock_timeout_ms
             except OwnerSilent as error:
                 raise StorageLockedError(f"{error}: let it go on, or end it") from None
             except Disconnected:
@@ -172,6 +174,8 @@ class Sharing:
         if self._may_own and may_own:
             try:
                 return self._own(take_over)
+            except OwnedByOtherPath:
+                raise
             except StorageLockedError:
                 pass
             except BaseException:
@@ -265,6 +269,8 @@ class Sharing:
                 finally:
                     all_ended, problem = owned.close(deadline)
                     ended = ended and all_ended
+        if ended:
+            self._storage.share(creates=True)  # for the next manager that is given this storage
         return ended, problem
 
     # -- another owner -----------------------------------------------------------------------
@@ -287,14 +293,17 @@ class Sharing:
     def _find_next(self, joined: JoinedEngine) -> None:
         """Owns the file, or joins the process that was faster."""
         calls = joined.calls
+        # a new file would look healthy, and lack all jobs, schedules and limits
+        self._storage.share(creates=False)
         while not calls.closed:
             pause_ms = _POLL_MS
             try:
                 engine = self._own_or_join(joined, partial(self._take_over, joined=joined))
             except Disconnected:
                 pass
-            except (StorageError, OwnerSilent, OSError, MemoryError) as error:
-                # another version may end, and a full disk may get room
+            except Exception as error:
+                # any kind, or calls would wait for ever: another version may end, a full disk may
+                # get space, and a missing file may be put back
                 calls.lost(calls.link)
                 if calls.problem != str(error):
                     _log.warning("%s. This process goes on looking for an owner", error)

@@ -86,3 +86,78 @@ def test_a_child_forked_without_hooks_cannot_use_an_unshared_manager(tmp_path: P
     in_child(lambda: QueueManager("own.db").push("q", "own").data)
     """
     assert run(tmp_path, WITHOUT_HOOKS, code) == [*["ForkedManagerError"] * 5, "own"]
+
+
+# -- children of multiprocessing -------------------------------------------------------------------
+
+CHILDREN = """
+import multiprocessing, threading
+from concurrent.futures import ProcessPoolExecutor
+from bunqueue_py import *
+
+def late(path):
+    return SqliteStorage(path, flush_interval=600, max_lag=3600)
+
+tasks = Tasks(late("jobs.db"))
+
+@tasks.task
+def send(): ...
+
+def add():
+    send.delay()
+
+def add_after_main_thread():
+    tasks.manager
+    threading.Thread(target=lambda: (threading.main_thread().join(), add())).start()
+
+def add_bulk():
+    tasks.manager.push_batch("default", [send.spec()])
+
+def add_flow():
+    FlowProducer(tasks.manager).add(send.node())
+
+def on_disk():
+    with QueueManager.open_readonly("jobs.db") as view:
+        return view.counts("default").waiting
+"""
+
+
+@pytest.mark.parametrize("method", ["fork", "forkserver"])
+def test_a_multiprocessing_child_writes_its_jobs_at_a_normal_exit(
+    tmp_path: Path, method: str
+) -> None:
+    code = f"""
+    if __name__ == "__main__":
+        context = multiprocessing.get_context({method!r})
+        for target in (add, add_after_main_thread):
+            child = context.Process(target=target)
+            child.start()
+            child.join()
+            print(on_disk())
+        with ProcessPoolExecutor(1, mp_context=context) as pool:
+            pool.submit(add).result()
+        print(on_disk())
+    """
+    assert run(tmp_path, CHILDREN, code) == ["1", "2", "3"]
+
+
+@pytest.mark.parametrize("parent_owns", [False, True])
+def test_an_add_in_a_daemonic_child_waits_for_its_commit(tmp_path: Path, parent_owns: bool) -> None:
+    code = f"""
+    if {parent_owns}:
+        tasks.manager
+    with multiprocessing.get_context("fork").Pool(1) as pool:
+        for target in (add, add_bulk, add_flow):
+            pool.apply(target)
+            print(on_disk())
+    """
+    assert run(tmp_path, CHILDREN, code) == ["1", "2", "3"]
+
+
+def test_an_add_in_an_ordinary_child_does_not_wait_for_its_commit(tmp_path: Path) -> None:
+    code = """
+    child = multiprocessing.get_context("fork").Process(target=lambda: (add(), print(on_disk())))
+    child.start()
+    child.join()
+    """
+    assert run(tmp_path, CHILDREN, code) == ["0"]

@@ -370,6 +370,7 @@ def test_a_lock_file_taken_by_another_owner_is_reported_and_unchanged(
     owned: Ownership,
 ) -> None:
     os.unlink(owned.path + ".lock")
+    owned._file_lock.release()  # an older release knows only the lock file
     with held_elsewhere(owned.path) as holder:
         assert owned.find_problem()
         assert f"process {holder.pid} has taken it" in str(owned.find_problem())

@@ -1060,4 +1060,5 @@ def test_a_failed_checkpoint_does_not_affect_commits(
     assert threaded.ids() == ["a"]
     assert threaded.writer.health().error is None
     assert "tidy" in caplog.text
+    assert "tidy" in threaded.writer.failing_upkeep()[0]
     threaded.connection.fault = None

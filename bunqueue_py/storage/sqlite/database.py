@@ -197,6 +197,7 @@ class OpenedDatabase(NamedTuple):
 def open_database(
     path: str,
     *,
+    create: bool = True,
     to: int = VERSION,
     steps: Sequence[tuple[int, MigrationStep]] = MIGRATIONS,
 ) -> OpenedDatabase:
@@ -210,7 +211,12 @@ def open_database(
     try:
         closed_properly = _check_file(path, to)
         is_new = closed_properly is None
-        connection = connect_writable(path, create=True)
+        if is_new and not create:
+            raise StorageError(
+                f"{shown(path)} was deleted, moved away or emptied while it was shared. Put it "
+                "back, with its -wal file first; or restart the processes to begin with a new file"
+            )
+        connection = connect_writable(path, create=create)
         try:
             if is_new:
                 connection.execute("PRAGMA auto_vacuum = INCREMENTAL")  # see `create_tables`

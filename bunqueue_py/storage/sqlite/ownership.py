@@ -5,7 +5,8 @@ left over blocks no one. It contains the process id of the owner, for error mess
 
 Because people delete lock files that look stale, the owner also locks SQLite's write-ahead log,
 which exists while the database is open. SQLite itself never locks that file. The lock is made with
-`flock`, so closing its descriptor does not free SQLite's own locks.
+`flock`, so closing its descriptor does not free SQLite's own locks. A third lock, on the database
+itself, refuses a manager that reaches the file by another path; see `mounts`.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from ...clock import Clock
 from ...durations import shown
 from ...errors import StorageLockedError
 from .connection import explained
+from .mounts import FileLock
 
 if sys.platform == "win32":
     import msvcrt
@@ -42,6 +44,10 @@ processes cannot read locked bytes."""
 _LOCKED_BY_OTHER = (errno.EACCES, errno.EAGAIN, errno.EDEADLK)
 
 
+class OwnedByOtherPath(StorageLockedError):
+    """The owner has opened the file by another path, so it cannot be joined."""
+
+
 class Ownership:
     """Ownership of one database file: from `take` to `release`, or `disown` in a forked child. Used
     by one thread at a time."""
@@ -49,6 +55,7 @@ class Ownership:
     __slots__ = (
         "_database",
         "_descriptor",
+        "_file_lock",
         "_lock_path",
         "_locked_log",
         "_log_files",
@@ -75,6 +82,7 @@ class Ownership:
         self._database: tuple[int, int] | None = None
         self._log_files: dict[str, tuple[int, int] | None] = {}
         self._locked_log: int | None = None
+        self._file_lock = FileLock(path)
 
     @classmethod
     def take(
@@ -91,14 +99,21 @@ class Ownership:
         while True:
             peers = read_owner(lock_path).peers
             descriptor = _open_locked(lock_path, shared, peers if shared else 0)
+            by_other_path = False
             if descriptor is not None:
                 ownership = cls(path, lock_path, descriptor, shared=shared, peers_before=peers)
                 if ownership._lock_log():
-                    return ownership
-                # There is an owner whose lock file was deleted. It will create a new one.
+                    if ownership._file_lock.take():
+                        return ownership
+                    by_other_path = True
+                # Otherwise there is an owner whose lock file was deleted. It will create a new one.
                 ownership.release()
             if timeout_ms is not None:
-                left = timeout_ms - (clock.effort()[0] - begun)
+                # the locks of a process that is just dying end one by one
+                limit_ms = max(timeout_ms, 4 * _POLL_MS) if by_other_path else timeout_ms
+                left = limit_ms - (clock.effort()[0] - begun)
+                if left <= 0 and by_other_path:
+                    raise _other_path_error(path)
                 if left <= 0:
                     raise _locked_error(path, lock_path, timeout_ms)
                 pause = min(pause, int(left) + 1)
@@ -109,6 +124,8 @@ class Ownership:
 
     def remember_database(self) -> None:
         """Remembers which file is at the path, and its log. To be called once it is open."""
+        if not self._file_lock.take():
+            raise _other_path_error(self.path)
         found = os.stat(self.path)
         self._database = (found.st_dev, found.st_ino)
         if self._shared and self._descriptor is not None:
@@ -178,14 +195,14 @@ class Ownership:
                 )
         if _identity(self._lock_path) == _identity_of(self._descriptor):
             return None
-        descriptor = _open_locked(self._lock_path, self._shared)
+        descriptor = _open_locked(self._lock_path, self._shared, self._peers)
         for _ in range(_MAX_RELOCK_ATTEMPTS):
             if descriptor is not None:
                 break
             # Another manager may be trying to open the database. It gives the lock file back as
             # soon as it finds the log locked.
             _never.wait(_FIRST_POLL_MS / 1000)
-            descriptor = _open_locked(self._lock_path, self._shared)
+            descriptor = _open_locked(self._lock_path, self._shared, self._peers)
         if descriptor is None:
             return (
                 f"the lock file {shown(self._lock_path)} was deleted or replaced, and "
@@ -210,6 +227,7 @@ class Ownership:
     def release(self) -> None:
         """Ends the ownership and deletes the lock file. Every connection must be closed before. A
         second call does nothing."""
+        self._file_lock.release()
         log, self._locked_log = self._locked_log, None
         if log is not None:
             _unlock(log)
@@ -244,6 +262,7 @@ class Ownership:
     def disown(self) -> None:
         """In a forked child: closes the child's copies of the locked files. The parent remains the
         owner."""
+        self._file_lock.disown()
         for descriptor in (self._locked_log, self._descriptor):
             if descriptor is not None:
                 os.close(descriptor)
@@ -259,7 +278,7 @@ def give_access_like(database: str, file: str | int) -> None:
     os.chmod(file, found.st_mode & 0o666)
 
 
-def _open_locked(lock_path: str, shared: bool, peers: int = 0) -> int | None:
+def _open_locked(lock_path: str, shared: bool, peers: int) -> int | None:
     """Creates and locks the lock file. Returns its descriptor, `None` if another owner has locked
     it."""
     flags = os.O_RDWR | os.O_CREAT | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_CLOEXEC", 0)
@@ -299,6 +318,14 @@ def _locked_error(path: str, lock_path: str, timeout_ms: int) -> StorageLockedEr
         "with share=True in both, close that one, wait for it with SqliteStorage(lock_timeout=...),"
         " or read beside it with QueueManager.open_readonly",
         pid=owner.pid,
+    )
+
+
+def _other_path_error(path: str) -> OwnedByOtherPath:
+    return OwnedByOtherPath(
+        f"{shown(path)} is owned by a manager that has opened it by another path: the file is "
+        "mounted without its folder, or was moved while open. Mount the whole "
+        "folder in every container, or close that manager"
     )
 
 

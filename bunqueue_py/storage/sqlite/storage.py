@@ -21,6 +21,7 @@ from . import maintenance
 from .commits import Committer
 from .connection import SQLITE_ERRORS, connect_writable, explained, leak, sqlite3
 from .database import check_serializer, close_database, open_database, write_meta
+from .mounts import mount_problem
 from .ownership import Ownership
 from .paths import PathInput, absolute, join_current_folder, path_text, usable_path
 from .reader import OwnerReader
@@ -43,6 +44,7 @@ class StorageSettings(NamedTuple):
     unflushed_dir: str | None
     answer_timeout_ms: int
     shared: bool = False
+    creates: bool = True
 
 
 class SqliteStorage:
@@ -172,9 +174,16 @@ class SqliteStorage:
             else:
                 self._session = session
 
-    def share(self) -> None:
-        """Has the next opening say that other processes may join, and not wait for the file."""
-        self._settings = self._settings._replace(shared=True, lock_timeout_ms=0)
+    def share(self, *, creates: bool) -> None:
+        """Has the next opening say that other processes may join, and not wait for the file.
+        `creates`: whether it may create the file."""
+        self._settings = self._settings._replace(shared=True, lock_timeout_ms=0, creates=creates)
+
+    def problems(self) -> list[str]:
+        """What is wrong with the open file, apart from a failed commit."""
+        session = self._session
+        found = () if session is None else (session.mount_problem, *session.writer.failing_upkeep())
+        return [problem for problem in found if problem is not None]
 
     def count_peers(self, peers: int) -> None:
         """Notes how many processes have joined, for the next owner."""
@@ -370,7 +379,7 @@ def open_session(
     _check_unflushed_folder(settings.unflushed_dir)
     ownership = Ownership.take(real, settings.lock_timeout_ms, clock, shared=settings.shared)
     try:
-        opened = open_database(real)
+        opened = open_database(real, create=settings.creates)
         try:
             ownership.remember_database()
             # `start` commits this, once everything has been read. So a damaged file stays as it
@@ -425,6 +434,7 @@ class StorageSession:
         "clean",
         "ended",
         "jobs",
+        "mount_problem",
         "opening",
         "path",
         "reader",
@@ -451,6 +461,7 @@ class StorageSession:
         self.jobs = stored_jobs(committer.connection, RowDecoder(default), self.path)
         self.reader = OwnerReader(self.path, default, writer.unwritten)
         self._unflushed_files = unflushed_files
+        self.mount_problem = mount_problem(self.path)
         self._started = False
         self.ended = False
 
@@ -466,6 +477,8 @@ class StorageSession:
             rename_files(self._unflushed_files)
         except (*SQLITE_ERRORS, OSError) as error:
             raise explained(error, self.path) from error
+        if self.mount_problem is not None:
+            _log.warning("%s", self.mount_problem)
         self.writer.start(collect, count, threaded=threaded, changed=changed)
 
     def close(self, timeout_ms: int | None) -> None:

@@ -353,6 +353,7 @@ class Writer:
         "_threaded",
         "_throttle_at",
         "_unflushed_paths",
+        "_upkeep_errors",
         "_write_lock",
         "commit_listeners",
         "commits",
@@ -395,6 +396,8 @@ class Writer:
         self._throttle_at = 0.0
         self._guard_at = 0.0
         self._failing_since_ms: int | None = None
+        #: by task of `_maintain`, while it fails
+        self._upkeep_errors: dict[str, str] = {}
         self.troubled = False
         #: called with the number of each commit that is on disk
         self.commit_listeners: list[Callable[[int], None]] = []
@@ -545,6 +548,10 @@ class Writer:
             self._committer.log_bytes,
         )
 
+    def failing_upkeep(self) -> list[str]:
+        """The errors of checkpoints and vacuuming, if their last attempt failed."""
+        return list(self._upkeep_errors.values())
+
     def _unwritten_rows(self) -> int:
         return self._count() + self._merged.size()
 
@@ -653,10 +660,15 @@ class Writer:
     def _maintain(self, task: Callable[[], object]) -> object:
         with self._write_lock:
             try:
-                return task()
-            except Exception as error:  # nothing is lost; the next commit reports it if it persists
-                _log.warning("%s: %s", task.__name__, self._explained(error))
+                found = task()
+            except Exception as error:  # nothing is lost, and it is tried again after a commit
+                is_new = task.__name__ not in self._upkeep_errors
+                self._upkeep_errors[task.__name__] = f"{task.__name__}: {self._explained(error)}"
+                if is_new:
+                    _log.warning("%s", self._upkeep_errors[task.__name__])
                 return None
+        self._upkeep_errors.pop(task.__name__, None)
+        return found
 
     # -- the end -----------------------------------------------------------------------------
 

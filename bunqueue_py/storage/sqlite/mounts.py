@@ -1,0 +1,115 @@
+"""A database file that can be reached by several paths, as when containers mount the file without
+its folder. Each path then has its own lock file, log and socket, and only the file is shared.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import struct
+import sys
+from contextlib import suppress
+
+from ... import forks
+from ...durations import shown
+
+if sys.platform == "linux":
+    import fcntl
+
+_SQLITE_BYTES = 1 << 30, 512
+"""The start and length of the range that SQLite locks."""
+_OWNER_BYTE = sum(_SQLITE_BYTES) + 1, 1
+
+_unclosed: dict[int, tuple[int, int]] = {}
+"""Descriptors that could not be closed yet, with the device and inode of their files."""
+
+
+class FileLock:
+    """A lock on one byte of the database file itself, which SQLite never locks. It belongs to its
+    descriptor, not to the process. Only Linux has such locks; elsewhere it does nothing."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._descriptor: int | None = None
+
+    def take(self) -> bool:
+        """Locks the file, if there is one. Returns `False` if another manager has locked it."""
+        if sys.platform != "linux" or self._descriptor is not None:
+            return True
+        try:
+            self._descriptor = _open(self._path)
+            _control(self._descriptor, fcntl.F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
+        except OSError as error:
+            # SQLite reports a file that cannot be opened, and the lock file needs no such lock
+            return error.errno != errno.EAGAIN
+        return True
+
+    def release(self) -> None:
+        """Ends the lock. A second call does nothing."""
+        descriptor, self._descriptor = self._descriptor, None
+        if sys.platform != "linux" or descriptor is None:
+            return
+        with suppress(OSError):
+            _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
+        found = os.fstat(descriptor)
+        _unclosed[descriptor] = found.st_dev, found.st_ino
+        # Closing a descriptor ends all of SQLite's locks on that file in this process. So it stays
+        # open while any connection, such as a read-only view, has one.
+        for unused in list(_unclosed):
+            if (identity := _unclosed.pop(unused, None)) is not None:
+                if _is_in_use(unused):
+                    _unclosed[unused] = identity
+                else:
+                    os.close(unused)
+
+    def disown(self) -> None:
+        """In a forked child: closes its copy of the descriptor. The parent keeps the lock."""
+        descriptor, self._descriptor = self._descriptor, None
+        if descriptor is not None:
+            os.close(descriptor)
+
+
+def _open(path: str) -> int:
+    found = os.stat(path)
+    for descriptor, identity in _unclosed.copy().items():
+        # another thread may have taken it meanwhile
+        if identity == (found.st_dev, found.st_ino) and _unclosed.pop(descriptor, None) is not None:
+            return descriptor
+    return os.open(path, os.O_RDWR)
+
+
+if sys.platform == "linux":
+
+    def _control(descriptor: int, command: int, kind: int, span: tuple[int, int]) -> int:
+        """Makes one request about a lock. Returns the kind of lock in the answer."""
+        answer = fcntl.fcntl(descriptor, command, struct.pack("hhqqi4x", kind, 0, *span, 0))
+        return int(struct.unpack_from("h", answer)[0])
+
+    def _is_in_use(descriptor: int) -> bool:
+        with suppress(OSError):
+            found = _control(descriptor, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, _SQLITE_BYTES)
+            return found != fcntl.F_UNLCK
+        return False
+
+
+def _close_inherited() -> None:
+    """Parent and child would share any lock that one of them takes with these descriptors."""
+    while _unclosed:
+        os.close(_unclosed.popitem()[0])
+
+
+forks.on_fork(_close_inherited)
+
+
+def mount_problem(path: str) -> str | None:
+    """Returns a warning if the file at that real path is mounted without its folder."""
+    escaped = re.sub(rb"[ \t\n\\]", lambda found: b"\\%03o" % found[0][0], os.fsencode(path))
+    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
+        if any(line.split(b" ")[4:5] == [escaped] for line in mounts):
+            return (
+                f"{shown(path)} is mounted without its folder. The latest changes are in a log "
+                "beside the file, so they are lost if this container is killed, and no other "
+                "container can share the file: mount the folder instead"
+            )
+    return None
