@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -10,13 +11,21 @@ from math import inf
 from typing import Any, Protocol
 
 from ..client.job import Job
-from ..errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
+from ..errors import (
+    BunqueueError,
+    ManagerClosedError,
+    StorageError,
+    ValidationError,
+    WaitTimeoutError,
+)
 from ..ops.workers import release
-from ..sync import LEAF, make_lock, spawn
+from ..sync import LEAF, in_daemonic_child, make_lock, spawn
 from .channel import Connection, Disconnected, OwnerSilent
 from .codec import Codec
 from .server import UNCHANGED, name_of
 from .takeover import Run
+
+_log = logging.getLogger("bunqueue_py.share")
 
 _LOOK_S = 0.02
 _NO_RUN = None, None
@@ -110,9 +119,9 @@ class OwnerCalls:
         """The link to the owner, if there is one now."""
         return self._link
 
-    def _await_link(self, cancelled: Callable[[], bool] = bool) -> Link:
-        """Returns the link, or waits until an owner is found."""
-        waited = 0.0
+    def _await_link(self, cancelled: Callable[[], bool] = bool, waited: float = 0) -> Link:
+        """Returns the link, or waits until an owner is found. `waited`: how much of the timeout
+        counts as used."""
         while True:
             link = self._link
             if cancelled():
@@ -205,11 +214,15 @@ class OwnerCalls:
             self._found.clear()
         self._start_finding()
 
-    def flush(self, seconds: float | None) -> None:
-        """Waits until all kept calls are on disk, through a takeover if there is one. Raises
-        `StorageError` if they are not in time."""
+    def flush(self, seconds: float | None, only: KeptCall | None = None) -> None:
+        """Waits until all kept calls, or `only` one, are on disk, through a takeover if there is
+        one. Raises `StorageError` if they are not in time."""
+
+        def is_done() -> bool:
+            return not self._kept if only is None else only not in self._kept
+
         left = self._timeout_s if seconds is None else seconds
-        while self._kept:
+        while not is_done():
             link = self._link
             try:
                 if link is not None:
@@ -219,7 +232,7 @@ class OwnerCalls:
                 self.lost(link)
             except OwnerSilent as error:
                 self.problem, left = str(error), 0
-            if not self._kept:
+            if is_done():
                 return
             left -= _LOOK_S
             if left <= 0:
@@ -355,6 +368,26 @@ class OwnerCalls:
             except OwnerSilent as error:
                 raise StorageError(str(error)) from None
 
+    def probe(self, seconds: float, kind: str, *values: Any) -> Any:
+        """Like `read`, but raises `StorageError` after that time, or at once if it is known why
+        there is no owner."""
+        unused = max(0, self._timeout_s - seconds)
+        while True:
+            link = None
+            try:
+                link = self._await_link(lambda: bool(self.problem and not self._link), unused)
+                return self._ask(link, kind, *values, waits=-unused)
+            except Disconnected:
+                self.lost(link)
+            except (OwnerSilent, _Cancelled) as error:
+                if link is None:
+                    text = self.problem or f"no process owns the shared file: {_NO_OWNER}"
+                else:
+                    text = (
+                        f"process {link.told['pid']}, which owns the shared file, does not answer"
+                    )
+                raise StorageError(text) from error
+
     def once(self, kind: str, *values: Any) -> Any:
         """A call that counts or takes what there is, and so may not be made twice. It returns when
         its change is on disk."""
@@ -394,6 +427,12 @@ class OwnerCalls:
             with self._lock:
                 self._kept.pop(call, None)
             raise
+        if ids and in_daemonic_child():
+            # the owner may be terminated together with this process
+            try:
+                self.flush(None, call)
+            except (StorageError, WaitTimeoutError) as error:
+                raise StorageError(str(error), accepted=True) from error
         return _result(*reply)
 
     def _deliver(self, call: KeptCall) -> tuple[bool, Any]:
@@ -423,7 +462,7 @@ class OwnerCalls:
             try:
                 if call.overdue is None:
                     self._deliver(call)
-                    return
+                    break
                 link, connection = call.overdue
                 try:
                     self._note_reply(link, call, connection.receive())
@@ -433,10 +472,14 @@ class OwnerCalls:
                 call.overdue = None
             except OwnerSilent:
                 pass
-            except BunqueueError:  # closed, or too long
+            except BunqueueError as error:  # closed, or too long
                 with self._lock:
                     self._kept.pop(call, None)
-                return
+                call.reply = call.reply or (False, error)
+                break
+        assert call.reply is not None
+        if not call.reply[0]:
+            _log.error("a call that had waited for the owner has failed: %s", call.reply[1])
 
     def _note_reply(self, link: Link, call: KeptCall, reply: Packed) -> None:
         done, found, commit = self.codec.unpack(*reply)

@@ -34,6 +34,8 @@ _HEAD_SIZE, _pack_head, _unpack_head = _HEAD.size, _HEAD.pack, _HEAD.unpack_from
 _MARK = b"bunq"
 _CHUNK = 1 << 16
 _SPIN_S = 0.0002
+_NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)
+"""Without it, writing to a process that has ended kills a program that does not ignore SIGPIPE."""
 _MAX_NAME = 80
 _MAX_ADDRESS = 100
 """A little less than the shortest address that a system takes."""
@@ -41,6 +43,10 @@ _MAX_ADDRESS = 100
 
 class Disconnected(Exception):
     """The other process has ended, or has closed the connection."""
+
+
+class BacklogFull(Disconnected):
+    """The owner lives, and has too many connections that it has not accepted."""
 
 
 class OwnerSilent(Exception):
@@ -110,9 +116,9 @@ class Connection:
                 f"{len(text) + size:,}: make several calls of it"
             )
         message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
-        sent = self._transfer(self._socket.send, message)
+        sent = self._transfer(self._socket.send, message, _NO_SIGNAL)
         while sent < len(message):
-            sent += self._transfer(self._socket.send, memoryview(message)[sent:])
+            sent += self._transfer(self._socket.send, memoryview(message)[sent:], _NO_SIGNAL)
 
     def receive_reply(self) -> Message:
         """`receive` after a `send`. If the last reply came at once, looks for this one without
@@ -163,10 +169,10 @@ class Connection:
             self._rest = b"".join(parts)
         return self._rest
 
-    def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
+    def _transfer(self, call: Callable[[Any, int], Any], argument: object, flags: int = 0) -> Any:
         """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
         try:
-            return call(argument)
+            return call(argument, flags)
         except TimeoutError:
             pass
         except OSError as error:
@@ -178,7 +184,7 @@ class Connection:
                 pause = self._on_silence(waited - self.allowed)
                 self._socket.settimeout(pause)
                 with suppress(TimeoutError):
-                    return call(argument)
+                    return call(argument, flags)
                 waited += pause
         except OSError as error:
             raise Disconnected from error
@@ -225,32 +231,74 @@ def _address(path: str) -> Iterator[str]:
         yield os.path.join(link, name)
 
 
-def listen(database: str) -> socket.socket:
-    """Makes the socket beside the database, for all who may write to that. The caller owns the
-    database: a socket that is there was left by a process that died."""
-    path = socket_path(database)
-    made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-    try:
-        with suppress(FileNotFoundError):
-            os.unlink(path)
-        with _address(path) as address:
-            made.bind(address)
-        # nobody can connect before `listen`, so nobody gets in who may not
-        give_access_like(database, path)
-        made.listen(socket.SOMAXCONN)
-    except OSError as error:
-        made.close()
-        raise StorageError(
-            f"{shown(path)}: no socket can be made there ({error.strerror or error}), and share "
-            "needs one beside the file. Put the file on a local disk, or open it without share"
-        ) from error
-    return made
+class Listener:
+    """The socket beside the database, for all who may write to that. The caller owns the database:
+    a socket that is there was left by a process that died."""
+
+    def __init__(self, database: str) -> None:
+        self._database = database
+        path = self.path = socket_path(database)
+        made = self._socket = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+        try:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+            with _address(path) as address:
+                made.bind(address)
+            # nobody can connect before `listen`, so nobody gets in who may not
+            give_access_like(database, path)
+            made.listen(socket.SOMAXCONN)
+            self._file = os.stat(path)
+        except OSError as error:
+            made.close()
+            raise StorageError(
+                f"{shown(path)}: no socket can be made there ({error.strerror or error}), and "
+                "share needs one beside the file. Put the file on a local disk, or open it without "
+                "share"
+            ) from error
+
+    def accept(self, seconds: float) -> Connection | None:
+        """Returns the next connection, or `None` if none comes in that time."""
+        self._socket.settimeout(seconds)
+        try:
+            return Connection(self._socket.accept()[0])
+        except TimeoutError:
+            return None
+
+    def _is_in_place(self) -> bool:
+        with suppress(OSError):
+            return os.path.samestat(self._file, os.stat(self.path))
+        return False
+
+    def is_lost(self) -> bool:
+        """Whether its file was deleted or replaced, so that a new listener is needed. Raises if
+        none may be made."""
+        if self._is_in_place():
+            return False
+        os.stat(self._database)
+        try:
+            connect(self._database).end()
+        except BacklogFull:
+            pass
+        except Disconnected:
+            return True
+        raise StorageError(f"another process listens at {shown(self.path)}: end one of the two")
+
+    def close(self) -> None:
+        """Closes the socket, and deletes its file unless that is another one by now."""
+        if self._is_in_place():
+            with suppress(OSError):
+                os.unlink(self.path)
+        with suppress(OSError):  # wakes the thread in `accept`, where the system does that
+            self._socket.shutdown(socket.SHUT_RDWR)
+        self._socket.close()
 
 
 def connect(database: str) -> Connection:
-    """A connection to the owner of the database. Raises `Disconnected` if there is none."""
+    """A connection to the owner of the database. Raises `Disconnected` if there is none, and
+    never waits."""
     made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
     try:
+        made.setblocking(False)
         with _address(socket_path(database)) as address:
             made.connect(address)
     except PermissionError as error:
@@ -261,5 +309,5 @@ def connect(database: str) -> Connection:
         ) from error
     except OSError as error:
         made.close()
-        raise Disconnected from error
+        raise (BacklogFull if isinstance(error, BlockingIOError) else Disconnected) from error
     return Connection(made)

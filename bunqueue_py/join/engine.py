@@ -5,13 +5,15 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
+from weakref import WeakValueDictionary
 
 from .. import forks
 from ..background.loop import BackgroundTask, PassResult, TaskLoop
@@ -22,13 +24,14 @@ from ..errors import (
     ForkedManagerError,
     LockError,
     ManagerClosedError,
+    SerializationError,
     StorageError,
     WaitTimeoutError,
 )
 from ..model.cancel import CLOSING, LOCK_LOST, Cancellation, DeliveryOwner
 from ..model.checks import checked_iterable
 from ..model.events import Inbox, Mailbox
-from ..model.figures import HealthReport
+from ..model.figures import HealthReport, StorageStatus
 from ..model.flow_node import FlowPlan
 from ..model.rows import ATTEMPTS_MADE, STARTED
 from ..observe.webhooks import Webhooks
@@ -73,6 +76,8 @@ MAX_WAITS = 1_000
 MAX_TAKEN = 10_000
 MAX_DATA_BYTES = 1 << 30
 """While there is no owner, whose own bound counts."""
+HEALTH_S = 5.0
+"""How long `health` waits for the owner."""
 NOTICES_S = 2.0
 """How long a close waits for events that are on the way."""
 
@@ -170,8 +175,9 @@ class JoinedEngine:
         #: whether its workers and listeners are to move to an engine of this process
         self.hands_over = False
         self._reported: dict[int, list[Any]] = {}
-        self._holders: dict[int, DeliveryOwner] = {}
-        self._holder_numbers: dict[int, int] = {}
+        self._holders = WeakValueDictionary[int, DeliveryOwner]()
+        #: the walks that were left early, and that the owner still keeps
+        self._left_walks: deque[int] = deque()
         self._inboxes: dict[int, tuple[Inbox, str | None, frozenset[str] | None]] = {}
         #: the jobs that coroutines await, and functions that end the waits
         self._outcomes: dict[int, tuple[str | None, Callable[[Any, Any], None]]] = {}
@@ -266,10 +272,24 @@ class JoinedEngine:
     def _iter_jobs(self, queue: str, states: Any) -> Iterator[Any]:
         number, more = next(self._numbers), True
         seen: set[str] = set()  # a new owner begins again
-        while more:
-            jobs, more = self.calls.read("walk", number, name_of(query.iter_jobs), [queue, states])
-            yield from (job for job in jobs if job._id not in seen)
-            seen.update(job._id for job in jobs)
+        name = name_of(query.iter_jobs)
+        self._end_walks()
+        try:
+            while more:
+                jobs, more = self.calls.read("walk", number, name, [queue, states])
+                yield from (job for job in jobs if job._id not in seen)
+                seen.update(job._id for job in jobs)
+        finally:
+            # the next walk tells the owner: the garbage collector may run this under any lock
+            if more:
+                self._left_walks.append(number)
+
+    def _end_walks(self) -> None:
+        with suppress(IndexError):
+            while True:
+                number, link = self._left_walks.pop(), self.calls.link
+                if link is not None and link.told.get("ends_walks"):
+                    self.calls.tell("end_walk", number)
 
     def _sliced(self, verb: Callable[..., Any], what: str, timeout_ms: int | None) -> Any:
         now = self.clock.timeline_ms
@@ -340,8 +360,17 @@ class JoinedEngine:
 
     def health(self) -> HealthReport:
         self.check_open()
-        found: HealthReport = self.calls.read("own", "health")
-        return found
+        try:
+            found: HealthReport = self.calls.probe(HEALTH_S, "own", "health")
+        except StorageError as error:
+            storage = StorageStatus(persistent=True, error=str(error))
+            found = HealthReport(False, (str(error),), (), storage, (), (), 0, self.owner_pid)
+        here = tuple(
+            f"background task {task.name!r} fails: {task.error}"
+            for task in self._tasks.all()
+            if task.in_a_row
+        )
+        return replace(found, ok=False, problems=found.problems + here) if here else found
 
     def run_pending(self) -> int:
         self.check_open()
@@ -459,7 +488,8 @@ class JoinedEngine:
         until = None if timeout_ms is None else now() + timeout_ms
         holder, heard = None, False
         if isinstance(owner, DeliveryOwner):
-            holder, heard = self._number_of(owner), owner.on_progress is not None
+            holder, heard = id(owner), owner.on_progress is not None
+            self._holders[holder] = owner
         while True:
             left = SLICE_MS if until is None else max(0, until - now())
             jobs: list[Job] = self.calls.claim(
@@ -624,6 +654,7 @@ class JoinedEngine:
         if attached is not None:
             _, task, number, _, _ = attached
             self.beats.remove(task)
+            self._reported.pop(number, None)
             self.calls.tell("detach", number, False)
 
     def died(self, card: WorkerStatus) -> None:
@@ -677,13 +708,6 @@ class JoinedEngine:
             self._group_defaults[id(worker)] = queue, bound
         self.calls.tell("set_group_default", queue, id(worker), bound)
 
-    def _number_of(self, holder: Any) -> int:
-        number = self._holder_numbers.get(id(holder))
-        if number is None:
-            number = self._holder_numbers[id(holder)] = next(self._numbers)
-            self._holders[number] = holder
-        return number
-
     # -- listeners ---------------------------------------------------------------------------
 
     def listen(self, inbox: Inbox, queue: str | None, types: frozenset[str] | None) -> RemoteEvents:
@@ -720,7 +744,12 @@ class JoinedEngine:
 
     def take_notice(self, values: list[Any], blobs: list[bytes]) -> None:
         """Something that the owner tells by itself."""
-        kind, *told = self.calls.codec.unpack(values, blobs)
+        try:
+            kind, *told = self.calls.codec.unpack(values, blobs)
+        except SerializationError as error:
+            if values[0] != "outcome":
+                raise
+            kind, told = "outcome", [values[1], False, error]  # or its caller would wait for ever
         if kind == "event":
             number, raw = told
             listener = self._inboxes.get(number)
@@ -729,12 +758,13 @@ class JoinedEngine:
         elif kind == "told":
             number, job_id, token, reason = told
             self.calls.run_ended(token)
-            after = self._holders[number].on_end(job_id, token, reason)
+            holder = self._holders.get(number)
+            after = None if holder is None else holder.on_end(job_id, token, reason)
             if after is not None:
                 after()
         elif kind == "progressed":
             number, job_id, token = told
-            progressed = self._holders[number].on_progress
+            progressed = getattr(self._holders.get(number), "on_progress", None)
             if progressed is not None:
                 progressed(job_id, token)
         elif kind == "cancelled":

@@ -11,13 +11,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+from ..clock import elapsed
 from ..durations import shown
 from ..errors import StorageLockedError
 from ..local_engine import LocalEngine
 from ..storage.sqlite.ownership import read_owner
 from ..sync import spawn
 from .calls import Link, Packed
-from .channel import Connection, Disconnected, OwnerSilent, connect
+from .channel import BacklogFull, Connection, Disconnected, OwnerSilent, connect
 from .server import FAREWELL_S, Greeting, Peer
 from .takeover import Takeover
 
@@ -25,6 +26,11 @@ _log = logging.getLogger("bunqueue_py.share")
 
 WARN_AFTER_S = 5.0
 """How long an owner may be silent before the log names it."""
+
+IDLE_S = 2.0
+"""Connections that were not needed for this long are closed, except for one. Each costs the owner
+a thread and a descriptor."""
+_RETRY_S = 0.02
 
 Notify = Callable[[list[Any], list[bytes]], None]
 """Takes what the owner tells by itself."""
@@ -52,16 +58,37 @@ class SocketLink:
         self._timeout_s = timeout_s
         self._warned = False
         self.has_ended = False
-        self._notices, found = self._open(greeting)
-        self._notices.watch(None)
+        self._notices, found = self._open(greeting, 0)
         self.told: dict[str, Any] = found[1]
         self._greeting = greeting._replace(peer=self.told["peer"])
         self._free: deque[Connection] = deque()
+        #: the connections that were used since the last look for idle ones
+        self._used: set[Connection] = set()
+        self._look_at = 0.0
+        self._notices.watch(self._close_idle)
         self._reader = spawn("share-notices", self._read)
 
-    def _open(self, greeting: Greeting) -> tuple[Connection, list[Any]]:
-        made = connect(self._database)
+    def _open(self, greeting: Greeting, allowed: float) -> tuple[Connection, list[Any]]:
+        """Makes a connection; returns it with the owner's reply to the greeting."""
+        began = elapsed.monotonic()
+        while True:
+            try:
+                return self._greet(connect(self._database), greeting, allowed)
+            except Disconnected as error:
+                # Only the end of its notices says that a known owner has ended. Until then, it may
+                # be creating its socket again.
+                if not greeting.peer and not isinstance(error, BacklogFull):
+                    raise
+            except OSError as error:
+                raise OwnerSilent(f"no connection to {shown(self._database)}: {error}") from error
+            self._silent(round(elapsed.monotonic() - began - allowed, 1))
+            threading.Event().wait(_RETRY_S)
+
+    def _greet(
+        self, made: Connection, greeting: Greeting, allowed: float
+    ) -> tuple[Connection, list[Any]]:
         try:
+            made.allowed = allowed
             made.watch(self._silent)
             made.send(list(greeting), [])
             found, _ = made.receive()
@@ -84,7 +111,7 @@ class SocketLink:
         try:
             connection = self._free.pop()
         except IndexError:
-            connection, _ = self._open(self._greeting)
+            connection, _ = self._open(self._greeting, min(0, waits))
         connection.allowed = waits
         try:
             connection.send(*message)
@@ -101,6 +128,7 @@ class SocketLink:
             connection.end()
             raise
         self._warned = False
+        self._used.add(connection)
         self._free.append(connection)
         if self.has_ended:
             connection.end()
@@ -120,6 +148,18 @@ class SocketLink:
                     "%s does not answer: it stands still, or works in one long call", owner
                 )
         return min(WARN_AFTER_S, self._timeout_s - late)
+
+    def _close_idle(self, _: float = 0) -> float:
+        """Closes the connections that no thread has needed lately. See `Connection.watch`."""
+        now = elapsed.monotonic()
+        if now >= self._look_at:
+            used, self._used, self._look_at = self._used, set(), now + IDLE_S
+            for connection in list(self._free.copy())[:-1]:
+                if connection not in used:
+                    with suppress(ValueError):  # a thread has just taken it
+                        self._free.remove(connection)
+                        connection.end()
+        return IDLE_S
 
     def close(self) -> None:
         with suppress(Disconnected):
@@ -143,6 +183,7 @@ class SocketLink:
         with suppress(Disconnected):
             while True:
                 notice = self._notices.receive()
+                self._close_idle()
                 try:
                     self._notify(*notice)
                 except Exception:  # it calls the application's serializer and callbacks

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -13,6 +12,7 @@ from functools import cache, partial
 from importlib import import_module
 from itertools import count, islice
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
 from ..config import ManagerConfig
 from ..durations import shown
@@ -26,7 +26,6 @@ from ..errors import (
 )
 from ..local_engine import LocalEngine
 from ..model.cancel import DeliveryOwner
-from ..model.events import DirectMailbox, Mailbox
 from ..model.job import COMPLETED
 from ..model.rows import EXTRAS
 from ..ops import control, expiry, pull, push, query, run_end, wait, workers
@@ -35,9 +34,9 @@ from ..shard.waiters import Waiter
 from ..storage.sqlite.storage import SqliteStorage
 from ..stores.workers import WorkerEntry
 from ..sync import LEAF, make_lock, spawn
-from ..types import ANY
-from .channel import Connection, Disconnected, listen, socket_path
+from .channel import Connection, Disconnected, Listener
 from .codec import PACKAGE, Codec, Encoded
+from .notices import Forwarder, Notices
 from .takeover import Run, Step, Takeover
 
 _log = logging.getLogger("bunqueue_py.share")
@@ -53,6 +52,12 @@ PAGE = 100
 
 FAREWELL_S = 5.0
 """How long an owner that closes may take to tell the others what is on disk."""
+
+CHECK_S = 1.0
+"""How often the owner checks that its socket is still there."""
+
+MAX_CANCELLED = 10_000
+"""How many cancelled waits of a process are remembered, for claims that are still on the way."""
 
 _ROOMS = ("ops.", "observe.")
 
@@ -132,19 +137,6 @@ class RemoteWorker:
         return self._runs
 
 
-class _Forwarder(DirectMailbox):
-    """Hands the events of one listener to the mailbox of its process."""
-
-    def __init__(self, outgoing: Mailbox, take: Callable[[Any], None]) -> None:
-        super().__init__(take)
-        self._outgoing = outgoing
-
-    @property
-    def buffer(self) -> Mailbox:
-        """See `Inbox.buffer`."""
-        return self._outgoing
-
-
 class _ChosenIds(threading.local):
     """The ids for the jobs that this thread's call has yet to add, the next one last."""
 
@@ -182,7 +174,9 @@ class Peer:
         )
         self._lock = make_lock(f"peer {number}", LEAF)
         self._waiters: dict[int, tuple[str, Waiter]] = {}
-        self._holders: dict[int, DeliveryOwner] = {}
+        self._cancelled: dict[int, None] = {}
+        #: each is kept alive by the runs that it holds
+        self._holders = WeakValueDictionary[tuple[int, str], DeliveryOwner]()
         self._walks: dict[int, Iterator[Any]] = {}
         self._subscriptions: dict[int, Any] = {}
         self._defaults: dict[int, str] = {}
@@ -199,7 +193,7 @@ class Peer:
         self._notices = notices
         self._numbers = count(1)
         #: notices are put there under the locks of shards, and sent by its thread
-        self._outgoing = Mailbox(f"peer-{number}", self._send, engine.clock.timeline_ms)
+        self._outgoing = Notices(f"peer-{number}", self._send, engine.clock.timeline_ms)
 
     def welcome(self) -> dict[str, Any]:
         """What the process is told of the owner when it joins."""
@@ -213,6 +207,7 @@ class Peer:
             "max_data_bytes": state.max_data_bytes,
             "max_timeline": state.config.max_timeline,
             "settings": settings_of(state.config),
+            "ends_walks": True,  # older owners of this protocol lack `end_walk`
         }
 
     def start(self) -> None:
@@ -479,7 +474,10 @@ class Peer:
             owner = self._holder(holder, owner or "", heard=heard)
         # one that its process does not cancel still ends with it
         waits = waits or -next(self._numbers)
-        waiter = self._waiter(waits, queue, group)
+        waiter = Waiter(group)
+        with self._lock:
+            self._waiters[waits] = queue, waiter
+            waiter.cancelled = self._is_cut or waits in self._cancelled
         try:
             jobs = pull.pull(
                 self.state,
@@ -504,8 +502,7 @@ class Peer:
             )
         finally:
             with self._lock:
-                if waiter.cancelled or waits < 0:
-                    self._waiters.pop(waits, None)
+                self._waiters.pop(waits, None)
 
     def begin(self, job_id: str, token: str) -> bool:
         return pull.begin_handler(self.state, job_id, token)
@@ -525,9 +522,9 @@ class Peer:
         return links is not None and bool(links.edges)
 
     def _holder(self, number: int, name: str, *, heard: bool) -> DeliveryOwner:
-        holder = self._holders.get(number)
+        holder = self._holders.get((number, name))
         if holder is None:
-            holder = self._holders[number] = DeliveryOwner(name)
+            holder = self._holders[number, name] = DeliveryOwner(name)
             holder.on_end = partial(self._told, number)
         holder.on_progress = partial(self.post, "progressed", number) if heard else None
         return holder
@@ -535,16 +532,14 @@ class Peer:
     def _told(self, number: int, job_id: str, token: str, reason: str) -> None:
         self.post("told", number, job_id, token, reason)
 
-    def _waiter(self, number: int, queue: str, group: Any = ANY) -> Waiter:
-        with self._lock:
-            found = self._waiters.get(number)
-            if found is None:
-                found = self._waiters[number] = queue, Waiter(group)
-                found[1].cancelled = self._is_cut
-            return found[1]
-
     def cancel_wait(self, queue: str, number: int) -> None:
-        pull.cancel_wait(self._engine.state, queue, self._waiter(number, queue))
+        with self._lock:
+            self._cancelled[number] = None
+            if len(self._cancelled) > MAX_CANCELLED:
+                del self._cancelled[next(iter(self._cancelled))]
+            waiting = self._waiters.get(number)
+        if waiting is not None:
+            pull.cancel_wait(self._engine.state, queue, waiting[1])
 
     def watch(self, number: int, job_id: str) -> None:
         """Has the process told the outcome of the job once there is one."""
@@ -573,8 +568,15 @@ class Peer:
             del self._walks[number]
         return found, more
 
+    def end_walk(self, number: int) -> None:
+        """The process has left that walk early."""
+        self._walks.pop(number, None)
+
     def set_group_default(self, queue: str, worker: int, bound: int | None) -> None:
-        self._defaults[worker] = queue
+        if bound is None:
+            self._defaults.pop(worker, None)
+        else:
+            self._defaults[worker] = queue
         control.set_worker_group_concurrency(self.state, queue, (id(self), worker), bound)
 
     # -- workers and listeners ---------------------------------------------------------------
@@ -605,7 +607,7 @@ class Peer:
     def listen(self, number: int, queue: str | None, types: frozenset[str] | None) -> None:
         # the process may ask again if an owner ends meanwhile
         self.unlisten(number)
-        forwarder = _Forwarder(self._outgoing, partial(self.post, "event", number))
+        forwarder = Forwarder(self._outgoing, partial(self.post, "event", number))
         self._subscriptions[number] = self._engine.listen(forwarder, queue, types)
 
     def set_types(self, number: int, types: frozenset[str] | None) -> None:
@@ -661,11 +663,12 @@ class Peer:
     def left(self, *, in_order: bool) -> None:
         """The process has closed its manager, or has died: what it ran is lost then."""
         self.cut()
+        self._walks.clear()
         state = self._engine.state
         for number in list(self._subscriptions):
             self.unlisten(number)
         try:
-            for worker, queue in self._defaults.items():
+            for worker, queue in list(self._defaults.items()):
                 control.set_worker_group_concurrency(state, queue, (id(self), worker), None)
             if not in_order:
                 expiry.end_runs_of_process(
@@ -699,6 +702,7 @@ _ANSWERS: dict[str, Callable[..., Any]] = {
         Peer.echo,
         Peer.cancellation,
         Peer.walk,
+        Peer.end_walk,
         Peer.set_group_default,
         Peer.attach,
         Peer.report,
@@ -753,7 +757,7 @@ class Server:
         self._takeover = takeover
         self._database = database
         self._version, self._schema = version, schema
-        self._socket: socket.socket | None = listen(database)
+        self._socket: Listener | None = Listener(database)
         self._numbers = count(1)
         self._peers: dict[int, Peer] = {}
         self._lock = make_lock("peers", LEAF)
@@ -770,11 +774,7 @@ class Server:
             peers = list(self._peers.values())
         if listening is None:
             return
-        with suppress(OSError):  # wakes the thread in `accept`, where the system does that
-            listening.shutdown(socket.SHUT_RDWR)
         listening.close()
-        with suppress(OSError):
-            os.unlink(socket_path(self._database))
         for peer in peers:
             peer.stop_answering()
         self._takeover.end()
@@ -790,11 +790,33 @@ class Server:
                 peer.cut()
 
     def _accept(self) -> None:
+        faults = self.engine.state.faults
         while (listening := self._socket) is not None:
             try:
-                spawn("share-call", partial(self._serve, Connection(listening.accept()[0])))
-            except (OSError, RuntimeError):  # closed, or out of descriptors or threads for now
-                threading.Event().wait(0.01)
+                connection = listening.accept(CHECK_S)
+                if connection is not None:
+                    spawn("share-call", partial(self._serve, connection))
+                    connection = None
+                elif listening.is_lost():
+                    self._replace(listening)
+            except (OSError, RuntimeError, MemoryError, StorageError) as error:
+                # out of descriptors or threads for now, or no socket can be made
+                if self._socket is not None:
+                    text = f"other processes cannot connect to {shown(self._database)}: {error}"
+                    faults.begin("socket", text)
+                    threading.Event().wait(0.05)
+            else:
+                faults.end("socket")
+
+    def _replace(self, lost: Listener) -> None:
+        made = Listener(self._database)
+        with self._lock:
+            is_open = self._socket is not None
+            if is_open:
+                self._socket = made
+        (lost if is_open else made).close()
+        if is_open:
+            _log.warning("%s was deleted or replaced; it has been created again", made.path)
 
     def _serve(self, connection: Connection) -> None:
         peer = None

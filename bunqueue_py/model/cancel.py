@@ -108,7 +108,7 @@ class DeliveryOwner(str):
     ten times a second. Both are called under the shard's lock, and may only touch memory.
     """
 
-    __slots__ = ("on_end", "on_progress")
+    __slots__ = ("__weakref__", "on_end", "on_progress")
 
     on_end: Callable[[str, str, str], Callable[[], None] | None]
     on_progress: Callable[[str, str], None] | None

@@ -1,0 +1,61 @@
+"""The messages that the owner of a shared file sends to another process by itself."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+from ..model.events import DirectMailbox, Mailbox
+
+
+class Notices(Mailbox):
+    """The notices for one process, in order. If the buffer is full, the oldest event is lost. All
+    other notices are kept, because a caller or a worker waits for each of them."""
+
+    def __init__(
+        self, name: str, send: Callable[[Any], object], timeline_ms: Callable[[], int]
+    ) -> None:
+        super().__init__(name, send, timeline_ms)
+        #: notices that were pushed out of the buffer, so they are older than all in it
+        self._overflow: deque[Any] = deque()
+
+    def offer(self, item: Any) -> bool:
+        """See `Mailbox.offer`."""
+        lost = False
+        with self._lock:
+            if len(self.items) >= self._most:
+                oldest = self.items.popleft()
+                if lost := oldest[0] == "event":
+                    self.lost += 1
+                else:
+                    self._overflow.append(oldest)
+            self.items.append(item)
+        if not self.awake:
+            self.ring()
+        return lost
+
+    def _deliver_some(self, most: int) -> int:
+        for made in range(most):
+            with self._lock:
+                if not self.items:
+                    return made
+                item = (self._overflow or self.items).popleft()
+            try:
+                self._deliver(item)
+            except BaseException as error:  # as for any mailbox
+                self._raised(error)
+        return most
+
+
+class Forwarder(DirectMailbox):
+    """Hands the events of one listener to the notices for its process."""
+
+    def __init__(self, outgoing: Mailbox, take: Callable[[Any], None]) -> None:
+        super().__init__(take)
+        self._outgoing = outgoing
+
+    @property
+    def buffer(self) -> Mailbox:
+        """See `Inbox.buffer`."""
+        return self._outgoing
