@@ -99,6 +99,7 @@ def leave_deletion_to_adds(state: State, database: str) -> None:
 def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
     """A transaction that is still open has written that row. Returns the rows that it is to delete;
     if it does not, a later one gets them."""
+    check_open(state)
     state.outboxes.watch(database, row_id)
     taken = state.outboxes.deleted_by_adds.get(database, [])
     if taken:

@@ -75,6 +75,15 @@ class _Watch:
         return {name: error, f"rows of {name}": rows}
 
 
+def _is_deleted(path: str) -> bool:
+    """Unlike `not os.path.exists`, false for a file in a folder that may not be read."""
+    try:
+        os.stat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
 class Relay:
     """Takes the rows of one engine. Without threads, `step` does that."""
 
@@ -235,7 +244,7 @@ class Relay:
             watch.missed_row |= watch.ended != written and written != _UNKNOWN
             watch.ended, watch.delete_ms, watch.error = written, now + RETRY_MS, str(error)
             # a deleted database has no jobs for us; each start looks whether it is back
-            if not watch.missed_row and not os.path.exists(watch.database):
+            if not watch.missed_row and _is_deleted(watch.database):
                 is_empty, watch.error, watch.refused = True, None, {}
         self._report(watch)
         with self._lock:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, suppress
 from hmac import compare_digest
 from socketserver import ThreadingMixIn
 from typing import Any
@@ -13,8 +13,16 @@ from ..client.calls import ManagerCalls
 from ..clock import new_secret
 from .dashboard import Dashboard
 
+IDLE_TIMEOUT = 60
+"""Seconds after which a silent connection is closed, since each one holds a thread."""
+
 
 class _QuietHandler(WSGIRequestHandler):
+    def handle(self) -> None:
+        self.connection.settimeout(IDLE_TIMEOUT)
+        with suppress(TimeoutError):
+            super().handle()
+
     def log_message(self, *args: Any) -> None:
         """Logs nothing: each line would have the token."""
 

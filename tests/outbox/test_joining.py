@@ -388,6 +388,26 @@ def test_health_tells_of_a_database_that_is_gone_with_its_jobs(
     assert manager.health().ok
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="needs symbolic links")
+def test_an_unreachable_database_does_not_count_as_deleted(open_manager, shop, tmp_path):
+    with shop, open_manager() as manager, manager.joining(shop):
+        manager.push("q")
+    os.rename(tmp_path / "shop.db", tmp_path / "away.db")
+    os.symlink("shop.db", tmp_path / "shop.db")  # a loop, since root ignores permissions
+    with open_manager() as manager:
+        manager.run_pending()
+        assert not manager.health().ok
+
+
+def test_a_row_that_the_queue_cannot_be_told_of_is_logged(open_manager, shop, caplog):
+    with open_manager() as manager, shop, manager.joining(shop):
+        shop.set_trace_callback(lambda statement: "INSERT" in statement and manager.close())
+        manager.push("q", 1)
+    assert "could not be told of jobs in the outbox" in caplog.text
+    with open_manager() as manager:
+        assert arrived(manager) == [1]
+
+
 def test_health_tells_that_no_thread_could_be_started(shop, monkeypatch):
     def refuse(thread):
         raise RuntimeError("can't start new thread")

@@ -4,6 +4,8 @@ import asyncio
 import html
 import json
 import re
+import socket
+from contextlib import nullcontext
 
 import pytest
 import uvicorn
@@ -20,6 +22,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, hang
 from bunqueue_py.web import Dashboard
+from bunqueue_py.web.server import LocalServer
 
 OWN = {"Sec-Fetch-Site": "same-origin"}
 NASTY = "<x-evil>\"'&{{7*7}}\u202e\x1b#?=/"
@@ -349,3 +352,15 @@ def test_asgi_answers_lifespan_and_refuses_unknown_protocols(h):
     assert sent == ["lifespan.startup.complete", "lifespan.shutdown.complete"]
     with pytest.raises(ValidationError, match="webtransport"):
         asyncio.run(application({"type": "webtransport"}, receive, send))
+
+
+def test_the_local_server_closes_a_silent_connection(h, monkeypatch, capsys):
+    monkeypatch.setattr("bunqueue_py.web.server.IDLE_TIMEOUT", 0.01)
+    with (
+        LocalServer(lambda: nullcontext(h.manager), 0, [], read_only=True) as server,
+        socket.create_connection(server.server_address, timeout=30) as silent,
+    ):
+        server.daemon_threads = False  # so that closing the server waits for them
+        server.handle_request()
+        assert silent.recv(1) == b""
+    assert capsys.readouterr().err == ""
