@@ -18,7 +18,7 @@ from ..model.cancel import CLOSING
 from ..model.events import LogThrottle
 from ..model.hurry import hurried
 from ..model.rows import CURRENT_JOB
-from ..ops import run_end, workers
+from ..ops import workers
 from ..sync import ExitForkedChild, ThreadPool, spawn
 from .crew_base import AsyncCrewStatus, CrewBase, CrewSetup, Finished, next_pause
 from .engine import Engine, WaitHandle
@@ -29,8 +29,6 @@ GRACE_MS = 250
 """How long a cancelled task may take to end."""
 MAX_CLAIM = 256
 """Maximum number of jobs claimed at once."""
-RESEND_MS = 500
-"""How soon an ack is sent again that has not reached the storage."""
 CHECK_S = 0.25
 """How often a waiting `close()` checks whether the event loop is closed."""
 
@@ -79,8 +77,6 @@ class AsyncCrew(CrewBase):
         self._open: set[HandlerCall] = set()
         #: completed jobs, to be acked together at the end of this turn of the loop
         self._held: list[Finished] = []
-        #: acks that have not reached the storage, for the heartbeat thread to send again
-        self._unacked: deque[list[Finished]] = deque()
         #: the ids of unfinished jobs that went back to the queue when the worker closed
         self._given_back: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
@@ -286,6 +282,8 @@ class AsyncCrew(CrewBase):
             call.reason = call.reason or CLOSING
             for token, job in call.left.copy().items():
                 self._release(call, job, token)
+        with hurried():
+            self._resend_at_close()
         self._close_threads()
         if not self._over.is_set():
             self._over.set()
@@ -317,6 +315,8 @@ class AsyncCrew(CrewBase):
                     await self._rest(pause_ms / 1000)
             while self._running or self._held:
                 await self._until_changed()
+            if self._unsent and self._is_open:
+                await self._off_loop(self._resend_at_close)
         except asyncio.CancelledError:
             # the whole loop is being shut down: the jobs of its tasks go back to the queue
             self.stopping = True
@@ -331,7 +331,7 @@ class AsyncCrew(CrewBase):
         finally:
             if not collected:
                 self._flush()
-                if self._running:
+                if self._running or self._unsent:
                     self._give_up()
                 self._close_threads()
                 self._over.set()
@@ -415,6 +415,8 @@ class AsyncCrew(CrewBase):
                     break
         except ManagerClosedError:
             pass  # the jobs run all the same; their outcomes will be refused
+        except StorageError as error:  # the jobs that it has claimed must still run
+            self._report(error)
         except GeneratorExit:
             raise  # as in `_serve`
         except BaseException:
@@ -592,20 +594,13 @@ class AsyncCrew(CrewBase):
 
     def _ack(self, batch: list[Finished]) -> None:
         try:
-            outcomes, problem = self._engine.do(
-                run_end.ack_batch, [(job._id, job.token, data) for job, data in batch]
+            self._deliver(
+                [job for job, _ in batch], lambda: self._after_ack(batch, *self._send_acks(batch))
             )
         except ManagerClosedError:
-            return
-        except StorageError as error:
-            self._unacked.append(batch)
-            self._engine.beat_at(self._engine.clock.timeline_ms() + RESEND_MS)
-            self._report(error)
-            return
+            pass
         except BaseException as error:  # the jobs run again when their locks expire
             self._report(error)
-            return
-        self._after_ack(batch, outcomes, problem)
 
     def _cancel(self, call: HandlerCall, reason: str) -> None:
         if call.reason is None and call.task is not None:
@@ -665,12 +660,10 @@ class AsyncCrew(CrewBase):
         handler blocks it."""
         loop = self._loop
         if loop is not None and loop.is_closed():
-            if self._held_jobs():
+            if self._held_jobs() or self._unsent:
                 self._give_up()
             return 0, None
         renewed, due = super().beat()
-        if self._unacked:
-            self._ack([each for _ in range(len(self._unacked)) for each in self._unacked.popleft()])
         if renewed:
             self._check_loop(self._engine.clock.timeline_ms())
         return renewed, due

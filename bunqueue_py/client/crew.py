@@ -21,7 +21,7 @@ from ..errors import (
 from ..model.hurry import hurried
 from ..model.limits import RateWindow
 from ..model.rows import OPTIONS
-from ..ops import run_end, workers
+from ..ops import workers
 from ..sync import LEAF, make_lock, spawn
 from .crew_base import FIRST_PAUSE_MS, CrewBase, CrewSetup, CrewStatus, Finished, Slot, next_pause
 from .engine import Engine
@@ -247,8 +247,6 @@ class Crew(CrewBase):
                     self._return_queued(slot)
             except ManagerClosedError:
                 return
-            except StorageError as error:  # the jobs come back when their locks expire
-                self._report(error)
 
     def _started_jobs(self) -> list[Job]:
         """The jobs whose handlers have not returned."""
@@ -284,6 +282,7 @@ class Crew(CrewBase):
 
     def abandon(self, slot: Slot) -> list[str]:
         """Gives back the job of a handler that did not return in time, and returns its id."""
+        self._resend_at_close()
         self._flush(slot)
         job = slot.current
         if job is not None and self._engine.do(workers.release, job.id, job.token, 0):
@@ -329,12 +328,14 @@ class Crew(CrewBase):
         try:
             self._flush_left(slot)
             self._return_queued(slot)
-        except BunqueueError:
-            # the manager is closed, so these jobs cannot be acked any more
+        except BunqueueError as error:
+            self._report_lost([job for job, _ in tuple(slot.held)], error)
             slot.held.clear()
         with self._lock:
             self._live_threads -= 1
             last = self._live_threads == 0
+        if last:
+            self._resend_at_close()
         if last and self.stopping:
             self._ended()
         elif last:
@@ -522,9 +523,7 @@ class Crew(CrewBase):
             return
         try:
             self._acking[id(batch)] = batch
-            outcomes, problem = self._engine.do(
-                run_end.ack_batch, [(job._id, job.token, data) for job, data in batch]
-            )
+            outcomes, problem = self._send_acks(batch)
         except BaseException:
             # the handlers have done their work, so these jobs are acked with the next ones
             held.extendleft(reversed(batch))
@@ -544,8 +543,11 @@ class Crew(CrewBase):
             except IndexError:  # the slot took the last one
                 break
         if back:
-            (engine or self._engine).do(
-                workers.release_unstarted, [(job.id, job.token) for job in back]
+            items = [(job.id, job.token) for job in back]
+            do = self._do if engine is None else engine.do
+            # a worker that closes leaves them to their locks, rather than wait for an outage to end
+            self._deliver(
+                () if self.stopping else back, partial(do, workers.release_unstarted, items)
             )
 
     def _job_of(self, token: str) -> Job | None:
@@ -577,14 +579,16 @@ class Crew(CrewBase):
         too long for their start, and takes away a turn that is kept for too long."""
         now = self._engine.clock.timeline_ms()
         busy = [s for s in self.slots if s.current is not None or s.queued or s.held]
-        if not (busy or self._left or self._acking):
+        if not (busy or self._left or self._acking or self._unsent):
             return 0, None
         begun = []
-        for slot in busy:
-            begun += self._check_slot(slot, now)
-        if begun:
-            self._engine.mark_begun(begun)
-        renewed, due = self._renew(self._held_jobs())
+        try:
+            for slot in busy:
+                begun += self._check_slot(slot, now)
+            if begun:
+                self._engine.mark_begun(begun)
+        finally:  # an ack that keeps failing must not cost the running jobs their locks
+            renewed, due = self._renew(self._held_jobs())
         if self._turn.is_kept or any(
             slot.held or slot.queued or slot.begun is not slot.reported for slot in busy
         ):
@@ -657,7 +661,11 @@ class BatchCrew(Crew):
             while len(jobs) < batch.size and now() < until and not self.stopping:
                 if self._window is not None and self._window.room(now()) <= 0:
                     break
-                jobs += self._claim(slot, batch.size - len(jobs), until - now())
+                try:
+                    jobs += self._claim(slot, batch.size - len(jobs), until - now())
+                except StorageError as error:  # the jobs that it has claimed must still run
+                    self._report(error)
+                    break
                 if self._paused is not None:
                     break
         finally:
@@ -741,6 +749,7 @@ class BatchCrew(Crew):
 
     def abandon(self, slot: Slot) -> list[str]:
         """Gives back the jobs of a handler that did not return in time, and returns their ids."""
+        self._resend_at_close()
         self._flush(slot)
         back = []
         unfinished = self._unfinished[slot]

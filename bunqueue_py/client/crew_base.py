@@ -11,9 +11,11 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ..errors import (
+    BunqueueError,
     DelayJob,
     JobInterrupted,
     LockError,
@@ -24,7 +26,7 @@ from ..errors import (
     WaitForChildren,
 )
 from ..model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
-from ..model.failure import describe, plain_attribute, remote_of, type_of_error
+from ..model.failure import describe, plain_attribute, remote_of, type_of_error, undecodable_of
 from ..model.import_path import Tracing
 from ..model.limits import RateWindow
 from ..ops import control, run_end, workers
@@ -41,6 +43,8 @@ FIRST_PAUSE_MS, LAST_PAUSE_MS = 100, 30_000
 """The wait after an error of the worker itself; it doubles with each further one."""
 NO_THREADS_MS = 1_000
 """When a job runs again that has failed because Python starts no more threads."""
+RESEND_MS = 500
+"""How soon an outcome is sent again that has not reached the storage."""
 
 _EVENTS = {STALLED: "stalled", CANCELLED: "cancelled"}
 """The worker's events for runs that were ended by something else."""
@@ -271,6 +275,8 @@ class CrewBase:
         #: the events that have listeners
         self.wanted_events: frozenset[str] = frozenset()
         self.stopping = False
+        #: calls that end runs and have not reached the storage, each with its jobs; see `_deliver`
+        self._unsent: dict[Callable[[], object], Sequence[Job]] = {}
 
     def switch_engine(self, engine: Engine) -> None:
         """Takes jobs from another engine from now on. Current runs report their outcomes to it;
@@ -332,6 +338,16 @@ class CrewBase:
             for job in jobs:
                 self._engine.do(workers.announce_closing, job.id, job.token)
 
+    def _send_acks(self, batch: Sequence[Finished]) -> tuple[list[Outcome], StorageError | None]:
+        """Completes the jobs. Returns the arguments for `_after_ack`."""
+        items = [(job._id, job.token, data) for job, data in batch]
+        try:
+            return self._engine.do(run_end.ack_batch, items)
+        except StorageError as problem:
+            if not problem.accepted:
+                raise
+            return [run_end.APPLIED] * len(batch), problem
+
     def _after_ack(
         self, batch: Sequence[Finished], outcomes: Sequence[Outcome], problem: StorageError | None
     ) -> None:
@@ -344,6 +360,68 @@ class CrewBase:
                 if outcome.applied:
                     self._emit("completed", job, data)
 
+    def _deliver(self, jobs: Sequence[Job], send: Callable[[], object]) -> None:
+        """Calls `send`, which ends the runs of those jobs. If the storage is unavailable, the jobs
+        keep their locks and `beat` calls it again. A second call does no harm, since the token of a
+        run that has ended is refused."""
+        try:
+            send()
+        except LockError:  # a crash of the database's server has lost the claim
+            pass
+        except StorageError as error:
+            if jobs and not error.accepted:
+                self._unsent[send] = jobs
+                self._engine.beat_at(self._engine.clock.timeline_ms() + RESEND_MS)
+            self._report(error)
+
+    def _resend(self) -> None:
+        """Sends the outcomes that `_deliver` has kept. Raises if the storage is still unavailable.
+        Each stays in `_unsent` during its call, so that a worker that closes meanwhile sees it."""
+        for send in self._unsent.copy():
+            try:
+                with suppress(LockError):
+                    send()
+            except StorageError as error:
+                # to the end, so that one that is always refused does not hold up the others
+                if (jobs := self._unsent.pop(send, None)) and not error.accepted:
+                    self._unsent[send] = jobs
+                raise
+            except BaseException:
+                self._unsent.pop(send, None)
+                raise
+            self._unsent.pop(send, None)
+
+    def _resend_at_close(self) -> None:
+        """The last try of a worker that closes. Reports the outcomes that are lost."""
+        try:
+            self._resend()
+        except BunqueueError as error:
+            unsent, self._unsent = self._unsent, {}
+            self._report_lost([job for jobs in unsent.copy().values() for job in jobs], error)
+
+    def _report_lost(self, jobs: Sequence[Job], error: BunqueueError) -> None:
+        if jobs and isinstance(error, StorageError):
+            self._report(
+                StorageError(
+                    f"the worker closes before the outcomes of {len(jobs):,} jobs were saved, so "
+                    f"these may run again (the first is {jobs[0].id}): {error}"
+                )
+            )
+
+    def _requeue(self, jobs: Sequence[Job]) -> None:
+        """Requeues started jobs. That does not count as an attempt."""
+        for job in jobs:
+            self._deliver([job], partial(self._do, workers.release, job.id, job.token, 0))
+
+    def _do(self, verb: Callable[..., Any], *args: Any) -> None:
+        """Runs an operation on the current engine. One that is accepted for later is done."""
+        try:
+            self._engine.do(verb, *args)
+        except StorageError as problem:
+            if not problem.accepted:
+                raise
+            self._report(problem)
+
     def _end_failed(
         self,
         job: Job,
@@ -355,27 +433,33 @@ class CrewBase:
         """Ends a run with an error. `work_done`: the handler has returned, but its result cannot be
         stored, so the job must not run again. `cause`: the reason, if it is not an error of the
         handler. May wait for the disk if the job is durable."""
+        self._deliver([job], partial(self._send_failure, job, error, work_done, cause))
+
+    def _send_failure(
+        self, job: Job, error: BaseException, work_done: bool, cause: FailureReason | None
+    ) -> None:
+        if not work_done and self._postpones(job, error):
+            return
+        unrecoverable = work_done or not self._retries(error)
         try:
-            if not work_done and self._postpones(job, error):
-                return
             outcome, will_retry = self._engine.do(
                 run_end.fail,
                 job.id,
                 job.token,
                 *describe(error),
                 error,
-                unrecoverable=work_done or not self._retries(error),
+                unrecoverable=unrecoverable,
                 work_done=work_done,
                 error_type=type_of_error(error),
                 cause=cause or FailureReason.UNKNOWN,
             )
-        except LockError:  # a crash of the database's server has lost the claim
-            return
         except StorageError as problem:
             if not problem.accepted:
                 raise
-            # the job has failed for good, but that could not be written yet
-            outcome, will_retry = Outcome(True), False
+            # it is not on disk yet, or waits for the owner of a shared file
+            is_final = unrecoverable or undecodable_of(error) == job.id
+            outcome = run_end.APPLIED
+            will_retry = not is_final and job.attempts_made + 1 < job._options.attempts
             self._report(problem)
         if outcome.applied:
             self.status.count(0, 1)
@@ -388,22 +472,22 @@ class CrewBase:
         # missing in a subclass that does not call our `__init__`
         delay_ms = plain_attribute(error, "delay_ms")
         if issubclass(cls, DelayJob) and delay_ms is not None:
-            self._engine.do(workers.release, job.id, job.token, delay_ms)
+            self._do(workers.release, job.id, job.token, delay_ms)
         elif issubclass(cls, RateLimited) and delay_ms is not None:
             # in this order, since otherwise the job itself could start again at once
-            self._engine.do(control.cool_down, self._queue, job.group, delay_ms)
-            self._engine.do(workers.release, job.id, job.token, 0)
+            self._do(control.cool_down, self._queue, job.group, delay_ms)
+            self._do(workers.release, job.id, job.token, 0)
         elif (
             issubclass(cls, JobInterrupted)
             and plain_attribute(error, "reason") == CLOSING
             and self.stopping
         ):
-            self._engine.do(workers.release, job.id, job.token, 0)
+            self._do(workers.release, job.id, job.token, 0)
         elif issubclass(cls, WaitForChildren):
-            self._engine.do(run_end.wait_for_children, job._id, job.token)
+            self._do(run_end.wait_for_children, job._id, job.token)
         elif _lacks_threads(error):
             self._report(error)
-            self._engine.do(workers.release, job.id, job.token, NO_THREADS_MS)
+            self._do(workers.release, job.id, job.token, NO_THREADS_MS)
         else:
             return False
         return True
@@ -432,15 +516,19 @@ class CrewBase:
         """Sends heartbeats if they are due. Called on the manager's heartbeat thread. Returns how
         many locks it has renewed, and when to call it again (`None`: after the next claim)."""
         held = self._held_jobs()
-        return self._renew(held) if held else (0, None)
+        return self._renew(held) if held or self._unsent else (0, None)
 
     def _renew(self, held: Sequence[tuple[str, str | None]]) -> tuple[int, int]:
-        now = self._engine.clock.timeline_ms()
-        if now < self.status.next_beat_ms:
-            return 0, self.status.next_beat_ms
-        self._engine.do(workers.renew_batch, held)
-        self.status.next_beat_ms = now + self._options.beat_ms
-        return len(held), self.status.next_beat_ms
+        """Renews the locks if that is due, then sends the outcomes that `_deliver` has kept."""
+        now, renewed = self._engine.clock.timeline_ms(), 0
+        if now >= self.status.next_beat_ms:
+            unsent = [(job.id, job.token) for jobs in self._unsent.copy().values() for job in jobs]
+            self._engine.do(workers.renew_batch, [*held, *unsent])
+            self.status.next_beat_ms = now + self._options.beat_ms
+            renewed = len(held) + len(unsent)
+        if self._unsent:
+            self._resend()
+        return renewed, self.status.next_beat_ms
 
 
 def next_pause(pause_ms: int) -> int:

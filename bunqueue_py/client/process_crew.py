@@ -407,7 +407,7 @@ class ProcessCrew(Crew):
         slot.current = job
         try:
             if not self._has_child(slot):  # the process has died between two jobs
-                self._engine.do(workers.release, job.id, job.token, 0)
+                self._requeue([job])
                 return
             child = self._children[slot]
             if "active" in self.wanted_events:
@@ -486,8 +486,7 @@ class ProcessCrew(Crew):
         if child.killed_for is not None or death.args:
             # usually the run was ended before the process was killed, and this does nothing. But
             # the reason may have been the previous run, or another job of the batch
-            for job in jobs:
-                self._engine.do(workers.release, job.id, job.token, 0)
+            self._requeue(jobs)
             return
         how = f"signal {-code}" if code is not None and code < 0 else f"exit code {code}"
         text = f"the process of worker {self._name!r} died while it ran the job ({how})"
@@ -637,7 +636,7 @@ class ProcessBatchCrew(ProcessCrew, BatchCrew):
         unfinished = self._unfinished[slot]
         for token, job in unfinished.copy().items():
             if unfinished.pop(token, None) is not None:
-                self._engine.do(workers.release, job.id, token, 0)
+                self._requeue([job])
 
     def _tokens(self, slot: Slot) -> list[str]:
         return [] if slot.current is None else list(self._unfinished[slot].copy())

@@ -29,6 +29,7 @@ from bunqueue_py import (
     Queue,
     QueueEvents,
     QueueManager,
+    RateLimited,
     SqliteStorage,
     StorageError,
     StorageLockedError,
@@ -240,6 +241,41 @@ def test_a_process_that_is_killed_loses_its_runs_at_once(path: Path) -> None:
         assert (job.attempts_made, job.stall_count) == (1, 1)
         assert f"process {other.pid}" in str(job.error)
         until(lambda: manager.health().joined == (), "the owner knows that it is gone")
+
+
+@pytest.mark.parametrize("on_loop", [False, True])
+def test_outcomes_are_kept_while_the_owner_is_frozen(
+    owner: Program, on_loop: bool, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    monkeypatch.setattr(links, "WARN_AFTER_S", 0.1)  # how often a waiting call checks its timeout
+    manager = request.getfixturevalue("manager")
+    gate, events = Gate(), []
+
+    def handler(job: Any) -> None:
+        gate(job)
+        if job.name != "returns":
+            raise RateLimited(3600) if job.name == "limited" else ValueError()
+
+    async def coroutine(job: Any) -> None:
+        await asyncio.to_thread(handler, job)
+
+    jobs = [manager.push("q", name=name, backoff=3600) for name in ("returns", "limited", "raises")]
+    errors: list[BaseException] = []
+    with Worker(
+        "q", coroutine if on_loop else handler, manager=manager, concurrency=3, lock_duration=600
+    ) as worker:
+        worker.on("error", errors.append)
+        worker.on("completed", lambda *_: events.append("completed"))
+        worker.on("failed", lambda job, error, will_retry: events.append(f"retry: {will_retry}"))
+        gate.await_begun(3)
+        worker.pause()
+        with owner.frozen(), impatient(manager):
+            gate.open.set()
+            until(lambda: len(errors) >= 4 and len(events) == 2, "no call was answered")
+        until(lambda: not manager.counts("q").active, "all outcomes have arrived")
+    assert sorted(events) == ["completed", "retry: True"]
+    assert [job.refresh().attempts_made for job in jobs[1:]] == [0, 1]
+    assert jobs[0].refresh().state == "completed"
 
 
 def test_a_process_that_stands_still_loses_its_locks(path: Path) -> None:
