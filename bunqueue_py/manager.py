@@ -38,7 +38,7 @@ from .observe.health import worker_infos
 from .observe.metrics import Metrics
 from .observe.webhooks import Webhooks
 from .outbox.transaction import OutboxTransaction, drafting_state
-from .postgres.storage import PostgresStorage, is_postgres_address
+from .postgres.storage import PostgresStorage, check_no_url_object, is_postgres_address
 from .readonly import ReadonlyManager, open_readonly
 from .serializers import Serializer
 from .state import State
@@ -619,6 +619,7 @@ def checked_storage(given: object) -> Storage | PostgresStorage | None:
         absolute(given, "storage")  # so that an error names this argument
         return SqliteStorage(given)
     if isinstance(given, type) or not hasattr(given, "wait_committed"):
+        check_no_url_object(given, "storage")
         raise ValidationError(
             "storage must be None or MemoryStorage() for memory, a path or SqliteStorage(path), "
             f"a postgresql:// address or PostgresStorage(address), not {without_address(given)}"

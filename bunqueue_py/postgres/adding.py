@@ -41,7 +41,7 @@ from ..types import JobState
 from .connection import parameter, psycopg
 from .database import error_from
 from .rows import jobs_from
-from .schema import identity_query
+from .schema import IDENTITY
 from .verbs import VERBS, runs_here
 
 if TYPE_CHECKING:
@@ -282,10 +282,15 @@ class JoinedAdder(Adder):
         super().__init__(engine)
         self._connection = connection
         self._queues: set[str] = set()
-        if _ask(connection, identity_query(engine.storage.schema)) != engine.server.identity:
-            raise ValidationError(
-                f"the connection is to another database than the queues', {engine.db.address}"
-            )
+        identity = _ask(connection, IDENTITY)
+        if identity != engine.server.identity:  # the server may have restarted or failed over
+            engine.check_open()
+            engine.server = engine.server._replace(identity=engine.db.value(IDENTITY))
+            if identity != engine.server.identity:
+                raise ValidationError(
+                    "the connection is to another database or server than the queues', "
+                    f"{engine.db.address}"
+                )
 
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         engine, schema = self._engine, self._engine.storage.schema

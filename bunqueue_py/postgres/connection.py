@@ -4,12 +4,15 @@ cursors wait for an answer without a deadline."""
 from __future__ import annotations
 
 import json
+import os
 import re
 import select
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import cached_property
 from queue import Empty, SimpleQueue
 from typing import Any
+from weakref import WeakSet
 
 from ..errors import StorageError, ValidationError
 from ..sync import spawn
@@ -17,14 +20,15 @@ from ..sync import spawn
 try:
     import psycopg
     from psycopg import pq
-    from psycopg.conninfo import conninfo_to_dict
+    from psycopg.conninfo import conninfo_attempts, conninfo_to_dict, timeout_from_conninfo
     from psycopg_pool import ConnectionPool, PoolTimeout
 except ImportError as error:
     raise ImportError("PostgreSQL needs an extra: pip install 'bunqueue-py[postgres]'") from error
 
 __all__ = ["ConnectionPool", "PoolTimeout", "psycopg"]
 
-OPEN_S = 8.0
+RESOLVE_S = 8.0
+"""How long the name server may take for each host. `connect_timeout` does not cover that."""
 LOOK_S = 0.1
 """How often a wait asks whether it should go on."""
 
@@ -38,6 +42,8 @@ _DEFAULTS = {
     # arriving minutes later
     "tcp_user_timeout": 15_000,
 }
+_OTHER_DRIVERS = {"ssl": "sslmode", "currentSchema": "schema", "search_path": "schema"}
+"""Options of asyncpg, JDBC and others, and their names here."""
 _BINARY = pq.Format.BINARY
 _SUCCESS = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
 _ESCAPED_NUL = re.compile(r"(\\\\)|\\u0000")
@@ -71,6 +77,12 @@ class Address:
             parts: dict[str, Any] | None = dict(conninfo_to_dict(url))
         except (psycopg.Error, UnicodeError):  # its text would show the URL
             parts = None
+        if parts is None and (unknown := _unknown_option(url)):
+            instead = _OTHER_DRIVERS.get(unknown)
+            raise ValidationError(
+                f"the address is not like those of libpq, which has no option {unknown!r}: "
+                + (f"write {instead}= instead" if instead else "remove it")
+            )
         host, port, name = ((parts or {}).get(part, "") for part in ("host", "port", "dbname"))
         # a password with @ or / in it ends up in these
         if parts is None or "@" in host + name or port.strip("0123456789,"):
@@ -79,6 +91,8 @@ class Address:
                 "; in a password, write @ as %40, / as %2F and % as %25"
             )
         self.options: dict[str, Any] = {**_DEFAULTS, **parts}
+        if "connect_timeout" not in parts and os.environ.get("PGCONNECT_TIMEOUT"):
+            del self.options["connect_timeout"]
         self.options.update(client_encoding="UTF8", autocommit=True)
         if "," in host:
             self.options.setdefault("target_session_attrs", "read-write")
@@ -93,23 +107,41 @@ class Address:
         return " ".join((text.replace(password, "***") if password else text).split())
 
     def connect(self) -> Connection:
-        """Raises `StorageError`, within `OPEN_S` even if a name server does not answer."""
-        found: SimpleQueue[Connection | str] = SimpleQueue()
+        """Gives each address of each host its `connect_timeout`. Raises `StorageError`, even if a
+        name server does not answer."""
+        found: SimpleQueue[Connection | str | int] = SimpleQueue()
 
         def attempt() -> None:
             try:
-                found.put(Connection.connect(**self.options))
+                found.put(len(conninfo_attempts(options)) * timeout_from_conninfo(options))
+                found.put(Connection.connect(**options))
             except (psycopg.Error, UnicodeError) as error:
                 found.put(self.explain(error))
 
+        options = self.options
+        seconds = RESOLVE_S * (options.get("host", os.environ.get("PGHOST", "")).count(",") + 1)
         spawn("postgres-connect", attempt)
         try:
-            outcome = found.get(timeout=OPEN_S)
+            while isinstance(outcome := found.get(timeout=seconds), int):
+                seconds += outcome
         except Empty:
-            outcome = f"no answer for {OPEN_S:g} s"
+            outcome = f"no answer for {seconds:g} s"
         if isinstance(outcome, str):
             raise StorageError(f"{self} cannot be opened: {outcome}")
         return outcome
+
+
+def _unknown_option(url: str) -> str | None:
+    """The first option of the URL that libpq does not know, unless that may be part of a
+    password."""
+    known = {option.keyword.decode() for option in pq.Conninfo.get_defaults()}
+    for option in url.rpartition("@")[2].partition("?")[2].split("&"):
+        name = option.partition("=")[0]
+        if name.endswith("password"):
+            break
+        if name not in known and option != "ssl=true" and re.fullmatch(r"[\w.-]+=.*", option):
+            return name
+    return None
 
 
 class Connection(psycopg.Connection[Any]):
@@ -122,6 +154,16 @@ class Connection(psycopg.Connection[Any]):
     is_lent = False
 
     _is_direct: bool | None = None
+    #: the process that opened it, and the status of its socket
+    _origin: tuple[int, os.stat_result]
+
+    @classmethod
+    def connect(cls, *args: Any, **options: Any) -> Any:
+        made = super().connect(*args, **options)
+        if hasattr(os, "fork"):
+            made._origin = os.getpid(), os.fstat(made.pgconn.socket)
+            _opened.add(made)
+        return made
 
     @cached_property
     def _statements(self) -> dict[str, bytes]:
@@ -183,6 +225,23 @@ class Connection(psycopg.Connection[Any]):
             if gives_up():
                 raise Disconnected("the server has not answered in time")
         self.pgconn.consume_input()
+
+
+_opened: WeakSet[Connection] = WeakSet()
+
+
+def drop_inherited_connections() -> None:
+    """In a forked child: closes its copies of the parent's sockets, which would keep the sessions
+    open after the parent's end. `close` would end them for the parent too."""
+    for connection in list(_opened):
+        pid, status = connection._origin
+        if pid != os.getpid():
+            _opened.discard(connection)
+            with suppress(psycopg.Error, OSError):  # it is closed
+                # a daemon may have closed the descriptor, and opened something else since
+                if os.path.samestat(os.fstat(socket := connection.pgconn.socket), status):
+                    with open(os.devnull, "rb") as null:  # libpq still counts it as its own
+                        os.dup2(null.fileno(), socket, inheritable=False)
 
 
 def is_ready(sockets: list[int], seconds: float, *, writing: bool = False) -> bool:

@@ -12,10 +12,17 @@ from functools import cache
 from math import inf
 from typing import Any
 
-from .. import errors
+from .. import errors, forks
 from ..clock import Clock, SystemIds, elapsed
-from ..errors import BunqueueError, ManagerClosedError, StorageError, StorageFullError
+from ..errors import (
+    BunqueueError,
+    ForkedManagerError,
+    ManagerClosedError,
+    StorageError,
+    StorageFullError,
+)
 from ..model.hurry import is_hurried
+from ..stores.faults import Faults
 from .connection import (
     Address,
     Connection,
@@ -34,12 +41,25 @@ HURRIED_S = 5.0
 """How long a `hurried` call may take, unless another one has already found the server away."""
 LOCK_WAIT_S = 0.25
 """How long one try of `change_unless_locked` waits for a lock."""
+FAULT_MS = 60_000
+"""How long a refused call counts as a fault if it is not made again. Workers retry sooner."""
+COLLIDING_S = 2.0
+"""A call that has collided for so long counts as refused, although it is still tried."""
 
 _OURS, _DISK_FULL, _LOCKED = "BQ001", "53100", "55P03"
 _COLLISIONS = frozenset({"40001", "40P01", "23505", _LOCKED})
 """Serialization failure, deadlock, unique violation, lock timeout: the call has not been done."""
 _WRONG_SERVER = ("08", "57P", "25006", "25P03", "53300")
 """The connection has failed, or its server shuts down, has become a replica, or is full."""
+
+_BAD_INPUT = (_OURS, "22", "54")
+"""A refusal by our functions, a data exception, or a limit exceeded: the caller's to deal with."""
+_JOB_PATH = {
+    **dict.fromkeys(("add_ready_job", "add_jobs"), "added"),
+    "claim": "delivered",
+    **dict.fromkeys(("complete", "fail", "release"), "finished"),
+}
+"""The functions whose failure is a fault, and what then cannot happen to jobs."""
 
 _patience: ContextVar[float] = ContextVar("bunqueue_py patience")
 
@@ -64,7 +84,9 @@ class Database:
     `needs_begin`: the server's default isolation is not the READ COMMITTED that the functions need.
     """
 
-    def __init__(self, storage: PostgresStorage, clock: Clock, *, needs_begin: bool) -> None:
+    def __init__(
+        self, storage: PostgresStorage, clock: Clock, faults: Faults, *, needs_begin: bool
+    ) -> None:
         self.address = Address(storage._address)
         self.timeout_s = storage._timeout_ms / 1000
         self.on_notes: Callable[[Sequence[Note]], None] = lambda notes: None
@@ -73,6 +95,10 @@ class Database:
         self.commits = 0
         self._prefix = f'"{storage.schema}".'
         self._clock = clock
+        self._faults = faults
+        self._generation = forks.generation
+        #: when the server last refused each function of `_JOB_PATH` that has not succeeded since
+        self._refused_ms: dict[str, int] = {}
         self._is_virtual = getattr(clock, "is_virtual", False)
         self._needs_begin = needs_begin
         self._new_call_id = SystemIds().token
@@ -124,6 +150,18 @@ class Database:
     def open(self) -> None:
         self._pool.open()
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it was open when this process was forked, so its connections are the parent's."""
+        forks.notice()
+        return self._generation != forks.generation and not self._closed.is_set()
+
+    def check_not_inherited(self) -> None:
+        if self.is_inherited:
+            raise ForkedManagerError(
+                "this worker or listener belongs to the parent process; make another in the child"
+            )
+
     def begin_to_close(self) -> None:
         """From now on calls wait only briefly, so that a close does not depend on the server."""
         self._closing_since = min(self._closing_since, elapsed.monotonic())
@@ -159,6 +197,11 @@ class Database:
     def repeatable(self, function: str, *values: Any) -> Any:
         """Calls a function that changes something, and may run twice."""
         return self._commit(_finished(function, len(values)), values, None, 0)
+
+    def repeatable_query(self, query: str, *values: Any) -> Any:
+        """`repeatable` for a query that calls functions and has one value. Its parameters begin
+        with $3."""
+        return self._commit(f"select $.finish($1, $2, to_jsonb(({query})))", values, None, 0)
 
     def _commit(self, statement: str, values: Sequence[Any], call_id: str | None, size: int) -> Any:
         receipt = self._clock.timeline_ms(), call_id
@@ -207,6 +250,7 @@ class Database:
         size: int = 0,
         if_resent: Sequence[Any] | None = None,
     ) -> Rows:
+        self.check_not_inherited()
         self.check_hurry()
         began, extra = elapsed.monotonic(), size / 1000
         allowed = _patience.get(self.timeout_s)
@@ -236,16 +280,24 @@ class Database:
                 problem = self._connect_error or "no connection is free, and no new one was made"
             else:
                 try:
-                    return self._try(
+                    rows = self._try(
                         connection, statement, values, receipt if in_doubt else None, ends_try
                     )
+                    if self._refused_ms:
+                        self._end_fault(_on_job_path(statement))
+                    return rows
                 except Disconnected as error:
                     problem, in_doubt, values = str(error), True, if_resent or values
                     self._lost_at = max(self._lost_at, tried_at)
                 except ServerError as error:
                     if error.code not in _COLLISIONS:
+                        self._begin_fault(statement, error)
                         raise self._error_of(error) from None
                     problem, is_locked = str(error), error.code == _LOCKED
+                    if not is_locked and elapsed.monotonic() - began > min(
+                        COLLIDING_S, allowed / 2
+                    ):
+                        self._begin_fault(statement, error)
                 except BaseException:  # Ctrl-C between two statements: its state is unknown
                     connection.close()
                     raise
@@ -342,6 +394,24 @@ class Database:
             if not connection.closed:
                 connection.run("commit", None, gives_up)  # after an error, this rolls back
 
+    def _begin_fault(self, statement: str, error: ServerError) -> None:
+        """`trouble` does not show a server that answers, but refuses one kind of call."""
+        function = _on_job_path(statement)
+        if function is not None and not error.code.startswith(_BAD_INPUT):
+            text = f"jobs cannot be {_JOB_PATH[function]}: {self._error_of(error)}"
+            self._faults.begin(function, text)
+            self._refused_ms[function] = self._clock.timeline_ms()
+
+    def _end_fault(self, function: str | None) -> None:
+        if function is not None and self._refused_ms.pop(function, None) is not None:
+            self._faults.end(function)
+
+    def forget_old_failures(self) -> None:
+        """A process that is taken out of service for its health may never repeat the call."""
+        for function, at_ms in self._refused_ms.copy().items():
+            if self._clock.timeline_ms() - at_ms >= FAULT_MS:
+                self._end_fault(function)
+
     def _error_of(self, error: ServerError) -> BunqueueError:
         if error.code == _OURS:
             return error_from(json.loads(error.detail))
@@ -368,6 +438,10 @@ def error_from(described: dict[str, Any]) -> BunqueueError:
     """The exception that `_error` in SQL describes."""
     kind: type[BunqueueError] = getattr(errors, described["class"])
     return kind(described["message"], **described["attributes"])
+
+
+def _on_job_path(statement: str) -> str | None:
+    return next((name for name in _JOB_PATH if f"$.{name}(" in statement), None)
 
 
 def _finished(function: str, count: int) -> str:

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 
 from ..background.loop import BackgroundTask, PassResult
 from ..clock import Clock
-from ..errors import CronError, ValidationError
+from ..errors import CronError, StorageError, ValidationError
 from ..ops.expiry import MAX_EXTENSIONS, MIN_LEFT_MS
 from ..ops.schedule import LATE_MS
 from ..stores.tasks import DueTime
-from . import schedules
+from . import schedules, sequences
 from .database import patience
 from .runs import back_off
-from .schema import VERSION, newer_schema_error
+from .schema import VERSION, emptied_error, newer_schema_error
 from .session import REPORT_S
 
 if TYPE_CHECKING:
@@ -68,6 +68,8 @@ class Duties:
         #: by version: schedulers whose times this machine cannot work out, and why
         self.stuck: dict[int | None, str] = {}
         self._opened_ms = state.now()
+        #: since when this process has run without being frozen, and when it last noted that
+        self._running_since = self._awake_ms = self._opened_ms
         self._pulse_ms: int | None = None
         self._heard_ms = 0
         self._gaps = self._sparing_until = self._next_cleanup = self._next_hourly = 0
@@ -83,11 +85,24 @@ class Duties:
     def _add(
         self, name: str, tick: Callable[[], PassResult], due: DueTime | None = None
     ) -> DueTime:
+        def run() -> PassResult:
+            self._running_ms()
+            return tick()
+
         due = due or DueTime(self._state.alarm)
         self._engine.loop.add(
-            BackgroundTask(name, tick, due, registry=self._state.tasks, retry=self._engine.retry)
+            BackgroundTask(name, run, due, registry=self._state.tasks, retry=self._engine.retry)
         )
         return due
+
+    def _running_ms(self) -> int:
+        """For how long this process has run without being frozen. Every task calls this, also one
+        that fails, so neither a backlog nor an outage of the server counts as downtime."""
+        now = self._state.now()
+        if now - self._awake_ms > LATE_MS:
+            self._running_since = now
+        self._awake_ms = now
+        return now - self._running_since
 
     def make_due(self) -> None:
         """Has the next pass look at everything. Without threads, that needs no election."""
@@ -109,6 +124,8 @@ class Duties:
         elected = engine.storage._duties and engine.runs_threads
         with patience(REPORT_S):
             told = self._db.repeatable("pulse", engine.session.id, TERM_MS if elected else None)
+            if told["version"] is None:
+                raise emptied_error(engine.place)
             if told["version"] > VERSION:
                 engine.outdated = newer_schema_error(engine.place, told["version"])
                 raise engine.outdated
@@ -130,6 +147,8 @@ class Duties:
                 due.arm(self._time_to_act(moment - told["now"]))
         if self.leads:
             self._plan_chores(now)
+        else:
+            self._state.faults.end("sequences")  # only the leader checks them again
         return PassResult(0, now + PULSE_MS)
 
     def _note_pulse(self, server_ms: int, uptime_ms: int) -> None:
@@ -189,20 +208,27 @@ class Duties:
         return self._result(done, "due_ms", "job")
 
     def _fire_schedules(self) -> PassResult:
-        engine, done, stuck = self._engine, 0, {}
+        engine, firings, stuck = self._engine, schedules.Firings(self._engine), {}
         engine.check_version()
         clauses = "where planned_ms <= $._now() order by planned_ms, version limit $1"
-        for due in schedules.read_schedules(engine, clauses, AT_ONCE + len(self.stuck)):
+        found = schedules.read_schedules(engine, clauses, AT_ONCE + len(self.stuck))
+        running_ms = self._running_ms()
+        # the leader may have run for longer, so a newcomer lets it decide what was missed
+        is_new = engine.runs_threads and not self.leads and running_ms < LATE_MS
+        for due in found:
             # `run_pending` is never late
-            missed_until = (due.now if engine.runs_threads else self._opened_ms) - LATE_MS
+            began = due.now - running_ms if engine.runs_threads else self._opened_ms
+            if is_new and (due.progress.planned_ms or 0) < began - LATE_MS:
+                continue
             try:
-                done += schedules.fire(engine, due, missed_until)
+                firings.add(due, began - LATE_MS)
             except (CronError, ValidationError) as error:
                 stuck[due.version] = (
                     f"scheduler {due.id!r} of queue {due.queue!r} does not run here: {error}"
                 )
+        firings.send()
         self.stuck = stuck
-        return self._result(done, "planned_ms", "schedule")
+        return self._result(firings.done, "planned_ms", "schedule")
 
     def _check_workers(self) -> PassResult:
         periods = self._state.periods
@@ -221,9 +247,22 @@ class Duties:
         self._cleanup = steps
         return PassResult(0, self._state.now())
 
+    def _check_sequences(self) -> None:
+        """The address may lead to another server by now."""
+        try:
+            sequences.catch_up(self._db.value, self._engine.place)
+        except StorageError as error:
+            if self._db.trouble is not None:
+                raise
+            self._state.faults.begin("sequences", str(error))
+        else:
+            self._state.faults.end("sequences")
+
     def _cleanup_steps(self) -> Iterator[object]:
         db, config = self._db, self._state.config
         empty_after = self._state.periods.empty_queue_after
+        if self._engine.runs_threads:
+            self._check_sequences()
         yield db.repeatable("sum_tallies", config.completed_metrics_days)
         bound = (
             None

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import logging
-import os
 import threading
-import weakref
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from .. import forks
 from ..background.loop import RetryPolicy
 from ..client.engine import EventSubscription, Transaction, WaitHandle
 from ..client.job import Job
@@ -19,7 +18,6 @@ from ..clock import Clock, Ids, SystemIds
 from ..config import ManagerConfig
 from ..engine_base import EngineBase
 from ..errors import (
-    ForkedManagerError,
     ManagerClosedError,
     SchemaVersionError,
     StorageError,
@@ -38,6 +36,7 @@ from ..stores.workers import WorkerEntry
 from ..types import ANY, GroupChoice, Report
 from . import changing, figures, waiting  # noqa: F401 - `changing` enters its verbs
 from .adding import MAX_CALL_BYTES, JoinedAdder, OwnAdder
+from .connection import drop_inherited_connections
 from .database import Database, Note
 from .duties import Duties, ServerClock
 from .rows import failure_from
@@ -96,17 +95,17 @@ class PostgresEngine(EngineBase):
         self.batch_ms = 50 if virtual else min(max(50, round(10 * server.round_trip_ms)), 500)
         self.return_after_ms = 4 * self.batch_ms
         self.may_block = threaded
-        self.is_closed = self.is_forked = self._has_started = False
+        self.is_closed = self._has_started = False
         self._start_lock = threading.Lock()
         #: set when a newer release has migrated the schema
         self.outdated: SchemaVersionError | None = None
-        self.db = Database(storage, clock, needs_begin=server.needs_begin)
+        self.db = Database(storage, clock, state.faults, needs_begin=server.needs_begin)
         self.db.on_notes = self._take_notes
         self.place = f"schema {storage.schema!r} of {self.db.address}"
         self.checks = figures.DatabaseChecks(self)
         # soon, however long the server was away: leases are spared only for a few seconds
         self.retry = RetryPolicy(500, 1_000, self.checks.task_changed)
-        self.signals = Signals(self.db, storage, self._take_signal, threaded=threaded)
+        self.signals = Signals(self.db, storage, state.faults, self._take_signal, threaded=threaded)
         self.session = Session(self)
         self.adder = OwnAdder(self)
         self.runs = Runs(self)
@@ -120,8 +119,7 @@ class PostgresEngine(EngineBase):
         self.push: Callable[..., Any] = self.adder.push
         self.pull: Callable[..., Any] = self._pull
         self.ack: Callable[..., Any] = partial(self.do, run_end.ack)
-        if hasattr(os, "register_at_fork"):
-            os.register_at_fork(after_in_child=partial(_replace_in_child, weakref.ref(self)))
+        forks.on_fork(self._replace_in_child)
 
     def __repr__(self) -> str:
         return f"in {self.place}{', leader' if self.duties.leads else ''}"
@@ -138,15 +136,16 @@ class PostgresEngine(EngineBase):
                 self._has_started = True
 
     def check_open(self) -> None:
-        if self.is_forked:
-            raise ForkedManagerError(
-                "this worker or listener belongs to the parent process; make another in the child"
-            )
+        self.db.check_not_inherited()
         if self.is_closed:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
         self.check_version()
         if not self._has_started:
             self.open()
+
+    @property
+    def is_forked(self) -> bool:
+        return self.db.is_inherited
 
     def check_version(self) -> None:
         if self.outdated is not None:
@@ -154,6 +153,27 @@ class PostgresEngine(EngineBase):
 
     def check_not_forked(self) -> None:
         """A forked child gets an engine of its own, so there is nothing to refuse."""
+
+    def _replace_in_child(self) -> None:
+        """Gives the manager of a forked child connections and tokens of its own."""
+        drop_inherited_connections()
+        if self.is_closed:
+            return
+        self.is_closed = True
+        _inherited.append(self)
+        self.warn_of_inherited_workers()
+        manager = self.state.manager
+        manager._start_anew(
+            PostgresEngine(
+                manager,
+                self.state.config,
+                self.clock,
+                SystemIds(),
+                self.storage,
+                threaded=self.runs_threads,
+                server=self.server,
+            )
+        )
 
     def begin_to_close(self) -> None:
         self.db.begin_to_close()
@@ -322,8 +342,7 @@ class PostgresEngine(EngineBase):
         self.signals.wake(handle)
 
     def begin(self, job_id: str, token: str | None) -> bool:
-        if self.is_forked:
-            self.check_open()
+        self.db.check_not_inherited()
         return token in self.runs
 
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
@@ -371,25 +390,3 @@ class PostgresEngine(EngineBase):
     ) -> EventSubscription:
         self.check_open()
         return self.feed.listen(inbox, queue, types)
-
-
-def _replace_in_child(reference: weakref.ref[PostgresEngine]) -> None:
-    """Gives the manager of a forked child connections and tokens of its own."""
-    old = reference()
-    if old is None or old.is_closed:
-        return
-    old.is_closed = old.is_forked = True
-    _inherited.append(old)
-    old.warn_of_inherited_workers()
-    manager, config = old.state.manager, old.state.config
-    manager._start_anew(
-        PostgresEngine(
-            manager,
-            config,
-            old.clock,
-            SystemIds(),
-            old.storage,
-            threaded=old.runs_threads,
-            server=old.server,
-        )
-    )

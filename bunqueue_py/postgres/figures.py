@@ -144,9 +144,8 @@ def health_report(engine: PostgresEngine) -> HealthReport:
         if trouble is None
         else StorageStatus(True, ms_to_moment(trouble[0]), trouble[1])
     )
+    engine.db.forget_old_failures()
     known = [*engine.checks.problems(), *engine.duties.stuck.values()]
-    if engine.signals.problem is not None:
-        known.append(f"LISTEN fails, so this process polls: {engine.signals.problem}")
     behind_ms = engine.loop.behind_ms(state.now()) if engine.runs_threads else 0
     return health.report_from(
         state, storage, workers, engine.checks.overdue(state.now()), behind_ms, known

@@ -31,6 +31,15 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("bunqueue_py.schedules")
 
+FIRINGS_AT_ONCE = 50
+"""Each is a subtransaction, and more than 64 in one transaction slow the whole server down."""
+FIRING_BYTES = 1024 * 1024
+_FIRE_ALL = (
+    "select count(*) filter (where $.fire_schedule("
+    "c->>0, (c->>1)::bigint, c->2, c->3, substr($4::bytea, (c->>4)::int, (c->>5)::int)))"
+    " from jsonb_array_elements($3::jsonb) c"
+)
+
 
 class Stored(NamedTuple):
     """A row of `schedule`, and the server's time when it was read."""
@@ -167,24 +176,40 @@ def schedule_history(
     return [ScheduledJob(job_id, ms_to_moment(at_ms), JobState(end)) for job_id, at_ms, end in rows]
 
 
-def fire(engine: PostgresEngine, due: Stored, missed_until: int) -> bool:
-    """Returns False if another process was first. Raises `CronError` or `ValidationError` if this
-    machine cannot work out the scheduler's times."""
-    definition = due.definition
-    plan = schedule.plan_firing(
-        definition, due.progress, due.now, missed_until, schedule.MAX_COUNTED
-    )
-    assert plan is not None
-    firing = {
-        **plan._asdict(),
-        "limit": definition.limit,
-        "prevent_overlap": definition.prevent_overlap,
-        "needs_worker": definition.skip_if_no_worker
-        and not engine.signals.is_awaited(("ready", due.queue)),
-    }
-    new = due.new_job(engine)
-    return bool(
-        engine.db.repeatable(
-            "fire_schedule", due.id, due.version, firing, new.units, new.payloads()
+class Firings:
+    """Due schedulers, which are fired in batches of one round trip each."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._calls: list[tuple[Any, ...]] = []
+        self._payloads = bytearray()
+        #: how many were fired here, and not by another process that was first
+        self.done = 0
+
+    def add(self, due: Stored, missed_until: int) -> None:
+        """Raises `CronError` or `ValidationError` if this machine cannot work out the scheduler's
+        times."""
+        engine, definition = self._engine, due.definition
+        plan = schedule.plan_firing(
+            definition, due.progress, due.now, missed_until, schedule.MAX_COUNTED
         )
-    )
+        assert plan is not None
+        firing = {
+            **plan._asdict(),
+            "limit": definition.limit,
+            "prevent_overlap": definition.prevent_overlap,
+            "needs_worker": definition.skip_if_no_worker
+            and not engine.signals.is_awaited(("ready", due.queue)),
+        }
+        new = due.new_job(engine)
+        payload, start = new.payloads(), len(self._payloads) + 1
+        self._calls.append((due.id, due.version, firing, new.units, start, len(payload)))
+        self._payloads += payload
+        if len(self._calls) >= FIRINGS_AT_ONCE or len(self._payloads) >= FIRING_BYTES:
+            self.send()
+
+    def send(self) -> None:
+        calls, payloads = self._calls, bytes(self._payloads)
+        self._calls, self._payloads = [], bytearray()
+        if calls:
+            self.done += self._engine.db.repeatable_query(_FIRE_ALL, calls, payloads)

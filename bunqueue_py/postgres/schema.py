@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from ..clock import elapsed
 from ..errors import SchemaVersionError, StorageError
+from . import sequences
 from .connection import Address, Connection, Disconnected, ServerError
 from .database import BEGIN
 from .storage import PostgresStorage
@@ -28,7 +29,7 @@ _SETTINGS = (
 
 
 class Server(NamedTuple):
-    """What a manager learns when it opens the database. `identity` tells it from others."""
+    """What a manager learns when it opens the database. `identity`: see `IDENTITY`."""
 
     identity: str
     needs_begin: bool
@@ -36,9 +37,9 @@ class Server(NamedTuple):
     now_ms: int
 
 
-def identity_query(schema: str) -> str:
-    """Gives the same text on every connection to that schema of one database."""
-    return f"select concat(current_database(), ' ', to_regnamespace('\"{schema}\"')::oid)"
+IDENTITY = "select concat(current_database(), ' ', extract(epoch from pg_postmaster_start_time()))"
+"""Gives the same text on every connection to one database, until its server restarts. A copy of a
+server has the same names, OIDs and system identifier, but not the same start time."""
 
 
 def scripts(folder: str) -> list[str]:
@@ -76,6 +77,13 @@ def newer_schema_error(place: str, version: int) -> SchemaVersionError:
     )
 
 
+def emptied_error(place: str) -> StorageError:
+    return StorageError(
+        f"{place} has its tables but not their rows, as after TRUNCATE or a dump without data: "
+        "restore the rows, or drop the schema, which the next manager creates again"
+    )
+
+
 class _Schema:
     def __init__(self, connection: Connection, address: Address, storage: PostgresStorage) -> None:
         self._connection = connection
@@ -106,10 +114,16 @@ class _Schema:
             )
         if read_only == "on":
             raise StorageError(f"{self._place} is read-only: name the primary server")
-        if self._checked_version(serializer, virtual_clock) < VERSION:
+        if self._checked_version(serializer, virtual_clock) < VERSION or self._is_renamed():
             self._migrate(serializer, virtual_clock)
         self._check_rights()
-        identity = self._value(identity_query(self._name))
+        if not self._value(f"exists (select from {self._quoted}.leader)"):
+            raise emptied_error(self._place)
+        self._patience_s = max(self._timeout_s, 30)
+        sequences.catch_up(
+            lambda query: self._value(query.replace("$.", f"{self._quoted}.")), self._place
+        )
+        identity = self._value(IDENTITY)
         began = elapsed.monotonic()
         now = self._value("floor(date_part('epoch', clock_timestamp()) * 1000)::bigint")
         return Server(
@@ -130,6 +144,8 @@ class _Schema:
         found: dict[str, Any] = {}
         if "bunqueue_schema" in names:
             found = self._value(f"select s from {self._quoted}.bunqueue_schema s") or {}
+        if not found and {"bunqueue_schema", "add_ready_job"} <= set(names):
+            raise emptied_error(self._place)
         if not isinstance(found.get("version"), int):
             raise StorageError(
                 f"{self._place} belongs to something else, and was not touched: name another with "
@@ -155,15 +171,40 @@ class _Schema:
             )
         return int(found["version"])
 
+    def _is_renamed(self) -> bool:
+        """Whether its functions look for their tables in a schema of another name."""
+        return bool(
+            self._value(
+                "select format('search_path=%I, pg_temp', $1::text) <> all(proconfig) from pg_proc "
+                "where pronamespace = quote_ident($1)::regnamespace and proname = 'add_ready_job'",
+                self._name,
+            )
+        )
+
+    def _check_owner(self) -> None:
+        if not self._value(
+            "select bool_and(pg_has_role(proowner, 'usage')) from pg_proc "
+            "where pronamespace = $1::regnamespace",
+            self._quoted,
+        ):
+            raise StorageError(
+                f"{self._place} was renamed, and its functions still use the tables under the old "
+                "name: open it once with the role that owns it, or rename it back"
+            )
+
     def _migrate(self, serializer: str, virtual_clock: bool) -> None:
         self._patience_s = max(self._timeout_s, 30)
-        self._run(BEGIN)
+        # the role's limits are meant for the application's queries
+        wait_ms = round(self._patience_s * 1000)
+        self._run(f"{BEGIN}; set local lock_timeout = {wait_ms}; set local statement_timeout = 0")
         self._run(
             "select pg_advisory_xact_lock(hashtextextended($1, 0))", f"{self._name} migration"
         )
         # another process may have done it meanwhile
         version = self._checked_version(serializer, virtual_clock)
-        if version < VERSION:
+        if version < VERSION or self._is_renamed():
+            if version == VERSION:
+                self._check_owner()
             # IF NOT EXISTS would ask for the right to create one all the same
             if not self._value("select true from pg_namespace where nspname = $1", self._name):
                 self._run(f"create schema {self._quoted}")
@@ -191,15 +232,19 @@ class _Schema:
 
     def _check_rights(self) -> None:
         lacking = self._value(
-            "select min(relname::text) from pg_class, "
-            "unnest('{select,insert,update,delete}'::text[]) p "
-            "where relnamespace = $1::regnamespace and not case"
-            " when relkind in ('r', 'v') then has_table_privilege(oid, p)"
-            " when relkind = 'S' then has_sequence_privilege(oid, 'usage') end",
+            "select min(name::text) from ("
+            " select relname from pg_class, unnest('{select,insert,update,delete}'::text[]) p"
+            " where relnamespace = $1::regnamespace and not case"
+            "  when relkind in ('r', 'v') then has_table_privilege(oid, p)"
+            "  when relkind = 'S' then has_sequence_privilege(oid, 'usage') end"
+            " union all select proname from pg_proc"
+            " where pronamespace = $1::regnamespace and not has_function_privilege(oid, 'execute')"
+            ") objects (name)",
             self._quoted,
         )
         if lacking is not None:
             raise StorageError(
                 f"{self._place} cannot be opened: permission denied for {lacking}. Grant SELECT, "
-                "INSERT, UPDATE and DELETE on all its tables, and USAGE on all its sequences"
+                "INSERT, UPDATE and DELETE on all its tables, USAGE on all its sequences, and "
+                "EXECUTE on all its functions"
             )

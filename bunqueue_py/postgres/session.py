@@ -26,6 +26,14 @@ EVENTS_AT_ONCE = 1_000
 GATHER_MS = 50
 """The pause between two readings of events, so that a busy queue has them read in batches."""
 
+_RESUME = (
+    "select case when exists (select from $.event where id = $1 and at_ms <= $2) then $1"
+    " else least($1, coalesce("
+    "  (select min(id) - 1 from $.event where at_ms > $2), (select max(id) from $.event), 0)) end"
+)
+"""The id after which to go on reading, given the last id and the latest time that were read. A
+failover to a standby that lagged takes the newest events back, and gives their ids to others."""
+
 
 class Session:
     """The workers of this process, what they ask of groups, and which events are wanted here."""
@@ -122,6 +130,8 @@ class EventFeed:
         self._lock = threading.RLock()
         #: the id of the last event that was read; `None` without a listener
         self._past: int | None = None
+        #: no event up to `_past` is later than this
+        self._latest_ms = 0
         self._read_ms = 0
         self._alarm = Alarm()
         self.loop = TaskLoop(
@@ -140,7 +150,9 @@ class EventFeed:
             # earlier events are not for the new listener
             self.read(always=True)
             if self._past is None:
-                self._past = engine.db.value("select coalesce(max(id), 0) from $.event")
+                self._past, self._latest_ms = engine.db.value(
+                    "select array[coalesce(max(id), 0), $._now()] from $.event"
+                )
             local = engine.state.events.add(inbox, queue, types)
         if local is None:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
@@ -154,7 +166,7 @@ class EventFeed:
 
     def change(self, change: Callable[[], None]) -> None:
         """Changes a subscription, after it has had the events so far."""
-        if self._engine.is_closed:
+        if self._engine.is_forked or self._engine.is_closed:
             change()
             return
         with self._lock:
@@ -207,7 +219,14 @@ class EventFeed:
         wanted: dict[str, list[str]] = {}
         for kind, queue in engine.session.interests():
             wanted.setdefault(kind, []).append(queue)
+        if self._past:
+            self._past = engine.db.value(_RESUME, self._past, self._latest_ms)
         rows = engine.db.rows("read_events", wanted, self._past, EVENTS_AT_ONCE)
+        if rows:
+            self._latest_ms = engine.db.value(
+                "select greatest(max(at_ms), $3) from $.event where id > $1 and id <= $2",
+                *(self._past, int(rows[-1][1]), self._latest_ms),
+            )
         for job_id, position, result, fields in rows:
             self._past = int(position)
             if fields is None:

@@ -13,8 +13,9 @@ from contextlib import closing, contextmanager, suppress
 from ..clock import elapsed, new_secret
 from ..errors import BunqueueError
 from ..shard.waiters import Waiter
+from ..stores.faults import Faults
 from ..sync import spawn
-from .connection import Address, Connection, Disconnected, ServerError, is_ready, psycopg
+from .connection import Address, Connection, is_ready
 from .database import Database, patience
 from .storage import PostgresStorage
 
@@ -39,11 +40,13 @@ class Signals:
         self,
         db: Database,
         storage: PostgresStorage,
+        faults: Faults,
         on_signal: Callable[[Signal], None],
         *,
         threaded: bool,
     ) -> None:
         self._db = db
+        self._faults = faults
         self._channel = storage.schema
         self._direct = None if storage._listen_address is None else Address(storage._listen_address)
         self._on_signal = on_signal
@@ -58,8 +61,6 @@ class Signals:
         self._threads: dict[str, threading.Thread] = {}
         self._stop_listening: socket.socket | None = None
         self.poll_ms = DEAF_POLL_MS
-        #: why listening has failed
-        self.problem: str | None = None
 
     # -- in this process ---------------------------------------------------------------------
 
@@ -150,8 +151,11 @@ class Signals:
                     with closing(address.connect()) as connection:
                         self._listen_on(connection, stop)
                         return
-                except (BunqueueError, Disconnected, ServerError, psycopg.Error) as error:
-                    self.problem, self.poll_ms = address.explain(error), DEAF_POLL_MS
+                except Exception as error:  # any kind: nothing would start this thread again
+                    self.poll_ms = DEAF_POLL_MS
+                    if not self._closed.is_set():
+                        text = f"LISTEN fails, so this process polls: {address.explain(error)}"
+                        self._faults.begin("listen", text)
                 self._closed.wait(0.5)
 
     def _listen_on(self, connection: Connection, stop: socket.socket) -> None:
@@ -159,12 +163,14 @@ class Signals:
             deadline = elapsed.monotonic() + CHECK_S
             return lambda: self._closed.is_set() or elapsed.monotonic() > deadline
 
-        raw, self.problem = connection.pgconn, None
+        raw = connection.pgconn
         if self._direct is None and not connection.is_direct(soon()):
             # a LISTEN would stay with a session that other clients get
             _log.info("%s is a pooler: polling, since no listen_address is given", self._db.address)
+            self._faults.end("listen")
             return
         connection.run(f'listen "{self._channel}"', None, soon())
+        self._faults.end("listen")
         self.poll_ms = POLL_MS
         self.wake_all()  # for what was missed
         while not self._closed.is_set():

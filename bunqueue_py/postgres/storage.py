@@ -14,6 +14,7 @@ MAX_TIMEOUT_MS = 300_000
 
 # with the name of a driver, as SQLAlchemy has it
 _SCHEME = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
+_QUOTES = "\"'"
 
 
 class PostgresStorage:
@@ -68,8 +69,18 @@ class PostgresStorage:
 
 
 def is_postgres_address(value: object) -> bool:
-    """Whether the value is a text that begins like the URL of a PostgreSQL database."""
-    return isinstance(value, str) and _SCHEME.match(value) is not None
+    """Whether the value is a text that begins like the URL of a PostgreSQL database, also after
+    whitespace or a quote."""
+    return isinstance(value, str) and _SCHEME.match(value.lstrip().lstrip(_QUOTES)) is not None
+
+
+def check_no_url_object(value: object, option: str) -> None:
+    """Raises `ValidationError` for an address as an object of SQLAlchemy, Pydantic or the like."""
+    if not isinstance(value, (str, bytes)) and _SCHEME.search(shown(value)):
+        raise ValidationError(
+            f"{option} must be a str that begins with postgresql://, not a {type(value).__name__} "
+            "object: pass str(url), or url.render_as_string(hide_password=False) in SQLAlchemy"
+        )
 
 
 def _split_schema(address: str) -> tuple[str, list[str]]:
@@ -82,6 +93,14 @@ def _split_schema(address: str) -> tuple[str, list[str]]:
 
 
 def _checked_address(value: str, option: str) -> str:
+    check_no_url_object(value, option)
+    if is_postgres_address(value):
+        value = value.strip()  # a secret or a file often ends with a line break
+        if value[0] in _QUOTES:
+            raise ValidationError(
+                f"{option} begins with a quote: remove the quotes around it. Some readers of env "
+                "files, such as docker --env-file, keep them"
+            )
     if not is_postgres_address(value) or not value.isprintable():
         raise ValidationError(
             f"{option} must be printable text like postgresql://user:password@host/database"

@@ -99,9 +99,15 @@ class StoredWebhooks(Webhooks):
 
     def _tick(self, sender: int) -> PassResult:
         now = self._state.now()
-        if self._send_next(sender):
+        try:
+            has_sent = self._send_next(sender)
+            due = None if has_sent else self._db.read("next_delivery", self._saturated())
+        except StorageError as error:
+            self._state.faults.begin("webhooks", f"webhooks cannot be delivered: {error}")
+            return PassResult(0, self._state.now() + self._engine.retry.slow)
+        self._state.faults.end("webhooks")
+        if has_sent:
             return PassResult(1, now)
-        due = self._db.read("next_delivery", self._saturated())
         return PassResult(0, None if due is None else max(due, now + 50))
 
     def step(self) -> int:

@@ -21,6 +21,8 @@ class Proxy(ThreadingUnixStreamServer):
         self.address = f"postgresql://postgres@/postgres?host={self._folder.name}"
         #: so many of the next calls are committed, and then lose their connection
         self.replies_to_lose = 0
+        #: connections end at once, as if the server were down
+        self.is_down = False
         self._target = str(server.folder / SOCKET)
         self._cut = threading.Event()
         self._is_closed = False
@@ -37,10 +39,10 @@ class Proxy(ThreadingUnixStreamServer):
         cut, withheld = self._cut, None
         with socket.socket(socket.AF_UNIX) as server, suppress(OSError):
             server.connect(self._target)
-            while not self._is_closed:
+            while not self._is_closed and not self.is_down:
                 for source in select.select([client, server], [], [], 0.05)[0]:
                     data = source.recv(65536)
-                    if not data:
+                    if not data or self.is_down:
                         return
                     if cut.is_set():
                         continue

@@ -10,6 +10,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
+import psycopg
 import pytest
 
 from bunqueue_py import (
@@ -23,6 +24,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py.postgres import connection
 from tests.postgres.proxy import Proxy
 from tests.postgres.server import Server, needs_programs
 from tests.threads.waiting import TIMEOUT, Gate, until
@@ -77,9 +79,44 @@ def test_a_wrong_address_or_password_is_one_error(server, refused):
     refused(as_ann(server, PASSWORD + "s"), "password authentication failed")
     refused(f"{server.address}&user=ann&password={PASSWORD}s", "password authentication failed")
     refused(as_ann(server) + "&sslmode=maybe", "sslmode")
-    refused(as_ann(server) + "&colour=red", "is not like", ValidationError)
     for unescaped in (f"{PASSWORD}%", f"a/{PASSWORD}", f"{PASSWORD}/a", f"1/{PASSWORD}"):
         refused(as_ann(server, unescaped), "write @ as %40", ValidationError)
+
+
+def test_the_real_mistake_in_an_address_is_named(server, refused):
+    url = pytest.importorskip("sqlalchemy").make_url(as_ann(server))
+    for address, text in (
+        (as_ann(server) + "&pgbouncer=true", "no option 'pgbouncer': remove it"),
+        (as_ann(server) + "&ssl=require", "write sslmode= instead"),
+        (f"{server.address}&password=a&{PASSWORD}=b", "is not like"),
+        (as_ann(server, f"a/b?{PASSWORD}=c"), "write @ as %40"),
+        (f'"{as_ann(server)}"', "remove the quotes"),
+        (url, "not a URL object.*render_as_string"),
+    ):
+        refused(address, text, ValidationError)
+    with pytest.raises(ValidationError, match="render_as_string"):
+        PostgresStorage(url)
+    QueueManager(f" {server.address}&schema=spaced\r\n").close()
+
+
+@pytest.mark.parametrize("how", ["option", "environment", "hosts"])
+def test_opening_waits_as_long_as_libpq_is_told_to(server, monkeypatch, how):
+    monkeypatch.setattr(connection, "RESOLVE_S", 0.9)
+    monkeypatch.setitem(connection._DEFAULTS, "connect_timeout", 2)
+    address = server.address
+    with Proxy(server) as silent:
+        silent.cut()
+        if how == "hosts":
+            address = f"{silent.address},{server.folder}"
+        else:
+            address += "&options=-cpost_auth_delay%3D3"
+        if how == "option":
+            address += "&connect_timeout=60"
+        elif how == "environment":
+            monkeypatch.setenv("PGCONNECT_TIMEOUT", "60")
+        # only a server that was reached can tell
+        with pytest.raises(StorageError, match="belongs to something else"):
+            QueueManager(PostgresStorage(address, schema="information_schema"))
 
 
 def test_a_server_that_never_answers_is_an_error(server, refused):
@@ -91,11 +128,13 @@ def test_a_server_that_never_answers_is_an_error(server, refused):
 def test_a_role_needs_the_rights_that_the_error_names_and_no_others(server, refused):
     refused(as_ann(server), "permission denied for database")
     QueueManager(server.address).close()
+    server.sql("revoke execute on all functions in schema bunqueue from public")
     for grant in (
         "usage on schema",
         "select on all tables in schema",
         "insert, update, delete on all tables in schema",
         "usage on all sequences in schema",
+        "execute on all functions in schema",
     ):
         refused(as_ann(server), "permission denied")
         server.sql(f"grant {grant} bunqueue to ann")
@@ -112,6 +151,82 @@ def test_the_owner_of_an_empty_schema_needs_no_right_on_the_database(server):
     server.sql("create schema anns authorization ann")
     with QueueManager(PostgresStorage(as_ann(server), schema="anns")) as manager:
         assert manager.push("q").id == manager.pull("q").id
+
+
+def grant_all_but_ownership(server, schema):
+    server.sql(
+        f"grant usage on schema {schema} to ann; grant all on all tables in schema {schema} to ann;"
+        f"grant usage on all sequences in schema {schema} to ann"
+    )
+
+
+def test_a_renamed_schema_uses_its_own_tables_once_its_owner_has_opened_it(server, refused):
+    def opened(schema, address=server.address):
+        return QueueManager(PostgresStorage(address, schema=schema), background=False)
+
+    with opened("user") as manager:  # a name that needs quotes
+        old = manager.push("q")
+    server.sql('alter schema "user" rename to archive')
+    grant_all_but_ownership(server, "archive")
+    refused(PostgresStorage(as_ann(server), schema="archive"), "was renamed.*role that owns it")
+    with opened("user") as successor, opened("archive") as archive:
+        new = archive.push("q")
+        assert (archive.get_jobs("q"), successor.get_jobs("q")) == ([old, new], [])
+    before = server.sql("select oid, xmin::text from pg_proc order by 1")
+    opened("archive", as_ann(server)).close()
+    opened("user").close()
+    assert server.sql("select oid, xmin::text from pg_proc order by 1") == before
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_sequences_that_are_behind_their_tables_are_advanced(server, refused, is_open):
+    schema = f"moved_{is_open:d}"
+    storage = PostgresStorage(server.address, schema=schema)
+
+    def restart_sequences():
+        query = f"select sequencename from pg_sequences where schemaname = '{schema}'"
+        server.sql(";".join(f"alter sequence {schema}.{n} restart" for (n,) in server.sql(query)))
+
+    with QueueManager(storage, background=False) as manager:
+        manager.push("done", remove_on_complete=True)
+        manager.ack(manager.pull("done"))
+        first = manager.push("q")
+    if not is_open:
+        restart_sequences()
+        grant_all_but_ownership(server, schema)
+        refused(PostgresStorage(as_ann(server), schema=schema), "sequence .* is behind.*owns it")
+    with QueueManager(storage, config=ManagerConfig(cleanup_interval=1)) as manager:
+        if is_open:
+            restart_sequences()
+            query = f"select is_called from {schema}.outcome_number_seq"
+            until(lambda: time.sleep(0.05) or server.sql(query)[0][0], "clean-up has noticed")
+        second = manager.push("q", remove_on_complete=True)
+        assert manager.pull_batch("q", 1) == [first]
+        assert manager.ack(manager.pull("q"), 7).applied
+        assert second.result(0) == 7
+
+
+@pytest.mark.parametrize("table", ["bunqueue_schema", "leader"])
+def test_tables_without_their_rows_are_named(sql, schema, storage, refused, table):
+    QueueManager(storage).close()
+    sql(f"truncate {schema}.{table}")
+    refused(storage, "not their rows.*drop the schema")
+
+
+@pytest.mark.parametrize("limit", ["lock_timeout", "statement_timeout"])
+def test_a_first_start_waits_for_another_whatever_the_limits_of_the_role(server, limit):
+    schema = f"short_{limit}"
+    storage = PostgresStorage(f"{server.address}&options=-c{limit}%3D1000", schema=schema)
+    waited = (
+        "select from pg_stat_activity where wait_event = 'advisory' "
+        "and query_start < now() - interval '1.1 s'"
+    )
+    with ThreadPoolExecutor(1) as pool, psycopg.connect(server.address) as other:
+        other.execute(f"select pg_advisory_xact_lock(hashtextextended('{schema} migration', 0))")
+        opening = pool.submit(QueueManager, storage, background=False)
+        until(lambda: opening.done() or server.sql(f"select exists ({waited})")[0][0], "it waits")
+        other.rollback()
+        opening.result().close()
 
 
 def test_the_missing_extra_is_named(server):

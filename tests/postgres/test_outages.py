@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta, timezone
 from itertools import count
+from pathlib import Path
 from textwrap import dedent
 
 import psycopg
@@ -21,15 +22,19 @@ import pytest
 from bunqueue_py import (
     Ack,
     BatchOptions,
+    DelayJob,
     JobSpec,
     PostgresStorage,
     QueueEvents,
     QueueManager,
     StorageError,
+    UnrecoverableError,
+    ValidationError,
     Worker,
 )
 from tests.postgres.proxy import Proxy
 from tests.postgres.server import Server, needs_programs
+from tests.threads.test_forks import WITHOUT_HOOKS, run
 from tests.threads.waiting import TIMEOUT, Gate, until
 
 pytestmark = [pytest.mark.slow, needs_programs]
@@ -294,6 +299,179 @@ def test_jobs_that_end_in_an_outage_longer_than_timeout_and_lease_complete_after
     assert not gate.begun.acquire(blocking=False)
 
 
+ENDINGS = {
+    "unrecoverable": (lambda: UnrecoverableError("no"), "failed", 1),
+    "error": (lambda: ValueError("later"), "delayed", 1),
+    "delay": (lambda: DelayJob(3600), "delayed", 0),
+}
+
+
+def end_when_told(job):
+    """Creates a file named after the job in the folder `job.data`, and waits for the file `go`."""
+    (Path(job.data) / job.id).touch(exist_ok=False)
+    until((Path(job.data) / "go").exists, "the handler may end")
+    if job.name == "exit":
+        os._exit(1)
+    raise ENDINGS[job.name][0]()
+
+
+async def end_on_loop(job):
+    await asyncio.to_thread(end_when_told, job)
+
+
+def end_batch(jobs):
+    for job in jobs[1:]:
+        (Path(job.data) / job.id).touch(exist_ok=False)
+    end_when_told(jobs[0])
+
+
+def test_every_outcome_of_every_executor_is_kept_through_an_outage(server, proxy, tmp_path):
+    kinds = {
+        "threads": (end_when_told, {}, ENDINGS),
+        "loop": (end_on_loop, {}, ENDINGS),
+        "batches": (end_batch, {"batch": BatchOptions(2, max_wait=NEVER)}, ["unrecoverable"] * 2),
+        "processes": (end_when_told, {"executor": "process"}, ["unrecoverable", "exit"]),
+    }
+    with opened(server, duties=False) as direct, opened(proxy, timeout=1) as manager:
+        jobs, failing = [], set()
+        for queue, (handler, options, names) in kinds.items():
+            jobs += [direct.push(queue, str(tmp_path), name=name, backoff=3600) for name in names]
+            options |= {"concurrency": len(names), "lock_duration": NEVER}
+            worker = Worker(queue, handler, manager=manager, **options).start()
+            worker.on("error", lambda error, queue=queue: failing.add(queue))
+        try:
+            until(lambda: len(list(tmp_path.iterdir())) == len(jobs), "all handlers run")
+            proxy.is_down = True
+        finally:
+            (tmp_path / "go").touch()
+        until(lambda: len(failing) == len(kinds), "each worker has an outcome that it cannot send")
+        assert not manager.health().ok
+        proxy.is_down = False
+        until(lambda: time.sleep(0.02) or not direct.counts().active, "the outcomes arrive")
+        for job in jobs:
+            expected = ("delayed", 1) if job.name == "exit" else ENDINGS[job.name][1:]
+            assert (job.refresh().state, job.attempts_made) == expected
+        until(lambda: time.sleep(0.02) or manager.health().ok, "health is ok again")
+
+
+@pytest.mark.parametrize("handler", [end_when_told, end_on_loop])
+@pytest.mark.parametrize("is_back", [True, False])
+def test_a_worker_that_closes_sends_kept_outcomes_or_reports_their_loss(
+    server, proxy, tmp_path, handler, is_back
+):
+    errors = []
+    with opened(server, duties=False) as direct, opened(proxy, timeout=1) as manager:
+        job = direct.push("q", str(tmp_path), name="unrecoverable")
+        worker = Worker("q", handler, manager=manager, lock_duration=NEVER)
+        worker.on("error", errors.append)
+        worker.start()
+        until((tmp_path / job.id).exists, "the handler runs")
+        proxy.is_down = True
+        (tmp_path / "go").touch()
+        until(lambda: errors, "the outcome was not sent")
+        if is_back:
+            proxy.is_down = False
+            until(lambda: manager.health().storage.failing_since is None, "the server is back")
+        worker.close(TIMEOUT)
+        proxy.is_down = False
+        assert job.refresh().state == ("failed" if is_back else "active")
+        assert any(f"may run again (the first is {job.id})" in str(e) for e in errors) != is_back
+
+
+async def sizes_on_loop(jobs):
+    return [len(jobs)] * len(jobs)
+
+
+@pytest.mark.parametrize("handler", [lambda jobs: [len(jobs)] * len(jobs), sizes_on_loop])
+def test_a_batch_runs_if_an_outage_begins_while_it_fills(server, proxy, handler):
+    errors = []
+    with opened(server, duties=False) as direct, opened(proxy, timeout=1) as manager:
+        job = direct.push("q")
+        batch = BatchOptions(2, max_wait=NEVER)
+        worker = Worker("q", handler, manager=manager, batch=batch, lock_duration=NEVER)
+        worker.on("error", errors.append)
+        worker.start()
+        until(lambda: manager.workers.list()[0].active, "the batch has its first job")
+        proxy.is_down = True
+        until(lambda: errors, "the next claim has failed")
+        proxy.is_down = False
+        assert job.result(TIMEOUT) == 1
+
+
+def test_prefetched_jobs_are_requeued_after_a_pause_in_an_outage(server, proxy):
+    gate = Gate()
+    with opened(server, duties=False) as direct, opened(proxy, timeout=1) as manager:
+        direct.push_batch("q", [("n", i) for i in range(3)])
+
+        def handler(job):
+            proxy.is_down = True
+            worker.pause()
+            gate(job)
+
+        worker = Worker("q", handler, manager=manager, prefetch=3, lock_duration=NEVER)
+        try:
+            worker.start()
+            gate.await_begun()
+            proxy.is_down = False
+            until(lambda: time.sleep(0.02) or direct.counts("q").waiting == 2, "they are back")
+        finally:
+            gate.open.set()
+
+
+def test_a_failing_listen_is_in_health_and_once_in_the_log(server, proxy, caplog):
+    proxy.is_down = True
+    with opened(server, listen_address=proxy.address) as manager:
+        manager.pull("q", timeout=0.01)
+        until(lambda: "LISTEN fails" in str(manager.health().problems), "health says so")
+        time.sleep(0.6)  # for another try
+        proxy.is_down = False
+        until(lambda: time.sleep(0.02) or manager.health().ok, "it listens")
+    assert caplog.text.count("LISTEN fails") == 1
+
+
+def test_a_listener_goes_on_after_a_failover_to_a_standby_that_lagged(server):
+    heard = []
+    with Server(server) as standby, QueueManager(f"{standby.address},{server.folder}") as manager:
+        manager.events.subscribe(lambda event: heard.append(event.job_id), types="pushed")
+        added = [manager.push("q").id]
+        until(lambda: heard, "the first event is numbered")
+        ((written,),) = server.sql("select pg_current_wal_lsn()")
+        caught_up = f"select pg_last_wal_replay_lsn() >= '{written}'"
+        until(lambda: standby.sql(caught_up)[0][0], "it is replicated")
+        standby.stop("fast")
+        # a standby has the next 32 values of a sequence as used
+        added += [manager.push("q").id for _ in range(100)]
+        until(lambda: heard == added, "the events that the standby lacks are heard")
+        server.stop()
+        try:
+            standby.start()
+            standby.run("pg_ctl", "promote")
+            added += [manager.push("q").id for _ in range(3)]
+            until(lambda: added[-1] in heard, "the new events are heard")
+            assert heard == added
+        finally:
+            server.start()
+
+
+def test_joining_tells_a_copy_of_the_server_from_the_server_after_a_restart(server):
+    with opened(server, background=False) as manager:
+        with Server(server) as copy:
+            copy.run("pg_ctl", "promote")
+            with (
+                psycopg.connect(copy.address) as connection,
+                pytest.raises(ValidationError, match="another database or server"),
+                manager.joining(connection),
+            ):
+                pass
+        server.sql("drop schema bunqueue cascade")
+        server.stop("fast")
+        server.start()
+        opened(server).close()
+        with psycopg.connect(server.address) as connection, manager.joining(connection):
+            job = manager.push("q")
+        assert manager.pull("q") == job
+
+
 def test_an_address_with_two_hosts_follows_a_failover(server, pool):
     gate = Gate()
     with Server(server) as replica:
@@ -358,6 +536,45 @@ def test_forked_children_use_the_manager_beside_their_parent(server):
     """
     with program(server, text) as process:
         assert process.wait(TIMEOUT) == 0
+
+
+def test_a_child_forked_without_hooks_uses_connections_of_its_own(server, tmp_path):
+    code = f"""
+    import psycopg
+    manager = QueueManager(PostgresStorage("{server.address}", connections=1))
+    manager.push("q")
+    worker, webhooks = Worker("q", print, manager=manager), manager.webhooks
+
+    def sessions():
+        with psycopg.connect("{server.address}") as connection:
+            query = "select pid from pg_stat_activity where application_name = 'bunqueue_py'"
+            return set(connection.execute(query))
+
+    before = sessions()
+    in_child(lambda: bool(manager.push("q") and sessions() - before))
+    in_child(worker.start)
+    in_child(webhooks.list)
+    in_child(manager.close)
+    print(manager.counts("q").waiting)
+    """
+    refused = ["ForkedManagerError"] * 2
+    assert run(tmp_path, WITHOUT_HOOKS, code) == ["True", *refused, "True", "2"]
+
+
+def test_a_forked_child_does_not_keep_the_sessions_of_its_dead_parent(server, tmp_path):
+    text = f"""
+        manager.pull("q", timeout=0.3)
+        if not os.fork():
+            while not os.path.exists("{tmp_path}/end"):
+                time.sleep(0.05)
+        os._exit(0)
+    """
+    try:
+        with program(server, text) as process:
+            assert process.wait(TIMEOUT) == 0
+        until(lambda: not sessions(server, "application_name = 'bunqueue_py'"), "they have ended")
+    finally:
+        (tmp_path / "end").touch()
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
