@@ -103,7 +103,9 @@ def admit(
             PUSHED[record.priority > 0] if ready else {"state": str(job_state)},
         )
     if failure is not None:
+        data = record.data
         fail_for_good(state, queue, record, failure, now)
+        record.data = data  # for the caller's `Job`, even if `remove_on_fail` has deleted the job
         return record, JobState.FAILED
     if queue.waiters.line and not queue.paused:
         if ready:
@@ -238,7 +240,7 @@ def irreplaceable_owner_error(
 ) -> DuplicateJobError | None:
     """The error of a job that would replace another (`mode="replace"`) which depends on others, or
     on which others depend."""
-    if record.unique_key is None or queue.unique_keys.duplicate_of(record, now) is not None:
+    if record.unique_key is None or _is_duplicate(queue, record, now):
         return None
     prior = queue.unique_keys.owner(record.unique_key, now)
     if prior is None or prior.state >= ACTIVE:

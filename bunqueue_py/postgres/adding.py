@@ -27,6 +27,7 @@ from ..client.job import Job
 from ..errors import BunqueueError, FlowError, StorageError, ValidationError
 from ..model.checks import checked_queue_name
 from ..model.codec import extras_parts, options_text
+from ..model.failure import Failure
 from ..model.flow_node import FlowPlan
 from ..model.job import ExtrasRow, JobRecord
 from ..model.links import checked_policy, edge
@@ -37,7 +38,7 @@ from ..ops.dependents import links_of
 from ..ops.sections import bulk_add_error
 from ..outbox.table import driver_connection
 from ..state import State
-from ..types import JobState
+from ..types import FailureReason, JobState
 from .connection import parameter, psycopg
 from .database import error_from
 from .rows import jobs_from
@@ -172,6 +173,10 @@ def _as_told(state: State, unit: Unit, record: JobRecord, now: int, told: dict[s
     else:
         # a deleted job that holds the key, or the new one, which has failed and is not kept
         record.id = told["id"]
+        if not duplicate:
+            record.need_extras().failure = Failure(
+                FailureReason.DEPENDENCY_FAILED, "a job that it depends on has failed"
+            )
         job = _as_given(state, unit, [record], now)[0].detach(with_data=not duplicate)
         job._state = JobState.UNKNOWN if duplicate else JobState.FAILED
     job.duplicate = duplicate

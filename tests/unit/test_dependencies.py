@@ -13,6 +13,7 @@ from bunqueue_py import (
     DuplicateJobError,
     FlowError,
     FlowNode,
+    FlowProducer,
     Job,
     JobSpec,
     JobStateError,
@@ -751,3 +752,30 @@ def test_drain_takes_an_optional_child_after_a_dependency_in_a_later_batch(
     dependency.promote()
     assert queue.drain() == 1003
     assert state(job) == "failed"
+
+
+@pytest.mark.parametrize("way", ["add", "add_bulk", "flow"])
+def test_a_job_that_fails_and_is_deleted_at_once_is_returned_with_data_and_reason(
+    queue: Queue, way: str
+) -> None:
+    first = queue.add("first")
+    first.discard()
+    options: dict[str, Any] = {"depends_on": [first], "remove_on_fail": True}
+    if way == "add":
+        job = queue.add("second", {"x": 1}, **options)
+    elif way == "add_bulk":
+        (job,) = queue.add_bulk([JobSpec("second", {"x": 1}, **options)])
+    else:
+        job = FlowProducer(queue.manager).add(FlowNode("a", "second", {"x": 1}, **options)).job
+    assert (job.state, job.data, job.failed_reason) == ("failed", {"x": 1}, "dependency_failed")
+    assert queue.get_job(job.id) is None
+
+
+def test_a_live_custom_id_comes_before_a_key_that_cannot_be_replaced(queue: Queue) -> None:
+    options: dict[str, Any] = {
+        "custom_id": "report-7",
+        "deduplication": Deduplication("report", mode="replace"),
+    }
+    first = queue.add("report", depends_on=[queue.add("fetch")], **options)
+    again = queue.add("report", **options)
+    assert (again, again.duplicate) == (first, True)
