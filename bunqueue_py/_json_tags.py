@@ -11,7 +11,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, Flag
@@ -86,6 +86,18 @@ class Tags:
                 "apart. Give one of them another name."
             )
         self._names[cls] = name
+
+    def parts_of(self, value: Any) -> Collection[Any]:
+        """The values directly inside a sequence, a set or a registered dataclass."""
+        kind = type(value)
+        if kind in _SEQUENCES:
+            return value  # type: ignore[no-any-return]
+        if kind not in self._names or issubclass(kind, Enum):
+            return ()
+        try:
+            return [part for _, part in _stored_fields(value)]
+        except Exception:  # a property may raise anything; `encode` says where
+            return ()
 
     def encode(self, value: object) -> Any:
         """Returns a copy of `value` that consists of JSON types. Raises `SerializationError` if a

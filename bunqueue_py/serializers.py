@@ -12,8 +12,9 @@ import json.encoder
 import pickle
 from collections.abc import Callable, Iterable
 from enum import Enum
+from functools import partial
 from types import BuiltinFunctionType
-from typing import Any, Final, NoReturn, Protocol, TypeVar
+from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
 from ._json_tags import MAX_DEPTH, Tags, brief, type_text
 from .durations import shown
@@ -24,6 +25,9 @@ __all__ = ["MAX_DEPTH", "JsonSerializer", "PickleSerializer", "Serializer"]
 _Class = TypeVar("_Class", bound=type)
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+_SMALL: Final = 1 << 20
+"""Texts of up to this length in all are encoded without a look at the size."""
+_ANY_SIZE: Final = 1 << 62
 _PICKLE_PROTOCOL: Final = 5
 _OUT_OF_STACK: Final = (
     "Ran out of Python's stack: the value is nested too deeply for the depth of the call."
@@ -87,18 +91,37 @@ class JsonSerializer:
     def dumps(self, value: Any) -> bytes:
         """Encodes a value as JSON in UTF-8. Raises `SerializationError` if a part of it has an
         unsupported type, if it is nested more than 500 levels deep, or contains itself."""
+        return self._dumps(_ANY_SIZE, value)
+
+    def _dumps(self, max_bytes: int, value: Any) -> bytes:
+        """See `bounded_dumps`."""
         encode = self._encode
         try:
-            # most data is a flat dict. Checking that here saves a call, which would take as long.
-            # Reading by key is faster than items(), which creates a tuple for each pair
+            # most data is a small flat dict. Checking that here saves a call, which would take as
+            # long. Reading by key is faster than items(), which creates a tuple for each pair
             if type(value) is dict:
+                size = 0
                 for key in value:
-                    if type(key) is not str or type(value[key]) not in _SCALARS:
+                    item = value[key]
+                    if type(key) is not str:
+                        break
+                    if type(item) is str:
+                        size += len(item)
+                    elif type(item) not in _SCALARS:
                         break
                 else:
-                    return "".join(encode(value, 0)).encode()
-            if type(value) in _SCALARS or _is_plain(value):
+                    if size <= _SMALL:
+                        return "".join(encode(value, 0)).encode()
+            elif type(value) in _SCALARS and (type(value) is not str or len(value) <= _SMALL):
                 return "".join(encode(value, 0)).encode()
+            is_plain, size = _survey(value, self._tags)
+            # what is a little too large is encoded, so that the caller's error has its exact size
+            if size > 2 * max_bytes + _SMALL:
+                raise too_large_error("the value", size, max_bytes, at_least=True)
+            if is_plain:
+                return "".join(encode(value, 0)).encode()
+        except SerializationError:
+            raise
         except (ValueError, TypeError, RuntimeError, KeyError):
             pass  # handled below, outside of this block, so that errors have no `__context__`
         return self._dumps_tagged(value)
@@ -200,36 +223,64 @@ def _check_registrable(cls: object) -> None:
             )
 
 
-def _is_plain(value: object) -> bool:
-    """Whether `value` consists of JSON types only, nested at most `MAX_DEPTH` levels deep.
+def bounded_dumps(serializer: Serializer, max_bytes: int) -> Callable[[Any], bytes]:
+    """Returns the serializer's `dumps`. That of JSON refuses a value far beyond `max_bytes` before
+    it is encoded: JSON repeats shared parts, so a small value can take gigabytes. The caller still
+    checks the size of the result."""
+    if getattr(serializer.dumps, "__func__", None) is JsonSerializer.dumps:
+        return partial(cast(JsonSerializer, serializer)._dumps, max_bytes)
+    return serializer.dumps
 
-    Checks one level after the other, and each container once per level, so a cycle ends at the
+
+def too_large_error(
+    what: str, size: int, bound: int, *, at_least: bool = False
+) -> SerializationError:
+    return SerializationError(
+        f"{what} takes {'at least ' * at_least}{size:,} bytes; the bound max_data_bytes is "
+        f"{bound:,}. Keep large data elsewhere and pass its name"
+    )
+
+
+def _survey(value: object, tags: Tags) -> tuple[bool, int]:
+    """Returns whether `value` consists of JSON types only, and at least how many bytes it takes;
+    `(False, 0)` if it is nested more than `MAX_DEPTH` levels deep.
+
+    Looks at one level after the other, and at each container once per level, so a cycle ends at the
     limit. Does not check for a lone surrogate, NaN or a huge integer, which the encoder refuses.
     """
-    if type(value) not in (dict, list):
-        return False
-    level: Iterable[Any] = (value,)
-    for _ in range(MAX_DEPTH):
-        below: dict[int, Any] = {}
-        for container in level:
-            if type(container) is dict:
-                for key, item in container.items():
-                    if type(key) is not str:
-                        return False
-                    if type(item) not in _SCALARS:
-                        if type(item) is not dict and type(item) is not list:
-                            return False
-                        below[id(item)] = item
-            else:
-                for item in container:
-                    if type(item) not in _SCALARS:
-                        if type(item) is not dict and type(item) is not list:
-                            return False
-                        below[id(item)] = item
+    is_plain, size = True, 0
+    level: Iterable[tuple[Any, int]] = ((value if type(value) is dict else [value], 1),)
+    for _ in range(MAX_DEPTH + (type(value) is not dict)):
+        # each container, and how often the encoder would write it
+        below: dict[int, tuple[Any, int]] = {}
+        for items, times in level:
+            own = len(items)
+            if type(items) is dict:
+                for key in items:
+                    if type(key) is str:
+                        own += len(key)
+                    else:
+                        is_plain = False
+                items = items.values()
+            for item in items:
+                kind = type(item)
+                if kind is str:
+                    own += len(item)
+                elif kind not in _SCALARS:
+                    place = id(item)
+                    if kind is not dict and kind is not list:
+                        is_plain = False
+                        if kind is bytes:
+                            own += len(item)
+                        item = tags.parts_of(item)
+                        if not item:
+                            continue
+                    below[place] = (item, times + below[place][1] if place in below else times)
+            size += own * times
         if not below:
-            return True
+            return is_plain, min(size, _ANY_SIZE)
         level = below.values()
-    return False
+    return False, 0
 
 
 def _make_encode(*, any_value: bool = False) -> Callable[[Any, int], Iterable[str]]:

@@ -12,6 +12,7 @@ from .model.events import LogThrottle
 from .model.job import REMOVED, JobRecord
 from .model.options import OptionsCache
 from .model.rows import UNREAD, JobSnapshot, row_of
+from .serializers import bounded_dumps
 from .shard.queue_state import QueueState
 from .shard.shard import ShardMap
 from .storage.base import Storage, longest_value
@@ -143,7 +144,7 @@ def build_state(
         wall=clock.wall_ms,
         new_id=ids.job_id,
         new_token=ids.token,
-        dumps=config.serializer.dumps,
+        dumps=bounded_dumps(config.serializer, config.max_data_bytes),
         loads=config.serializer.loads,
         manager=manager,
         snapshot=snapshot,

@@ -14,7 +14,7 @@ from typing_extensions import Unpack
 
 from ..durations import ms_to_moment, shown, timeout_to_ms, to_ms
 from ..errors import LockError, StorageError, UnrecoverableError, ValidationError
-from ..model.checks import checked_iterable, checked_log_line
+from ..model.checks import checked_iterable, checked_log_line, read_past
 from ..model.failure import bounded, describe, type_of_error
 from ..model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
 from ..model.flow_node import FlowNode, FlowPlan, plan_flow
@@ -752,9 +752,9 @@ def _lease_ms(duration: Duration | None) -> int | None:
 
 
 def _checked_items(items: Iterable[Any]) -> list[Any]:
-    found = list(checked_iterable(items, "items"))
+    found = read_past(MAX_BATCH, items, "items")
     if len(found) > MAX_BATCH:
-        raise ValidationError(f"a batch takes at most {MAX_BATCH:,} items, not {len(found):,}")
+        raise ValidationError(f"a batch takes at most {MAX_BATCH:,} items")
     return found
 
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from ..durations import shown
 from ..errors import JobNotFoundError, ValidationError
-from ..model.checks import checked_int, checked_iterable
-from ..model.flow_node import MAX_LEVELS, FlowNode, FlowPlan, plan_flow
+from ..model.checks import checked_int, read_past
+from ..model.flow_node import MAX_LEVELS, MAX_NODES, FlowNode, FlowPlan, plan_flow
 from ..types import JobState
 from .calls import ManagerCalls
 from .job import Job, SearchResult
@@ -125,14 +125,14 @@ class FlowProducer:
 
     def add_bulk(self, nodes: Iterable[FlowNode]) -> list[FlowResult]:
         """Adds several flows, all or none, with at most 10,000 jobs together."""
-        plan = plan_flow(list(checked_iterable(nodes, "nodes")))
+        plan = plan_flow(read_past(MAX_NODES, nodes, "nodes"))
         return _trees_of(plan, self._manager.add_flows(plan))
 
     def chain(self, nodes: Iterable[FlowNode]) -> list[Job]:
         """Adds jobs that run one after the other, and returns them in that order. Each job finds
         the result of the previous one in `children_values()`. If a job fails, its `on_failure` says
         what happens to the next."""
-        plan = plan_flow(list(checked_iterable(nodes, "nodes")))
+        plan = plan_flow(read_past(MAX_NODES, nodes, "nodes"))
         jobs = self._manager.add_flows(plan, chain=True)
         return [jobs[root] for root in plan.roots]
 
@@ -143,7 +143,7 @@ class FlowProducer:
             raise ValidationError(f"final must be a FlowNode, not {shown(final)}")
         root = FlowNode(final.queue, final.name, final.data, on_failure=final.on_failure)
         root.options = final.options
-        root.children = [*checked_iterable(nodes, "nodes"), *final.children]
+        root.children = [*read_past(MAX_NODES, nodes, "nodes"), *final.children]
         if any(child is final for child in root.children):
             raise ValidationError("nodes must not have the final one among them")
         return self.add(root)

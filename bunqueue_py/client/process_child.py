@@ -55,7 +55,13 @@ from ..model.failure import (
 from ..model.import_path import import_object, import_path, is_out_of_reach
 from ..model.job import ExtrasRow
 from ..model.rows import CURRENT_JOB, DATA, EXTRAS
-from ..serializers import JsonSerializer, PickleSerializer, Serializer
+from ..serializers import (
+    JsonSerializer,
+    PickleSerializer,
+    Serializer,
+    bounded_dumps,
+    too_large_error,
+)
 from ..sync import CONNECTION, MANAGER, ExitForkedChild, child_is_ready, make_lock, spawn
 from ..types import Duration, JobState
 from .job import Job
@@ -310,15 +316,13 @@ def unpack_serializer(packed: list[Any]) -> Serializer:
     return serializer
 
 
-def checked_size(data: bytes, bound: int) -> bytes:
-    """Returns encoded data or a result, if it is not larger than `max_data_bytes`."""
+def encode_within(serializer: Serializer, value: Any, bound: int) -> bytes:
+    """Encodes data or a result, if it is not larger than `max_data_bytes`."""
+    data = bounded_dumps(serializer, bound)(value)
     if data.__class__ is not bytes:
         raise SerializationError("the serializer returned no bytes")
     if len(data) > bound:
-        raise SerializationError(
-            f"the result takes {len(data):,} bytes; the bound max_data_bytes is {bound:,}. Keep "
-            "large data elsewhere and pass its name"
-        )
+        raise too_large_error("the result", len(data), bound)
     return data
 
 
@@ -523,7 +527,7 @@ class HandlerProcess:
         if result is None:
             return End(None)
         try:
-            return End(checked_size(self._serializer.dumps(result), self._max_bytes))
+            return End(encode_within(self._serializer, result, self._max_bytes))
         except BaseException as error:  # a serializer may raise anything
             return End(None, coroutine_error(result) or error, work_done=True)
 
@@ -590,7 +594,7 @@ class ChildManager:
 
     def update_data(self, job: Job, data: Any) -> bool:
         """See `QueueManager.update_data`."""
-        blob = checked_size(self._process._serializer.dumps(data), self._process._max_bytes)
+        blob = encode_within(self._process._serializer, data, self._process._max_bytes)
         return bool(self._process.ask("update_data", [job.token], blob))
 
     def children_values(

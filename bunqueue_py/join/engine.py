@@ -29,10 +29,11 @@ from ..errors import (
     WaitTimeoutError,
 )
 from ..model.cancel import CLOSING, LOCK_LOST, Cancellation, DeliveryOwner
-from ..model.checks import checked_iterable
+from ..model.checks import read_past
 from ..model.events import Inbox, Mailbox
 from ..model.figures import HealthReport, StorageStatus
 from ..model.flow_node import FlowPlan
+from ..model.options import MAX_BATCH
 from ..model.rows import ATTEMPTS_MADE, STARTED
 from ..observe.webhooks import Webhooks
 from ..ops import (
@@ -52,7 +53,7 @@ from ..ops import (
     wait,
     workers,
 )
-from ..serializers import Serializer
+from ..serializers import Serializer, bounded_dumps, too_large_error
 from ..storage.sqlite.paths import PathInput, absolute
 from ..stores.tasks import Alarm, TaskRegistry
 from ..stores.workers import WorkerStatus
@@ -157,7 +158,7 @@ class JoinedEngine:
         self.serializer = serializer
         self.runs_threads = threaded
         self.decode: Callable[[bytes], Any] = serializer.loads
-        codec = Codec(manager, serializer.dumps, serializer.loads)
+        codec = Codec(manager, self._dumps, serializer.loads)
         self.calls = OwnerCalls(codec, lambda: find(self), timeout_s)
         self.calls.on_new_owner = self._introduce
         self._new_id = SystemIds().job_id
@@ -223,7 +224,7 @@ class JoinedEngine:
     def _push_batch(self, queue: str, specs: Any) -> Any:
         given = [
             (spec[0], AppValue(spec[1])) if isinstance(spec, tuple) and len(spec) == 2 else spec
-            for spec in checked_iterable(specs, "jobs")
+            for spec in read_past(MAX_BATCH, specs, "jobs")
         ]
         ids = [self._new_id() for _ in given]
         jobs = self.calls.keep("do", name_of(push.push_batch), [queue, given], {}, ids=ids)
@@ -251,11 +252,14 @@ class JoinedEngine:
     def encode(self, result: Any) -> bytes:
         return self._encode_data(result, "the result")
 
+    def _dumps(self, data: Any) -> bytes:
+        return bounded_dumps(self.serializer, self.max_data_bytes)(data)
+
     def _encode_data(self, data: Any, what: str, bound: int | None = None) -> bytes:
-        encoded = self.serializer.dumps(data)
+        encoded = self._dumps(data)
         most = self.max_data_bytes if bound is None else min(bound, self.max_data_bytes)
         if encoded.__class__ is bytes and len(encoded) > most:
-            raise push.too_large_error(what, len(encoded), most)
+            raise too_large_error(what, len(encoded), most)
         return encoded
 
     @property

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from inspect import iscoroutinefunction
+from itertools import islice
 from typing import Any
 
 from ..durations import shown
@@ -29,6 +30,12 @@ def checked_iterable(value: Any, option: str) -> Iterable[Any]:
     if isinstance(value, (str, bytes)) or not hasattr(value, "__iter__"):
         raise ValidationError(f"{option} must be an iterable, not {shown(value)}")
     return value  # type: ignore[no-any-return]
+
+
+def read_past(limit: int, value: Any, option: str) -> list[Any]:
+    """The items of an iterable, which may be endless, up to the first one beyond `limit`. The
+    caller refuses a list that is too long."""
+    return list(islice(checked_iterable(value, option), limit + 1))
 
 
 def checked_choices(

@@ -11,7 +11,7 @@ from typing_extensions import Unpack
 
 from ..durations import shown
 from ..errors import FlowError, ValidationError
-from .checks import checked_iterable, checked_queue_name
+from .checks import checked_queue_name, read_past
 from .links import checked_policy
 from .options import JobOptions, check_known
 
@@ -69,7 +69,7 @@ class FlowNode:
         self.children: list[FlowNode] = []
         if children.__class__ is not tuple or children:
             # most have none
-            self.children = list(checked_iterable(children, "children"))
+            self.children = read_past(MAX_NODES, children, "children")
         self.on_failure = on_failure
         self.options: dict[str, Any] = options  # type: ignore[assignment]
 

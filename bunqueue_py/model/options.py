@@ -27,6 +27,7 @@ from .timing import DEFAULT_BACKOFF, Backoff, Plan, checked_plan
 
 MAX_PRIORITY = 1_000_000
 MAX_BATCH = 100_000
+MAX_TAGS = 10_000
 _CACHE_SIZE = 1024
 
 
@@ -307,9 +308,15 @@ def _group_and_limit(group: Any, limit: Any) -> tuple[str | None, int | None]:
     return group, limit
 
 
+class StoredTags(tuple[str, ...]):
+    """The tags of a stored schedule, which may be more than a new job can have."""
+
+
 def _checked_tags(tags: Sequence[str]) -> tuple[str, ...]:
     if isinstance(tags, str) or not isinstance(tags, Sequence):
         raise ValidationError(f"tags must be a sequence of names, not {shown(tags)}")
+    if len(tags) > MAX_TAGS and not isinstance(tags, StoredTags):
+        raise ValidationError(f"tags takes at most {MAX_TAGS:,} names, not {len(tags):,}")
     return tuple(checked_name(tag, f"tags[{i}]") for i, tag in enumerate(tags))
 
 

@@ -6,16 +6,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush
-from itertools import islice
 from typing import Any
 
 from ..durations import shown
 from ..errors import BunqueueError, FlowError, SerializationError, StorageError, ValidationError
-from ..model.checks import checked_iterable, checked_queue_name
+from ..model.checks import checked_queue_name, read_past
 from ..model.job import JobRecord
 from ..model.links import Links
 from ..model.options import MAX_BATCH, JobSpec, PerJobOptions
 from ..model.rows import JobSnapshot
+from ..serializers import too_large_error
 from ..shard.queue_state import QueueState
 from ..shard.shard import BROKEN, OPEN, Shard
 from ..state import State
@@ -47,20 +47,13 @@ def _not_bytes_error(state: State, encoded: Any) -> SerializationError:
     return SerializationError(f"serializer {name!r} returned {shown(encoded)} where bytes are due")
 
 
-def too_large_error(what: str, size: int, bound: int) -> SerializationError:
-    return SerializationError(
-        f"{what} takes {size:,} bytes; the bound max_data_bytes is {bound:,}. Keep large data "
-        "elsewhere and pass its name"
-    )
-
-
 def draft_batch(
     state: State, queue: QueueState | None, specs: Iterable[JobSpec | tuple[str, Any]]
 ) -> tuple[list[tuple[JobRecord, PerJobOptions | None]], BatchDependencies | None]:
     """Makes the records of a whole batch, and the order in which they must come in if some depend
     on others. Errors name the entry, as `jobs[i]`."""
     drafts: list[tuple[JobRecord, PerJobOptions | None]] = []
-    given = list(islice(checked_iterable(specs, "jobs"), MAX_BATCH + 1))
+    given = read_past(MAX_BATCH, specs, "jobs")
     linked = False
     for i, spec in enumerate(given):
         if i == MAX_BATCH:

@@ -21,7 +21,15 @@ from ..errors import (
     ValidationError,
 )
 from ..model.job import ACTIVE, JobRecord
-from ..model.options import ONLY_NAMES, AnyTerms, JobSpec, KeyTerms, Options, PerJobOptions
+from ..model.options import (
+    ONLY_NAMES,
+    AnyTerms,
+    JobSpec,
+    KeyTerms,
+    Options,
+    PerJobOptions,
+    StoredTags,
+)
 from ..model.rows import JobSnapshot
 from ..model.schedule import (
     Definition,
@@ -94,7 +102,10 @@ def define_schedule(
 
 def template_of(state: State, definition: Definition) -> Template:
     """The template of a stored definition."""
-    given = _resolve_options(state, options_of(definition.options))
+    options = options_of(definition.options)
+    if "tags" in options:
+        options = {**options, "tags": StoredTags(options["tags"])}
+    given = _resolve_options(state, options)
     return Template(state.options.name(definition.name), definition.data, *given)
 
 
