@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from ..clock import Clock
 from ..errors import ManagerClosedError
+from ..model.events import log
 from ..model.failure import bounded
 from ..stores.tasks import NEVER, Alarm, DueTime, TaskRegistry
 from ..sync import LEAF, make_lock, spawn
@@ -121,6 +122,7 @@ class BackgroundTask:
         #: what `TaskLoop.look_ahead` found, for a task without a `due_time`
         self.ahead_ms = NEVER
         self.stats = self._registry.add(name)
+        self._last_error: type[BaseException] | None = None
 
     def run(self, clock: Clock, late_ms: int = 0, *, sturdy: bool = True) -> PassResult:
         """Runs one pass if it is due. Logs what it raises, so that the other tasks go on. Unless
@@ -169,13 +171,10 @@ class BackgroundTask:
         self.not_before = now + delay
         if self.due_time is not None:
             self.due_time.arm(self.not_before)
-        _log.error(
-            "background task %r failed, %d times in a row; it is tried again in %g s",
-            self.name,
-            stats.in_a_row,
-            delay / 1000,
-            exc_info=error,
-        )
+        if stats.in_a_row == 1 or type(error) is not self._last_error:
+            message = "background task %r failed; it is tried again until it succeeds"
+            log(_log, logging.ERROR, message, self.name, exc_info=error)
+        self._last_error = type(error)
         if opens:
             self._retry.on_change(self.name, text)
         return PassResult(0, self.not_before)

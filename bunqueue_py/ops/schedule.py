@@ -20,6 +20,8 @@ from ..errors import (
     StorageError,
     ValidationError,
 )
+from ..model.events import log
+from ..model.failure import describe
 from ..model.job import ACTIVE, JobRecord
 from ..model.options import (
     ONLY_NAMES,
@@ -432,9 +434,14 @@ def fire_due(state: State, has_worker: Callable[[str], bool], limit: int) -> int
             _fire(state, schedule, has_worker)
         except ManagerClosedError:
             raise
-        except Exception:  # one that breaks must not keep the others from their time
-            _log.exception("scheduler %r of queue %r", schedule.id, schedule.queue.name)
+        except Exception as error:  # one that breaks must not keep the others from their time
+            is_new, schedule.error = schedule.error is None, describe(error)[0]
             _postpone(state, schedule)
+            if is_new:
+                text = "scheduler %r of queue %r does not run; it is tried again until it does"
+                log(_log, logging.ERROR, text, schedule.id, schedule.queue.name, exc_info=error)
+        else:
+            schedule.error = None
     return len(due)
 
 

@@ -38,7 +38,7 @@ class Schedule:
 
     `definition` and `progress` are replaced, never changed. `armed_ms` is the moment at which it
     stands in an index, `None` if it stands in none; `armed_by_wall` says in which. `staged` is the
-    id of its last job while that is on its way to the disk.
+    id of its last job while that is on its way to the disk. `error`: what its last firing raised.
     """
 
     queue: Any
@@ -52,6 +52,7 @@ class Schedule:
     gone: bool = False
     staged: str | None = None
     history: History = field(default_factory=dict)
+    error: str | None = None
 
 
 class Staged(NamedTuple):
@@ -286,10 +287,10 @@ class Schedules:
             return [schedule for _, schedule in self._by_wall.standing()]
 
     def problems(self) -> list[tuple[Schedule, str]]:
-        """The schedulers whose next moment cannot be computed on this machine, and why."""
+        """The schedulers that fail, or whose next time cannot be computed here, and why."""
         with self._lock:
             armed = [each for each in self._members.values() if each.armed_ms is not None]
-        found = ((each, each.definition.timing.problem()) for each in armed)
+        found = ((each, each.definition.timing.problem() or each.error) for each in armed)
         return [(each, problem) for each, problem in found if problem is not None]
 
     def next_ms(self, now: int, wall: int) -> int | None:
