@@ -114,6 +114,8 @@ class JsonSerializer:
                         return "".join(encode(value, 0)).encode()
             elif type(value) in _SCALARS and (type(value) is not str or len(value) <= _SMALL):
                 return "".join(encode(value, 0)).encode()
+            if _is_small_and_plain(value):
+                return "".join(encode(value, 0)).encode()
             is_plain, size = _survey(value, self._tags)
             # what is a little too large is encoded, so that the caller's error has its exact size
             if size > 2 * max_bytes + _SMALL:
@@ -239,6 +241,37 @@ def too_large_error(
         f"{what} takes {'at least ' * at_least}{size:,} bytes; the bound max_data_bytes is "
         f"{bound:,}. Keep large data elsewhere and pass its name"
     )
+
+
+def _is_small_and_plain(value: object) -> bool:
+    """The answer of `_survey` for most values, at half of its cost."""
+    if type(value) is not dict and type(value) is not list:
+        return False
+    size = depth = 0
+    level: list[Any] = [value]
+    while level:
+        depth += 1
+        below = []
+        for items in level:
+            size += len(items)
+            if size > _SMALL or depth > MAX_DEPTH:
+                return False
+            if type(items) is dict:
+                for key in items:
+                    if type(key) is not str:
+                        return False
+                    size += len(key)
+                items = items.values()
+            for item in items:
+                kind = type(item)
+                if kind is str:
+                    size += len(item)
+                elif kind is dict or kind is list:
+                    below.append(item)
+                elif kind not in _SCALARS:
+                    return False
+        level = below
+    return size <= _SMALL
 
 
 def _survey(value: object, tags: Tags) -> tuple[bool, int]:
