@@ -7,9 +7,12 @@ that is about to use a file, socket or connection calls `notice`, which compares
 from __future__ import annotations
 
 import logging  # before the hook is registered, so that its locks are renewed first
+import mmap
 import os
+import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import count
 from os import getpid
 from types import MethodType
@@ -28,6 +31,25 @@ barrier = threading.RLock()
 """`os.fork` waits while another thread holds this. Use it as `forks.barrier`: it is replaced in a
 child."""
 
+_MADV_WIPEONFORK = 18
+
+
+def _page_wiped_on_fork() -> mmap.mmap | None:
+    """Returns memory that Linux fills with zeros in every forked child, if it can."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            page = mmap.mmap(-1, 1, flags=mmap.MAP_PRIVATE)
+            try:
+                page.madvise(-1)  # some emulators accept any advice, and follow none
+            except OSError:
+                page.madvise(_MADV_WIPEONFORK)
+                page[0] = 1
+                return page
+    return None
+
+
+#: 1 until the next fork. It saves asking for the process id, which would slow a call by a fifth
+_unforked = _page_wiped_on_fork()
 _pid = getpid()
 _renewing_pid = 0
 #: by process, since a fork may happen while another thread holds the lock
@@ -49,9 +71,9 @@ def on_fork(callback: Callable[[], object]) -> None:
 
 
 def notice() -> None:
-    """Calls the callbacks if this process was forked without Python's hooks. Costs a system call,
-    so adding, pulling and acknowledging in memory do without it."""
-    if getpid() != _pid:
+    """Calls the callbacks if this process was forked without Python's hooks. May cost a system
+    call, so adding, pulling and acknowledging in memory do without it."""
+    if (_unforked is None or not _unforked[0]) and getpid() != _pid:
         _renew(hooked=False)
 
 
@@ -75,6 +97,8 @@ def _renew(*, hooked: bool) -> None:
         finally:
             _pid, _renewing_pid = pid, 0
             _locks.clear()
+            if _unforked is not None:
+                _unforked[0] = 1
 
 
 def _before_fork() -> None:

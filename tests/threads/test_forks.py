@@ -75,7 +75,18 @@ def test_children_forked_without_hooks_make_different_ids(tmp_path: Path) -> Non
     assert first != second
 
 
-def test_a_child_forked_without_hooks_cannot_use_an_unshared_manager(tmp_path: Path) -> None:
+OLD_KERNEL = """
+import mmap
+class Page(mmap.mmap):
+    def madvise(self, advice): raise OSError(22, "Invalid argument")
+mmap.mmap = Page
+"""
+
+
+@pytest.mark.parametrize("system", ["", OLD_KERNEL], ids=["this system", "only process ids"])
+def test_a_child_forked_without_hooks_cannot_use_an_unshared_manager(
+    tmp_path: Path, system: str
+) -> None:
     code = """
     manager, in_memory = QueueManager("jobs.db"), QueueManager()
     in_child(lambda: manager.push("q"))
@@ -85,7 +96,7 @@ def test_a_child_forked_without_hooks_cannot_use_an_unshared_manager(tmp_path: P
     in_child(lambda: Worker(Queue("q", in_memory), print).start())
     in_child(lambda: QueueManager("own.db").push("q", "own").data)
     """
-    assert run(tmp_path, WITHOUT_HOOKS, code) == [*["ForkedManagerError"] * 5, "own"]
+    assert run(tmp_path, system, WITHOUT_HOOKS, code) == [*["ForkedManagerError"] * 5, "own"]
 
 
 # -- children of multiprocessing -------------------------------------------------------------------
