@@ -153,7 +153,7 @@ def test_all_processes_of_uwsgi_add_to_one_queue(
     (program / "site_app.py").write_text(UWSGI_APP)
     port = listener.getsockname()[1]
     command = [str(UWSGI), "--master", "--processes", "3", "--die-on-term", "--home", sys.prefix]
-    command += ["--worker-reload-mercy", "5"]
+    command += ["--no-orphans", "--worker-reload-mercy", "5"]
     command += ["--http-socket", f"fd://{listener.fileno()}", "--module", "site_app:app", *options]
     with serve(program, *command, listener=listener) as server:
         # a child that is still loading would survive SIGTERM
