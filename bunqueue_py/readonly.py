@@ -224,7 +224,8 @@ for _name in {*dir(ManagerCalls), *_CALLS_OF_QUEUE_MANAGER} - READS:
 ReadonlyManager.backend = property(  # type: ignore[assignment]
     _refusing_method("run workers or hear of events")
 )
-ReadonlyManager.webhooks = property(_refusing_method("webhooks"))  # type: ignore[attr-defined]
+for _name in ("events", "webhooks"):
+    setattr(ReadonlyManager, _name, property(_refusing_method(_name)))
 
 
 class _FileEngine:

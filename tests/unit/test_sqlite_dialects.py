@@ -113,9 +113,9 @@ def test_a_backup_is_synced_to_the_disk_itself_on_macos(
         assert command == 51
         synced.append(os.readlink(f"/proc/self/fd/{descriptor}"))
 
-    with manager(path) as queues:
-        monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
-        monkeypatch.setattr(fcntl, "fcntl", control)
+    with manager(path) as queues, monkeypatch.context() as macos:
+        macos.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+        macos.setattr(fcntl, "fcntl", control)
         queues.backup(tmp_path / "copy.db")
     assert [Path(name).name for name in synced] == ["copy.db.bunqueue-partial", tmp_path.name]
 
