@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from contextlib import closing
 from importlib.resources import files
@@ -239,8 +240,11 @@ class _Schema:
             "  when relkind = 'S' then has_sequence_privilege(oid, 'usage') end"
             " union all select proname from pg_proc"
             " where pronamespace = $1::regnamespace and not has_function_privilege(oid, 'execute')"
+            "  and proname = any(string_to_array($2, ' '))"
             ") objects (name)",
             self._quoted,
+            # only ours: an administrator or an extension may have added functions
+            " ".join(re.findall(r"replace function (\w+)", "".join(scripts("functions")))),
         )
         if lacking is not None:
             raise StorageError(

@@ -160,6 +160,17 @@ def grant_all_but_ownership(server, schema):
     )
 
 
+def test_a_role_needs_no_right_on_functions_that_others_have_added(server):
+    QueueManager(PostgresStorage(server.address, schema="extended")).close()
+    grant_all_but_ownership(server, "extended")
+    server.sql(
+        "create function extended.purge() returns int language sql as 'select 1';"
+        "revoke execute on function extended.purge from public"
+    )
+    with QueueManager(PostgresStorage(as_ann(server), schema="extended")) as manager:
+        assert manager.push("q") == manager.pull("q")
+
+
 def test_a_renamed_schema_uses_its_own_tables_once_its_owner_has_opened_it(server, refused):
     def opened(schema, address=server.address):
         return QueueManager(PostgresStorage(address, schema=schema), background=False)
