@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -12,7 +13,7 @@ from ..client.calls import ManagerCalls
 from ..client.job import Job, UncommittedJob
 from ..clock import Clock, Ids
 from ..config import ManagerConfig
-from ..errors import ManagerClosedError, StorageError
+from ..errors import ManagerClosedError, StorageError, ValidationError
 from ..model.checks import checked_queue_name
 from ..model.events import log
 from ..model.flow_node import FlowPlan
@@ -52,7 +53,9 @@ class OutboxTransaction:
         self._database = database_of(connection)
         self._target = manager._do(register_outbox, self._database)
         if keeps_snapshots(connection):
-            manager._do(leave_deletion_to_adds, self._database)
+            # the owner of a shared file may be of a release that has no such verb
+            with suppress(ValidationError):
+                manager._do(leave_deletion_to_adds, self._database)
         begin_for_sqlalchemy(connection)
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
