@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import io
 import logging
-import os
 import re
-import signal
 import sys
 from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Callable, Sequence
@@ -15,7 +13,7 @@ from typing import NoReturn
 from ..default_manager import DATA_PATH
 from ..display import visible
 from ..errors import BunqueueError, SerializationError, StorageError, ValidationError
-from ..sync import on_main_thread
+from ..sync import end_on_sigterm_as_process_1
 from . import commands, services
 from .output import NO, UNAVAILABLE, WRONG_USE, say
 
@@ -27,7 +25,7 @@ _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command, and returns its exit code."""
-    _end_on_sigterm_as_process_1()
+    end_on_sigterm_as_process_1()
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     given = _parse(list(sys.argv[1:] if arguments is None else arguments))
@@ -48,13 +46,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return UNAVAILABLE if isinstance(error, StorageError) else NO
     finally:
         log.setLevel(level)
-
-
-def _end_on_sigterm_as_process_1() -> None:
-    """The kernel drops a signal for a container's first process unless it has a handler. This one
-    does what the default action does for other processes, until workers install their own."""
-    if os.getpid() == 1 and on_main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
 
 
 def _parse(arguments: list[str]) -> Namespace:

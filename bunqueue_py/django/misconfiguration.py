@@ -58,8 +58,10 @@ def _place_of(options: Mapping[str, Any]) -> object:
 
 def warn_if_testing(backend: BaseTaskBackend) -> None:
     """Warns if a test is about to add a job to the storage that the project's settings name."""
-    # `setup_test_environment` creates the outbox, for Django's runner and for pytest-django
-    if not hasattr(sys.modules.get("django.core.mail"), "outbox"):
+    # `setup_test_environment` creates the outbox, for Django's runner and for pytest-django. So
+    # does the mail backend `locmem`, which is also used outside of tests
+    mail = sys.modules.get("django.core.mail")
+    if "django.test.utils" not in sys.modules or not hasattr(mail, "outbox"):
         return
     project = settings
     while hasattr(inner := getattr(project, "default_settings", None), "is_overridden"):

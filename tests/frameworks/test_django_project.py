@@ -2,7 +2,10 @@
 processes."""
 
 import shutil
+import signal
 import socket
+import subprocess
+import sys
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -10,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
+from tests.acceptance.test_docs import TIMEOUT
 from tests.acceptance.test_servers import serve
 from tests.frameworks.programs import needs, python, write_page
 
@@ -63,6 +67,36 @@ def test_the_command_runs_tasks_of_other_processes_until_sigterm(project: Path) 
         command.read_until("finished with closing")
     with QueueManager(project / "jobs.db") as manager:
         assert manager.counts().completed == 3
+
+
+@needs_django_6
+def test_sigterm_ends_the_command_as_process_1_before_its_workers_start(project: Path) -> None:
+    as_process_1 = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
+    if subprocess.getstatusoutput(" ".join([*as_process_1, "true"]))[0]:
+        pytest.skip("needs the right to use unshare")
+    (project / "shop" / "urls.py").write_text(
+        "import signal\nsignal.raise_signal(signal.SIGTERM)\nraise SystemExit('it was ignored')"
+    )
+    command = [*as_process_1, sys.executable, "manage.py", "bunqueue"]
+    assert subprocess.run(command, cwd=project, timeout=TIMEOUT).returncode == 128 + signal.SIGTERM
+
+
+MAIL_IN_MEMORY = """
+import django
+from django.core.mail.backends import locmem
+
+django.setup()
+locmem.EmailBackend()
+from shop.tasks import count_users
+
+count_users.enqueue()
+"""
+
+
+@needs_django_6
+def test_a_project_that_keeps_its_mail_in_memory_is_not_taken_for_a_test(project: Path) -> None:
+    settings = "import os; os.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'"
+    python(project, "-W", "error::RuntimeWarning", "-c", settings + MAIL_IN_MEMORY)
 
 
 def test_without_django_6_the_import_says_what_it_needs() -> None:

@@ -12,6 +12,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 
 from ....errors import BunqueueError
+from ....sync import end_on_sigterm_as_process_1
 from ...backend import Backend
 
 
@@ -22,6 +23,10 @@ class Command(BaseCommand):
         parser.add_argument("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="a key of TASKS")
         parser.add_argument("--queue", action="append", help="only this queue; may be repeated")
         parser.add_argument("--concurrency", type=int, help="threads for each queue")
+
+    def run_from_argv(self, argv: list[str]) -> None:
+        end_on_sigterm_as_process_1()  # before the system checks, which import the project
+        super().run_from_argv(argv)
 
     def handle(self, **given: Any) -> None:
         alias = given["backend"]
