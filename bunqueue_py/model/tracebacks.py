@@ -60,7 +60,7 @@ def traceback_lines(error: BaseException, trace: TracebackType | None, text: str
             # a SyntaxError begins with indented lines
             at = next(i for i, part in enumerate(own) if not part.startswith(" "))
             parts[at - len(own)] = f"{text}\n"
-    except Exception:  # the attributes of the application's exceptions may raise anything
+    except BaseException:  # the attributes of the application's exceptions may raise anything
         parts = [*_frames_only(trace), f"{text}\n"]
     lines = []
     for part in parts:

@@ -820,3 +820,13 @@ def test_a_completed_job_can_be_run_again(manager: QueueManager, clock: VirtualC
     manager.ack(pulled(manager), "new")
     assert manager.get_result(job) == "new"
     assert manager.counts("q").total == 1
+
+
+def test_an_exception_is_stored_whatever_its_attributes_raise(manager: QueueManager) -> None:
+    class Exits(Exception):
+        def __getattr__(self, name: str) -> Any:
+            raise SystemExit
+
+    job = held(manager)
+    assert manager.fail(job, Exits("at once")).applied
+    assert job.refresh().stacktrace == ["Exits: at once"]
