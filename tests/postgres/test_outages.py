@@ -4,6 +4,7 @@
 
 import asyncio
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -427,6 +428,20 @@ def test_a_failing_listen_is_in_health_and_once_in_the_log(server, proxy, caplog
         proxy.is_down = False
         until(lambda: time.sleep(0.02) or manager.health().ok, "it listens")
     assert caplog.text.count("LISTEN fails") == 1
+
+
+def test_listening_goes_on_after_an_unexpected_exception(server, monkeypatch):
+    def poll(real=select.poll):
+        if threading.current_thread().name.endswith("postgres-listen"):
+            raise RuntimeError("out of order")
+        return real()
+
+    with opened(server) as manager:
+        with monkeypatch.context() as patch:
+            patch.setattr(select, "poll", poll)
+            manager.pull("q", timeout=0.01)
+            until(lambda: "out of order" in str(manager.health().problems), "health says so")
+        until(lambda: time.sleep(0.02) or manager.health().ok, "it listens")
 
 
 def test_a_listener_goes_on_after_a_failover_to_a_standby_that_lagged(server):
