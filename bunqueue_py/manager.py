@@ -235,6 +235,14 @@ class QueueManager(ManagerCalls):
         forks.notice()
         return self._events
 
+    @events.setter
+    def events(self, hub: EventHub) -> None:
+        self._events = hub
+
+    @events.deleter
+    def events(self) -> None:
+        del self._events  # `mock.patch.object` deletes its mock, then assigns the original
+
     @property
     def _postgres(self) -> PostgresEngine | None:
         return cast("PostgresEngine", self._engine) if self._engine.is_remote else None

@@ -13,6 +13,7 @@ import traceback
 import weakref
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -557,3 +558,11 @@ def test_a_file_system_without_locks_is_named(path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr("fcntl.flock", refuse)
     with pytest.raises(StorageError, match="local disk"):
         QueueManager(path)
+
+
+def test_the_events_of_a_manager_can_be_replaced_in_a_test() -> None:
+    with QueueManager(background=False) as manager:
+        real = manager.events
+        with mock.patch.object(manager, "events") as fake:
+            assert manager.events is fake
+        assert manager.events is real
