@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any, Protocol
 
+from .. import forks
 from ..client.job import Job
 from ..errors import (
     BunqueueError,
@@ -96,6 +98,8 @@ class OwnerCalls:
         #: held while a new owner is told of workers and listeners
         self._introducing = threading.Lock()
         self._kept: dict[KeptCall, None] = {}
+        #: what `tell` could not send yet, oldest first. A thread sends it while there is any
+        self._untold: deque[tuple[Link, tuple[Any, ...]]] = deque()
         #: the latest owner, its last commit, and the one that has the calls that had to wait
         self._owner: str | None = None
         self._committed: float = 0
@@ -122,6 +126,7 @@ class OwnerCalls:
     def _await_link(self, cancelled: Callable[[], bool] = bool, waited: float = 0) -> Link:
         """Returns the link, or waits until an owner is found. `waited`: how much of the timeout
         counts as used."""
+        forks.notice()  # the application may have kept an object that has this engine
         while True:
             link = self._link
             if cancelled():
@@ -348,14 +353,46 @@ class OwnerCalls:
 
     def tell(self, kind: str, *values: Any) -> Any:
         """Calls the present owner. Does not wait for a new one, and does not repeat the call to it.
-        Returns the answer, or `None` if there is none."""
+        Returns the answer, or `None` if there is none. An owner that stands still gets the call
+        when it goes on."""
+        forks.notice()
+        if self.closed:
+            return None
         if self._introducing.acquire(timeout=self._timeout_s):
             self._introducing.release()
         link = self._link
-        if link is not None:
-            with suppress(Disconnected, OwnerSilent, StorageError, ManagerClosedError):
-                return self._ask(link, kind, *values)
+        if link is None:
+            return None
+        if not self._untold:
+            was_sent, answer = self._try_to_tell(link, kind, *values)
+            if was_sent:
+                return answer
+        with self._lock, suppress(RuntimeError):  # no thread starts while Python exits
+            if not self._untold:
+                spawn("share-later", self._tell_later)
+            self._untold.append((link, (kind, *values)))
         return None
+
+    def _try_to_tell(self, link: Link, kind: str, *values: Any) -> tuple[bool, Any]:
+        """Returns `False` if the call has to be sent again, and the answer."""
+        try:
+            return True, self._ask(link, kind, *values)
+        except OwnerSilent as error:
+            return error.connection is not None, None
+        except (Disconnected, StorageError, ManagerClosedError):
+            return True, None
+
+    def _tell_later(self) -> None:
+        while True:
+            with self._lock:
+                link, call = self._untold[0]
+            with suppress(BunqueueError):  # nobody waits for the answer
+                while not self._try_to_tell(link, *call)[0]:
+                    threading.Event().wait(_LOOK_S)
+            with self._lock:
+                self._untold.popleft()
+                if not self._untold:
+                    return
 
     def read(self, kind: str, *values: Any, waits: float = 0) -> Any:
         """A call that changes nothing, or that may be made twice."""

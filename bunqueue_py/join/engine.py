@@ -177,8 +177,9 @@ class JoinedEngine:
         self.hands_over = False
         self._reported: dict[int, list[Any]] = {}
         self._holders = WeakValueDictionary[int, DeliveryOwner]()
-        #: the walks that were left early, and that the owner still keeps
-        self._left_walks: deque[int] = deque()
+        #: the numbers of walks and awaits that were left early, and that the owner still keeps.
+        #: The next one tells it: the garbage collector may end them under any lock
+        self._abandoned: deque[int] = deque()
         self._inboxes: dict[int, tuple[Inbox, str | None, frozenset[str] | None]] = {}
         #: the jobs that coroutines await, and functions that end the waits
         self._outcomes: dict[int, tuple[str | None, Callable[[Any, Any], None]]] = {}
@@ -277,23 +278,23 @@ class JoinedEngine:
         number, more = next(self._numbers), True
         seen: set[str] = set()  # a new owner begins again
         name = name_of(query.iter_jobs)
-        self._end_walks()
+        self._report_abandoned()
         try:
             while more:
                 jobs, more = self.calls.read("walk", number, name, [queue, states])
                 yield from (job for job in jobs if job._id not in seen)
                 seen.update(job._id for job in jobs)
         finally:
-            # the next walk tells the owner: the garbage collector may run this under any lock
             if more:
-                self._left_walks.append(number)
+                self._abandoned.append(number)
 
-    def _end_walks(self) -> None:
+    def _report_abandoned(self) -> None:
+        numbers, link = [], self.calls.link
         with suppress(IndexError):
             while True:
-                number, link = self._left_walks.pop(), self.calls.link
-                if link is not None and link.told.get("ends_walks"):
-                    self.calls.tell("end_walk", number)
+                numbers.append(self._abandoned.pop())
+        if numbers and link is not None and link.told.get("forgets"):
+            self.calls.tell("forget", numbers)
 
     def _sliced(self, verb: Callable[..., Any], what: str, timeout_ms: int | None) -> Any:
         now = self.clock.timeline_ms
@@ -332,10 +333,14 @@ class JoinedEngine:
             with suppress(RuntimeError):  # the loop was closed meanwhile
                 loop.call_soon_threadsafe(settle, result, error)
 
+        def watch() -> None:
+            self._report_abandoned()
+            self.calls.read("watch", number, job_id)
+
         number = next(self._numbers)
         self._outcomes[number] = job_id, done
         try:
-            await self.off_loop(lambda: self.calls.read("watch", number, job_id))
+            await self.off_loop(watch)
             if timeout_ms is None:
                 return await future
             await asyncio.wait([future], timeout=timeout_ms / 1000)
@@ -344,13 +349,14 @@ class JoinedEngine:
             # which says why the job is not finished
             return await self.off_loop(lambda: self._wait_for(job_id, 0))
         finally:
-            self._outcomes.pop(number, None)
+            if self._outcomes.pop(number, None) is not None:
+                self._abandoned.append(number)
             future.cancel()  # or asyncio would log an error that nobody waits for any more
 
     # -- life --------------------------------------------------------------------------------
 
     def check_open(self) -> None:
-        if self._is_forked:
+        if self.is_forked:
             raise ForkedManagerError(
                 "this worker or listener belongs to the parent process; make another in the child"
             )

@@ -178,6 +178,8 @@ class Peer:
         #: each is kept alive by the runs that it holds
         self._holders = WeakValueDictionary[tuple[int, str], DeliveryOwner]()
         self._walks: dict[int, Iterator[Any]] = {}
+        #: the functions that end the watches
+        self._watches: dict[int, Callable[[], object]] = {}
         self._subscriptions: dict[int, Any] = {}
         self._defaults: dict[int, str] = {}
         self._workers: dict[int, WorkerEntry] = {}
@@ -207,7 +209,7 @@ class Peer:
             "max_data_bytes": state.max_data_bytes,
             "max_timeline": state.config.max_timeline,
             "settings": settings_of(state.config),
-            "ends_walks": True,  # older owners of this protocol lack `end_walk`
+            "forgets": True,  # older owners of this protocol lack `forget`
         }
 
     def start(self) -> None:
@@ -545,9 +547,14 @@ class Peer:
         """Has the process told the outcome of the job once there is one."""
 
         def done(result: Any, error: BaseException | None) -> None:
+            ended.append(True)
+            self._watches.pop(number, None)
             self.post("outcome", number, error is None, result if error is None else error)
 
-        wait.call_when_done(self.state, job_id, done)
+        ended: list[bool] = []
+        self._watches[number] = wait.call_when_done(self.state, job_id, done)
+        if ended:
+            self._watches.pop(number, None)
 
     def echo(self, number: int) -> None:
         """Has the process know when it has got all earlier notices."""
@@ -568,9 +575,11 @@ class Peer:
             del self._walks[number]
         return found, more
 
-    def end_walk(self, number: int) -> None:
-        """The process has left that walk early."""
-        self._walks.pop(number, None)
+    def forget(self, numbers: list[int]) -> None:
+        """The process has left those walks and watches early."""
+        for number in numbers:
+            self._walks.pop(number, None)
+            self._watches.pop(number, bool)()
 
     def set_group_default(self, queue: str, worker: int, bound: int | None) -> None:
         if bound is None:
@@ -663,7 +672,7 @@ class Peer:
     def left(self, *, in_order: bool) -> None:
         """The process has closed its manager, or has died: what it ran is lost then."""
         self.cut()
-        self._walks.clear()
+        self.forget([*self._walks, *self._watches])
         state = self._engine.state
         for number in list(self._subscriptions):
             self.unlisten(number)
@@ -702,7 +711,7 @@ _ANSWERS: dict[str, Callable[..., Any]] = {
         Peer.echo,
         Peer.cancellation,
         Peer.walk,
-        Peer.end_walk,
+        Peer.forget,
         Peer.set_group_default,
         Peer.attach,
         Peer.report,

@@ -176,8 +176,9 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
 
 def call_when_done(
     state: State, job_id: str, tell: Callable[[Any, Exception | None], None]
-) -> None:
-    """Has `tell` called, with no lock held, with what `wait_for_result` will return or raise."""
+) -> Callable[[], None]:
+    """Has `tell` called, with no lock held, with what `wait_for_result` will return or raise.
+    Returns a function that ends the wait."""
     watcher = Watcher(None)
 
     def read() -> None:
@@ -195,10 +196,12 @@ def call_when_done(
             tell(_past_outcome(state, job_id), None)
     except Exception as error:
         tell(None, error)
-        return
-    if queue is not None:
-        _warn_of_endless_wait(state, queue, job_id, blocking=False)
-        queue.shard.call_after()
+        queue = None
+    if queue is None:
+        return lambda: None
+    _warn_of_endless_wait(state, queue, job_id, blocking=False)
+    queue.shard.call_after()
+    return partial(_unwatch, queue, job_id, watcher)
 
 
 def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:

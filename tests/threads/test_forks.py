@@ -172,3 +172,45 @@ def test_an_add_in_an_ordinary_child_does_not_wait_for_its_commit(tmp_path: Path
     child.join()
     """
     assert run(tmp_path, CHILDREN, code) == ["0"]
+
+
+@pytest.mark.parametrize("call", ["events.subscribe(print)", "len(webhooks)", "unsubscribe()"])
+def test_what_a_child_has_inherited_does_not_use_the_connections_of_its_parent(
+    tmp_path: Path, call: str
+) -> None:
+    code = f"""
+    owner = QueueManager("jobs.db", share=True)
+    manager = QueueManager("jobs.db", share=True)
+    events, webhooks, heard = manager.events, manager.webhooks, threading.Event()
+    unsubscribe = events.subscribe(lambda event: heard.set(), types="pushed")
+    in_child(lambda: {call})
+    manager.push("q")
+    print(heard.wait(5))
+    """
+    in_child, heard = run(tmp_path, WITHOUT_HOOKS, code)
+    assert in_child in ("ForkedManagerError", "ManagerClosedError", "None")
+    assert heard == "True"
+
+
+def test_a_child_that_takes_over_issues_other_tokens_than_its_parent(tmp_path: Path) -> None:
+    code = """
+    import os
+    from bunqueue_py import *
+
+    manager = QueueManager("jobs.db", share=True)
+    manager.push_batch("q", [("job", None)] * 100)
+    reading, writing = os.pipe()
+    if not os.fork():
+        os.read(reading, 1)
+        while manager.health().owner != os.getpid() or "joined" in repr(manager):
+            pass
+        print(manager.pull("q").token, flush=True)
+        os._exit(0)
+    for job in manager.pull_batch("q", 50):
+        print(job.token, flush=True)
+        manager.ack(job)
+    manager.close()
+    os.write(writing, b"x")
+    os.wait()
+    """
+    assert len(set(run(tmp_path, code))) == 51

@@ -30,6 +30,7 @@ from bunqueue_py import (
     SqliteStorage,
     StorageError,
     StorageLockedError,
+    WaitTimeoutError,
     Worker,
 )
 from bunqueue_py.join import channel, engine, links, server
@@ -148,6 +149,36 @@ def test_a_takeover_waits_for_a_missing_file_and_creates_none(other: Program, pa
             (away / name).rename(path.parent / name)
         assert manager.counts("q").waiting == 1
         assert manager.health().ok
+
+
+def test_a_takeover_is_tried_again_after_an_unexpected_error(
+    other: Program, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken(*args: Any, **options: Any) -> None:
+        raise RuntimeError("unexpected")
+
+    with QueueManager(path, share=True) as manager:
+        manager.push("q", durable=True)
+        with monkeypatch.context() as patch:
+            patch.setattr(sqlite3, "connect", broken)
+            other.kill()
+            until(lambda: "unexpected" in problems(manager), "a takeover has failed")
+        assert manager.counts("q").waiting == 1
+
+
+def test_a_lock_file_that_is_created_again_still_counts_the_joined_processes(
+    owner: QueueManager, joined: QueueManager, path: Path
+) -> None:
+    lock = Path(f"{path}.lock")
+    before = lock.read_text()
+    lock.unlink()
+
+    def is_back() -> bool:
+        owner.push("q", durable=True)
+        return lock.exists() and bool(lock.read_text())
+
+    until(is_back, "the lock file is back")
+    assert lock.read_text() == before
 
 
 def test_health_is_not_ok_without_an_owner_that_answers(
@@ -330,6 +361,37 @@ def test_the_owner_forgets_the_pulls_of_coroutines(joined: QueueManager) -> None
             await joined.aio.pull("q", 0.001)
 
     assert growth(lambda: asyncio.run(pull())) < 40_000
+
+
+@pytest.mark.parametrize("then", ["awaits another", "closes"])
+def test_the_owner_forgets_an_await_that_has_timed_out(
+    owner: QueueManager, joined: QueueManager, then: str
+) -> None:
+    async def give_up(job_id: str) -> None:
+        with pytest.raises(WaitTimeoutError):
+            await joined.aio.wait_for(job_id, 0.001)
+
+    first, second = owner.push("q"), owner.push("q")
+    asyncio.run(give_up(first.id))
+    if then == "closes":
+        joined.close()
+    else:
+        asyncio.run(give_up(second.id))
+    until(lambda: first.id not in owner.backend.watched("q"), "the owner has forgotten it")
+
+
+def test_the_owner_forgets_a_listener_that_ended_while_it_was_frozen(
+    other: Program, path: Path
+) -> None:
+    with QueueManager(path, share="join") as manager:
+        before = manager.stats().listeners
+        unsubscribe = manager.events.subscribe(print)
+        assert manager.stats().listeners != before
+        with other.frozen(), impatient(manager):
+            with pytest.raises(StorageError):
+                manager.counts("q")  # uses up the only connection
+            unsubscribe()
+        until(lambda: manager.stats().listeners == before, "the owner has heard of it")
 
 
 def test_a_joined_manager_forgets_a_closed_worker(joined: QueueManager) -> None:
