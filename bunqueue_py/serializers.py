@@ -91,9 +91,9 @@ class JsonSerializer:
     def dumps(self, value: Any) -> bytes:
         """Encodes a value as JSON in UTF-8. Raises `SerializationError` if a part of it has an
         unsupported type, if it is nested more than 500 levels deep, or contains itself."""
-        return self._dumps(_ANY_SIZE, value)
+        return self._dumps_within_bound(_ANY_SIZE, value)
 
-    def _dumps(self, max_bytes: int, value: Any) -> bytes:
+    def _dumps_within_bound(self, max_bytes: int, value: Any) -> bytes:
         """See `bounded_dumps`."""
         encode = self._encode
         try:
@@ -230,7 +230,7 @@ def bounded_dumps(serializer: Serializer, max_bytes: int) -> Callable[[Any], byt
     it is encoded: JSON repeats shared parts, so a small value can take gigabytes. The caller still
     checks the size of the result."""
     if getattr(serializer.dumps, "__func__", None) is JsonSerializer.dumps:
-        return partial(cast(JsonSerializer, serializer)._dumps, max_bytes)
+        return partial(cast(JsonSerializer, serializer)._dumps_within_bound, max_bytes)
     return serializer.dumps
 
 

@@ -89,7 +89,7 @@ def _refuse_setting(text: str, option: str) -> None:
     else:
         return
     if not (os.path.lexists(text) or os.path.isdir(os.path.dirname(text))):
-        raise ValidationError(f"{option} looks like {problem}, or write ./ before a file's name")
+        raise ValidationError(f"{option} looks like {problem}. For a file, give an absolute path")
 
 
 def _refuse_address(text: str, option: str) -> None:
