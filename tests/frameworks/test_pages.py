@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
+from tests.acceptance.test_docs import ROOT
 from tests.acceptance.test_servers import ask, serve
 from tests.frameworks.programs import needs, python, write_page
 from tests.threads.waiting import TIMEOUT, until
@@ -72,6 +73,13 @@ def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         assert ask(port, "POST", "/welcome-and-wait", '{"name": "cy"}') == {"result": "Welcome, cy"}
     with QueueManager(tmp_path / "jobs.db") as manager:
         assert manager.counts().completed == 2
+
+
+@needs("fastapi", "httpx2")
+def test_the_fastapi_application_is_tested_on_the_harness(tmp_path: Path) -> None:
+    write_page(ROOT / "docs", "fastapi", tmp_path)
+    assert "1 passed" in python(tmp_path, "-m", "pytest", "-q", "test_shop.py")
+    assert not (tmp_path / "jobs.db").exists()
 
 
 WITH_A_TRANSPORT_THAT_PRINTS = """
