@@ -60,6 +60,11 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.load_profile(config.getoption("--hypothesis-profile") or "search")
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if os.name != "posix" and item.get_closest_marker("posix"):
+        pytest.skip("needs POSIX")
+
+
 def pytest_terminal_summary(terminalreporter: Any) -> None:
     if collect_ignore:
         terminalreporter.write_line(
