@@ -11,7 +11,6 @@ from typing import Any, NoReturn
 from ..config import ManagerConfig
 from ..default_manager import DATA_PATH
 from ..errors import SerializationError, StorageError, ValidationError
-from ..join.channel import HAS_SOCKETS
 from ..manager import QueueManager
 from ..model.import_path import import_object
 from ..postgres.storage import PostgresStorage, is_postgres_address
@@ -165,7 +164,7 @@ class FilePlace:
     def changing(self) -> QueueManager:
         """Joins the owner, or opens the file so that a service which starts meanwhile can join."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
-        manager = QueueManager(storage, config=self._config, share=HAS_SOCKETS)
+        manager = QueueManager(storage, config=self._config, share=True)
         if self._version < VERSION:
             say(f"the file was migrated; older releases need {self.path}.v{self._version}.bak")
         return manager

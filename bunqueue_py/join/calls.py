@@ -22,10 +22,11 @@ from ..errors import (
 )
 from ..ops.workers import release
 from ..sync import LEAF, in_daemonic_child, make_lock, spawn
-from .channel import Connection, Disconnected, OwnerSilent
+from .channel import Connection, OwnerSilent
 from .codec import Codec
 from .server import UNCHANGED, name_of
 from .takeover import Run
+from .transport import Disconnected
 
 _log = logging.getLogger("bunqueue_py.share")
 

@@ -1,30 +1,27 @@
-"""The socket beside a file through which other processes reach its owner."""
+"""Messages between the owner of a file and other processes, over this system's transport."""
 
 from __future__ import annotations
 
 import json
-import os
-import select
-import socket
 import struct
-import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from hashlib import sha256
+import sys
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
-from weakref import WeakSet
 
-from .. import forks
 from ..clock import elapsed
-from ..durations import shown
-from ..errors import StorageError, ValidationError
+from ..errors import ValidationError
 from ..serializers import _make_encode
-from ..storage.sqlite.ownership import give_access_like
+from .transport import Disconnected, Listener, Stream
+
+if sys.platform == "win32":
+    from . import pipes as _transport
+else:
+    from . import sockets as _transport
 
 Message = tuple[list[object], list[bytes]]
 """What a message says, as JSON has it, and its blobs."""
 
-HAS_SOCKETS = hasattr(socket, "AF_UNIX")
 MAX_BYTES = 1 << 30
 """The most that one message may have. A batch that is larger is to be added in parts."""
 
@@ -34,19 +31,6 @@ _HEAD_SIZE, _pack_head, _unpack_head = _HEAD.size, _HEAD.pack, _HEAD.unpack_from
 _MARK = b"bunq"
 _CHUNK = 1 << 16
 _SPIN_S = 0.0002
-_NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)
-"""Without it, writing to a process that has ended kills a program that does not ignore SIGPIPE."""
-_MAX_NAME = 80
-_MAX_ADDRESS = 100
-"""A little less than the shortest address that a system takes."""
-
-
-class Disconnected(Exception):
-    """The other process has ended, or has closed the connection."""
-
-
-class BacklogFull(Disconnected):
-    """The owner lives, and has too many connections that it has not accepted."""
 
 
 class OwnerSilent(Exception):
@@ -54,24 +38,6 @@ class OwnerSilent(Exception):
 
     connection: Connection | None = None
     """Where its reply will come, if it has got the whole message."""
-
-
-_sockets: WeakSet[socket.socket] = WeakSet()
-
-
-def _close_inherited() -> None:
-    """While a forked child has a copy of a socket, nobody notices the death of its parent."""
-    for inherited in list(_sockets):
-        inherited.close()
-
-
-forks.on_fork(_close_inherited)
-
-
-def _ours(made: socket.socket) -> socket.socket:
-    made.settimeout(None)  # whatever the application has given to `socket.setdefaulttimeout`
-    _sockets.add(made)
-    return made
 
 
 # `json.dumps` would make an encoder for every message
@@ -85,18 +51,27 @@ class Connection:
     `allowed`: the seconds that the other side may take for its reply before that is silence.
     """
 
-    __slots__ = ("_is_prompt", "_on_silence", "_pause", "_poll", "_rest", "_socket", "allowed")
+    __slots__ = ("_is_prompt", "_on_silence", "_pause", "_rest", "_stream", "allowed")
 
-    def __init__(self, opened: socket.socket) -> None:
-        self._socket = _ours(opened)
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
         self._rest = b""
         self._on_silence: Callable[[float], float] | None = None
         self._pause: float | None = None
         self.allowed = 0.0
         self._is_prompt = False
-        self._poll = select.poll() if hasattr(select, "poll") else None  # eventlet removes it
-        if self._poll is not None:
-            self._poll.register(opened, select.POLLIN)
+
+    def authenticate(self) -> None:
+        """Raises `Disconnected` unless the other side may use the file. Both sides call it before
+        their first message, and wait as `watch` has set."""
+        self._stream.authenticate(self._exchange)
+
+    def _exchange(self, data: bytes, size: int) -> bytes:
+        while data:
+            data = data[self._transfer(self._stream.send, data) :]
+        found = self._fill(size)
+        self._rest = found[size:]
+        return found[:size]
 
     def watch(self, on_silence: Callable[[float], float] | None) -> None:
         """Has `on_silence` called while the other side neither reads nor writes: with 0 at first,
@@ -104,7 +79,7 @@ class Connection:
         It returns after how many more seconds it wants to be called again, or raises."""
         self._on_silence = on_silence
         self._pause = None if on_silence is None else on_silence(0)
-        self._socket.settimeout(self._pause)
+        self._stream.settimeout(self._pause)
 
     def send(self, values: list[object], blobs: list[bytes]) -> None:
         """Raises `Disconnected`, and `ValidationError` for a message that is too long."""
@@ -116,19 +91,17 @@ class Connection:
                 f"{len(text) + size:,}: make several calls of it"
             )
         message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
-        sent = self._transfer(self._socket.send, message, _NO_SIGNAL)
+        sent = self._transfer(self._stream.send, message)
         while sent < len(message):
-            sent += self._transfer(self._socket.send, memoryview(message)[sent:], _NO_SIGNAL)
+            sent += self._transfer(self._stream.send, memoryview(message)[sent:])
 
     def receive_reply(self) -> Message:
         """`receive` after a `send`. If the last reply came at once, looks for this one without
         sleeping: to be woken takes about as long as the call, and costs the owner as much again."""
         now = elapsed.perf_counter
         began = now()
-        if self._is_prompt and self._poll is not None:
-            look, until = self._poll.poll, began + _SPIN_S
-            while not look(0) and now() < until:
-                os.sched_yield()  # the owner may be waiting for this core
+        if self._is_prompt:
+            self._stream.spin(began + _SPIN_S)
         reply = self.receive()
         self._is_prompt = now() - began < _SPIN_S
         return reply
@@ -136,7 +109,7 @@ class Connection:
     def receive(self) -> Message:
         """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be
         called again after `on_silence` has raised."""
-        found = self._rest = self._rest or self._transfer(self._socket.recv, _CHUNK)
+        found = self._rest = self._rest or self._transfer(self._stream.recv, _CHUNK)
         if len(found) < _HEAD_SIZE:
             found = self._fill(_HEAD_SIZE)
         mark, length, size = _unpack_head(found)
@@ -160,7 +133,7 @@ class Connection:
         parts, have = [self._rest], len(self._rest)
         try:
             while have < size:
-                part = self._transfer(self._socket.recv, max(_CHUNK, min(size - have, 1 << 24)))
+                part = self._transfer(self._stream.recv, max(_CHUNK, min(size - have, 1 << 24)))
                 if not part:
                     raise Disconnected
                 parts.append(part)
@@ -169,10 +142,10 @@ class Connection:
             self._rest = b"".join(parts)
         return self._rest
 
-    def _transfer(self, call: Callable[[Any, int], Any], argument: object, flags: int = 0) -> Any:
+    def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
         """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
         try:
-            return call(argument, flags)
+            return call(argument)
         except TimeoutError:
             pass
         except OSError as error:
@@ -182,132 +155,31 @@ class Connection:
         try:
             while True:
                 pause = self._on_silence(waited - self.allowed)
-                self._socket.settimeout(pause)
+                self._stream.settimeout(pause)
                 with suppress(TimeoutError):
-                    return call(argument, flags)
+                    return call(argument)
                 waited += pause
         except OSError as error:
             raise Disconnected from error
         finally:
             with suppress(OSError):  # another thread has closed it
-                self._socket.settimeout(self._pause)
+                self._stream.settimeout(self._pause)
 
     def end(self) -> None:
         """Ends the connection; a thread that waits for a message gets `Disconnected`."""
-        with suppress(OSError):
-            self._socket.shutdown(socket.SHUT_RDWR)
-        self._socket.close()
+        self._stream.end()
 
     def __del__(self) -> None:
         with suppress(AttributeError):  # Ctrl-C came before it had one
-            self._socket.close()
+            self._stream.close()
 
 
-def socket_path(database: str) -> str:
-    """Where the socket of that database stands, given its real path."""
-    folder, name = os.path.split(database)
-    if len(os.fsencode(name)) > _MAX_NAME:
-        name = sha256(os.fsencode(name)).hexdigest()[:32]
-    return os.path.join(folder, f"{name}.sock")
-
-
-@contextmanager
-def _address(path: str) -> Iterator[str]:
-    """An address for the socket at that path: a long one is reached by a shorter way."""
-    if len(os.fsencode(path)) <= _MAX_ADDRESS:
-        yield path
-        return
-    folder, name = os.path.split(path)
-    if os.path.isdir("/proc/self/fd"):
-        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            yield f"/proc/self/fd/{descriptor}/{name}"
-        finally:
-            os.close(descriptor)
-        return
-    with tempfile.TemporaryDirectory(prefix="bq") as short:
-        link = os.path.join(short, "f")
-        os.symlink(folder, link)
-        yield os.path.join(link, name)
-
-
-class Listener:
-    """The socket beside the database, for all who may write to that. The caller owns the database:
-    a socket that is there was left by a process that died."""
-
-    def __init__(self, database: str) -> None:
-        self._database = database
-        path = self.path = socket_path(database)
-        made = self._socket = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-        try:
-            with suppress(FileNotFoundError):
-                os.unlink(path)
-            with _address(path) as address:
-                made.bind(address)
-            # nobody can connect before `listen`, so nobody gets in who may not
-            give_access_like(database, path)
-            made.listen(socket.SOMAXCONN)
-            self._file = os.stat(path)
-        except OSError as error:
-            made.close()
-            raise StorageError(
-                f"{shown(path)}: no socket can be made there ({error.strerror or error}), and "
-                "share needs one beside the file. Put the file on a local disk, or open it without "
-                "share"
-            ) from error
-
-    def accept(self, seconds: float) -> Connection | None:
-        """Returns the next connection, or `None` if none comes in that time."""
-        self._socket.settimeout(seconds)
-        try:
-            return Connection(self._socket.accept()[0])
-        except TimeoutError:
-            return None
-
-    def _is_in_place(self) -> bool:
-        with suppress(OSError):
-            return os.path.samestat(self._file, os.stat(self.path))
-        return False
-
-    def is_lost(self) -> bool:
-        """Whether its file was deleted or replaced, so that a new listener is needed. Raises if
-        none may be made."""
-        if self._is_in_place():
-            return False
-        os.stat(self._database)
-        try:
-            connect(self._database).end()
-        except BacklogFull:
-            pass
-        except Disconnected:
-            return True
-        raise StorageError(f"another process listens at {shown(self.path)}: end one of the two")
-
-    def close(self) -> None:
-        """Closes the socket, and deletes its file unless that is another one by now."""
-        if self._is_in_place():
-            with suppress(OSError):
-                os.unlink(self.path)
-        with suppress(OSError):  # wakes the thread in `accept`, where the system does that
-            self._socket.shutdown(socket.SHUT_RDWR)
-        self._socket.close()
+def listen(database: str) -> Listener:
+    """Starts to listen for other processes. The caller must own the database."""
+    return _transport.Listener(database)
 
 
 def connect(database: str) -> Connection:
-    """A connection to the owner of the database. Raises `Disconnected` if there is none, and
-    never waits."""
-    made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-    try:
-        made.setblocking(False)
-        with _address(socket_path(database)) as address:
-            made.connect(address)
-    except PermissionError as error:
-        made.close()
-        raise StorageError(
-            f"{shown(database)} is shared by another user, who does not let this one write to it: "
-            "give both users write permission for the file and its folder, then restart the owner"
-        ) from error
-    except OSError as error:
-        made.close()
-        raise (BacklogFull if isinstance(error, BlockingIOError) else Disconnected) from error
-    return Connection(made)
+    """Connects to the owner of the database. Raises `Disconnected` if there is none, and does not
+    wait for it. The caller must call `authenticate` next."""
+    return Connection(_transport.connect(database))

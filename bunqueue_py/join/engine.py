@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import socket
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Container, Iterator, Sequence
@@ -639,9 +640,8 @@ class JoinedEngine:
         self.beats.start()
 
     def _attach(self, ask: Callable[..., Any], number: int, card: WorkerStatus, queue: str) -> None:
-        host = os.uname().nodename
         told = self._reported[number] = _status_of(card, self.clock.timeline_ms())
-        worker_id = f"{host}:{os.getpid()}:{number}"
+        worker_id = f"{socket.gethostname()}:{os.getpid()}:{number}"
         ask("attach", number, worker_id, queue, card.name, told)
 
     def report_workers(self) -> None:

@@ -1,4 +1,4 @@
-"""The ways to the owner of a shared file: sockets, and a direct one within its own process."""
+"""The ways to the owner of a shared file: connections, and a direct one within its own process."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ from ..local_engine import LocalEngine
 from ..storage.sqlite.ownership import read_owner
 from ..sync import spawn
 from .calls import Link, Packed
-from .channel import BacklogFull, Connection, Disconnected, OwnerSilent, connect
+from .channel import Connection, OwnerSilent, connect
 from .server import FAREWELL_S, Greeting, Peer
 from .takeover import Takeover
+from .transport import BacklogFull, Disconnected
 
 _log = logging.getLogger("bunqueue_py.share")
 
@@ -76,7 +77,7 @@ class SocketLink:
                 return self._greet(connect(self._database), greeting, allowed)
             except Disconnected as error:
                 # Only the end of its notices says that a known owner has ended. Until then, it may
-                # be creating its socket again.
+                # be creating its listener again.
                 if not greeting.peer and not isinstance(error, BacklogFull):
                     raise
             except OSError as error:
@@ -90,6 +91,7 @@ class SocketLink:
         try:
             made.allowed = allowed
             made.watch(self._silent)
+            made.authenticate()
             made.send(list(greeting), [])
             found, _ = made.receive()
             if found[0] in ("version", "serializer"):

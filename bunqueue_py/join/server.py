@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import threading
@@ -14,6 +15,7 @@ from itertools import count, islice
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
+from ..clock import elapsed
 from ..config import ManagerConfig
 from ..durations import shown
 from ..errors import (
@@ -34,10 +36,11 @@ from ..shard.waiters import Waiter
 from ..storage.sqlite.storage import SqliteStorage
 from ..stores.workers import WorkerEntry
 from ..sync import LEAF, make_lock, spawn
-from .channel import Connection, Disconnected, Listener
+from .channel import Connection, listen
 from .codec import PACKAGE, Codec, Encoded
 from .notices import Forwarder, Notices
 from .takeover import Run, Step, Takeover
+from .transport import Disconnected, Listener
 
 _log = logging.getLogger("bunqueue_py.share")
 
@@ -54,7 +57,10 @@ FAREWELL_S = 5.0
 """How long an owner that closes may take to tell the others what is on disk."""
 
 CHECK_S = 1.0
-"""How often the owner checks that its socket is still there."""
+"""How often the owner checks that its address is still beside the file."""
+
+GREETING_S = 10.0
+"""How long a new connection may be silent before it has authenticated and sent its greeting."""
 
 MAX_CANCELLED = 10_000
 """How many cancelled waits of a process are remembered, for claims that are still on the way."""
@@ -751,8 +757,15 @@ _OWN: dict[str, Callable[..., Any]] = {
 }
 
 
+def _await_greeting(waited: float) -> float:
+    """Drops a silent connection, which costs a thread and a descriptor. See `Connection.watch`."""
+    if waited:
+        raise Disconnected
+    return GREETING_S
+
+
 class Server:
-    """Listens on the socket beside the file, with a thread for each connection."""
+    """Listens for other processes, with a thread for each connection."""
 
     def __init__(
         self,
@@ -766,7 +779,7 @@ class Server:
         self._takeover = takeover
         self._database = database
         self._version, self._schema = version, schema
-        self._socket: Listener | None = Listener(database)
+        self._listener: Listener | None = listen(database)
         self._numbers = count(1)
         self._peers: dict[int, Peer] = {}
         self._lock = make_lock("peers", LEAF)
@@ -779,7 +792,7 @@ class Server:
     def close(self) -> None:
         """Lets nobody in any more, and ends all connections."""
         with self._lock:
-            listening, self._socket = self._socket, None
+            listening, self._listener = self._listener, None
             peers = list(self._peers.values())
         if listening is None:
             return
@@ -800,29 +813,34 @@ class Server:
 
     def _accept(self) -> None:
         faults = self.engine.state.faults
-        while (listening := self._socket) is not None:
+        check_at = 0.0
+        while (listening := self._listener) is not None:
             try:
-                connection = listening.accept(CHECK_S)
-                if connection is not None:
-                    spawn("share-call", partial(self._serve, connection))
-                    connection = None
-                elif listening.is_lost():
-                    self._replace(listening)
+                stream = listening.accept(CHECK_S)
+                if stream is not None:
+                    spawn("share-call", partial(self._serve, Connection(stream)))
+                # also while connections arrive: they may be retries with a damaged key
+                if stream is None or elapsed.monotonic() >= check_at:
+                    check_at = elapsed.monotonic() + CHECK_S
+                    if listening.is_lost() and self._listener is not None:
+                        self._replace(listening)
             except (OSError, RuntimeError, MemoryError, StorageError) as error:
-                # out of descriptors or threads for now, or no socket can be made
-                if self._socket is not None:
+                # out of descriptors or threads for now, or no listener can be made
+                if self._listener is not None:
                     text = f"other processes cannot connect to {shown(self._database)}: {error}"
+                    if isinstance(error, OSError) and error.errno == errno.EMFILE:
+                        text += ". Raise the limit of the owner's process with `ulimit -n`"
                     faults.begin("socket", text)
                     threading.Event().wait(0.05)
             else:
                 faults.end("socket")
 
     def _replace(self, lost: Listener) -> None:
-        made = Listener(self._database)
+        made = listen(self._database)
         with self._lock:
-            is_open = self._socket is not None
+            is_open = self._listener is not None
             if is_open:
-                self._socket = made
+                self._listener = made
         (lost if is_open else made).close()
         if is_open:
             _log.warning("%s was deleted or replaced; it has been created again", made.path)
@@ -830,7 +848,10 @@ class Server:
     def _serve(self, connection: Connection) -> None:
         peer = None
         try:
+            connection.watch(_await_greeting)
+            connection.authenticate()
             values, _ = connection.receive()
+            connection.watch(None)
             greeting = Greeting(*values[: len(Greeting._fields)])  # type: ignore[arg-type]
             refused = self._refusal(greeting)
             if refused is not None:
@@ -859,7 +880,7 @@ class Server:
         number = next(self._numbers)
         peer = Peer(self.engine, number, greeting.pid, connection, self._takeover)
         with self._lock:
-            if self._socket is None:
+            if self._listener is None:
                 return
             self._peers[number] = peer
         self.count_peers()
@@ -874,7 +895,7 @@ class Server:
             pass
         finally:
             # when this process closes, the next owner must know how many will report to it
-            if self._socket is not None:
+            if self._listener is not None:
                 with self._lock:
                     self._peers.pop(number, None)
                 self.count_peers()
@@ -886,7 +907,7 @@ class Server:
         storage = self.engine.state.storage
         if isinstance(storage, SqliteStorage) and self._takeover.opened.is_set():
             with self._lock:
-                if self._socket is not None:
+                if self._listener is not None:
                     storage.count_peers(len(self._peers))
 
     def _refusal(self, greeting: Greeting) -> tuple[str, str] | None:

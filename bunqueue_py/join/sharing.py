@@ -24,11 +24,12 @@ from ..storage.base import Storage
 from ..storage.sqlite.database import VERSION as SCHEMA
 from ..storage.sqlite.ownership import OwnedByOtherPath, read_owner
 from ..storage.sqlite.storage import SqliteStorage
-from .channel import HAS_SOCKETS, Disconnected, OwnerSilent
+from .channel import OwnerSilent
 from .engine import JoinedEngine
 from .links import MemoryLink, OtherVersion, SocketLink
 from .server import PROTOCOL, Greeting, Server, settings_of
 from .takeover import PATIENCE_S, Takeover
+from .transport import Disconnected, NoAddress
 
 _log = logging.getLogger("bunqueue_py.share")
 
@@ -53,11 +54,6 @@ def checked_share(
     if not background:
         raise ValidationError(
             "share needs threads that answer other processes: leave background=True"
-        )
-    if not HAS_SOCKETS:
-        raise ValidationError(
-            "share needs Unix sockets, which this system does not have: open the file without "
-            "share, in one process"
         )
     return storage, "join" if share == "join" else True
 
@@ -140,7 +136,7 @@ class Sharing:
                 problem, limit_ms = StorageLockedError(str(error)), self._lock_timeout_ms
             except OwnerSilent as error:
                 raise StorageLockedError(f"{error}: let it go on, or end it") from None
-            except Disconnected:
+            except Disconnected as error:
                 owner = read_owner(f"{self._database}.lock")
                 if owner.pid is not None and not owner.shared:
                     text = (
@@ -150,7 +146,8 @@ class Sharing:
                     # a new owner may not yet have replaced what a dead one wrote there
                     if self._may_own:
                         limit_ms = max(self._lock_timeout_ms, 5 * _POLL_MS)
-                elif self._may_own:
+                # a living owner refuses connections if it is out of descriptors or backlog
+                elif self._may_own or (owner.may_live and not isinstance(error, NoAddress)):
                     text = (
                         f"{shown(self._database)} is owned by {owner}, which has let nobody join "
                         f"within {limit_ms / 1000:g} s: wait longer with "

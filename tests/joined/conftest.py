@@ -1,5 +1,6 @@
 """The suite of the engine over a joined manager: each one has joined another of the same process.
-Every test runs twice: with messages that cross in memory, and, marked slow, over a socket.
+Every test runs twice: with messages that cross in memory, and, marked slow, over a socket (on
+Windows, a named pipe).
 """
 
 from __future__ import annotations
@@ -13,7 +14,6 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.join.channel import HAS_SOCKETS
 from bunqueue_py.join.engine import JoinedEngine
 from bunqueue_py.join.links import MemoryLink, SocketLink
 from bunqueue_py.join.server import PROTOCOL, Greeting, Server
@@ -74,7 +74,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """The short form of the slow suite has time for a part of the tests over a socket."""
     ways: list[Any] = ["memory"]
-    if HAS_SOCKETS and (SLOW != "short" or metafunc.definition.path.name in IN_EVERY_RUN):
+    if SLOW != "short" or metafunc.definition.path.name in IN_EVERY_RUN:
         ways.append("socket")
     metafunc.parametrize("joined", ways, indirect=True)
 

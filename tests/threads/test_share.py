@@ -37,7 +37,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.join import channel, links, sharing, takeover
+from bunqueue_py.join import channel, links, sharing, sockets, takeover
 from tests.threads.waiting import TIMEOUT, Gate, until
 
 pytestmark = [
@@ -518,7 +518,7 @@ def test_a_bad_value_in_the_environment_is_named(path: Path) -> None:
 def test_a_socket_that_a_dead_process_has_left_is_replaced(owner: Program, path: Path) -> None:
     owner.process.kill()
     owner.process.wait()
-    left = Path(channel.socket_path(str(path)))
+    left = Path(sockets.socket_path(str(path)))
     assert left.is_socket()
     with QueueManager(path, share=True) as manager, QueueManager(path, share=True) as joined:
         manager.push("q")
@@ -557,7 +557,7 @@ def test_what_is_no_message_of_ours_harms_nobody(
     manager: QueueManager, path: Path, sent: bytes
 ) -> None:
     with socket.socket(socket.AF_UNIX) as stranger:
-        with channel._address(channel.socket_path(str(path))) as address:
+        with sockets._address(sockets.socket_path(str(path))) as address:
             stranger.connect(address)
         stranger.sendall(sent)
         stranger.shutdown(socket.SHUT_WR)
@@ -600,15 +600,6 @@ def test_a_message_that_is_too_long_is_refused_and_forgotten(
             joined.pull_batch("q", 2)
         first.close()
         assert joined.counts("q").waiting == 2
-
-
-def test_a_system_without_unix_sockets_is_told_the_way_out(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(sharing, "HAS_SOCKETS", False)
-    with pytest.raises(ValidationError, match="open the file without share"):
-        QueueManager(path, share=True)
-    assert not path.exists()
 
 
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs root")

@@ -33,7 +33,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.join import channel, engine, links, server
+from bunqueue_py.join import engine, links, server, sockets
 from tests.threads.test_share import Program, impatient, program
 from tests.threads.waiting import TIMEOUT, Gate, until
 
@@ -212,7 +212,7 @@ def test_a_join_gives_up_if_the_backlog_of_a_frozen_owner_is_full(path: Path) ->
             for _ in range(5):
                 one = waiting.enter_context(socket.socket(socket.AF_UNIX))
                 one.setblocking(False)
-                with channel._address(f"{path}.sock") as address:
+                with sockets._address(f"{path}.sock") as address:
                     one.connect_ex(address)
             with pytest.raises(StorageLockedError):
                 QueueManager(SqliteStorage(path, answer_timeout=0.1, lock_timeout=1), share="join")

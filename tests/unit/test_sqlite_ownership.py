@@ -472,10 +472,9 @@ def test_on_windows_a_second_manager_is_refused_with_the_name_of_the_owner(
     take_there(windows, path).release()
 
 
-def test_on_windows_the_lock_file_is_kept(windows: Any, path: str) -> None:
+def test_on_windows_the_lock_file_is_deleted(windows: Any, path: str) -> None:
     take_there(windows, path).release()
-    assert os.path.exists(path + ".lock")
-    # and does not block the next owner
+    assert not os.path.exists(path + ".lock")
     owned = take_there(windows, path)
     assert owned.find_problem() is None
     owned.release()

@@ -20,10 +20,10 @@ from bunqueue_py import (
     QueueManager,
     StorageError,
 )
-from bunqueue_py.join.channel import Disconnected
 from bunqueue_py.join.engine import JoinedEngine
 from bunqueue_py.join.links import MemoryLink
 from bunqueue_py.join.takeover import Takeover
+from bunqueue_py.join.transport import Disconnected
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
 

@@ -239,17 +239,20 @@ class Ownership:
             # Deleted before it is unlocked, so that only an owner ever deletes one. A process that
             # waits for the lock on this file then notices that the file is gone.
             # It stays where processes have joined, so that the next owner knows their number.
-            if (
-                sys.platform != "win32"
-                and not self._peers
-                and _identity(self._lock_path) == _identity_of(descriptor)
-            ):
+            if not self._peers and _identity(self._lock_path) == _identity_of(descriptor):
                 with suppress(OSError):
-                    os.unlink(self._lock_path)
+                    if sys.platform == "win32":
+                        os.ftruncate(descriptor, 0)  # names no owner if it cannot be deleted below
+                    else:
+                        os.unlink(self._lock_path)
             # Closing it is not enough: a child process between fork and exec has it open as well.
             _unlock(descriptor)
         finally:
             os.close(descriptor)
+        if sys.platform == "win32" and not self._peers:
+            # Windows deletes no file that is open, so this cannot hit the next owner's.
+            with suppress(OSError):
+                os.unlink(self._lock_path)
 
     def __del__(self) -> None:
         # Ctrl-C while a storage opens can leave an object that no one else can release.
@@ -271,20 +274,20 @@ class Ownership:
 
 def give_access_like(database: str, file: str | int) -> None:
     """Gives a file the permissions of the database, and its user and group if that is allowed."""
-    found = os.stat(database)
-    for user, group in ((-1, found.st_gid), (found.st_uid, -1)):
-        with suppress(OSError):
-            os.chown(file, user, group, follow_symlinks=isinstance(file, int))
-    os.chmod(file, found.st_mode & 0o666)
+    if sys.platform != "win32":  # there, both inherit the access list of their folder
+        found = os.stat(database)
+        for user, group in ((-1, found.st_gid), (found.st_uid, -1)):
+            with suppress(OSError):
+                os.chown(file, user, group, follow_symlinks=isinstance(file, int))
+        os.chmod(file, found.st_mode & 0o666)
 
 
 def _open_locked(lock_path: str, shared: bool, peers: int) -> int | None:
     """Creates and locks the lock file. Returns its descriptor, `None` if another owner has locked
     it."""
-    flags = os.O_RDWR | os.O_CREAT | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_CLOEXEC", 0)
     while True:
         try:
-            descriptor = os.open(lock_path, flags, 0o666)
+            descriptor = _open_lock_file(lock_path)
         except OSError as error:
             raise explained(error, lock_path) from error
         try:
@@ -299,6 +302,18 @@ def _open_locked(lock_path: str, shared: bool, peers: int) -> int | None:
             raise
         # The previous owner deleted the file before it was locked here, so the lock means nothing.
         os.close(descriptor)
+
+
+def _open_lock_file(lock_path: str) -> int:
+    flags = os.O_RDWR | os.O_CREAT
+    for name in ("O_NOFOLLOW", "O_CLOEXEC", "O_BINARY"):
+        flags |= getattr(os, name, 0)
+    if sys.platform == "win32":
+        for _ in range(_MAX_RELOCK_ATTEMPTS):
+            with suppress(PermissionError):  # the previous owner may be deleting it
+                return os.open(lock_path, flags, 0o666)
+            _never.wait(_POLL_MS / 1000)
+    return os.open(lock_path, flags, 0o666)
 
 
 def _write_owner(descriptor: int, shared: bool, peers: int) -> None:
@@ -342,13 +357,12 @@ class Owner(NamedTuple):
     def may_live(self) -> bool:
         """False if there is no such process. Leaves the lock alone, which a program that starts
         must find free."""
-        if self.pid is None or self.host != _host() or sys.platform == "win32":
+        if self.pid is None or self.host != _host():
             return self.pid is not None
         try:
-            os.kill(self.pid, 0)
+            return _is_running(self.pid)
         except (OSError, OverflowError) as error:
             return isinstance(error, PermissionError)
-        return True
 
     def __str__(self) -> str:
         if self.pid is None:
@@ -387,7 +401,16 @@ def _identity_of(descriptor: int) -> tuple[int, int]:
     return found.st_dev, found.st_ino
 
 
-if sys.platform == "win32":  # tested with a simulated `msvcrt` only, never on Windows
+if sys.platform == "win32":
+
+    def _is_running(pid: int) -> bool:
+        import _winapi  # not `os.kill`, which sends Ctrl-C for signal 0
+
+        process = _winapi.OpenProcess(_winapi.SYNCHRONIZE, False, pid)
+        try:
+            return _winapi.WaitForSingleObject(process, 0) == _winapi.WAIT_TIMEOUT
+        finally:
+            _winapi.CloseHandle(process)
 
     def _lock(descriptor: int, lock_path: str) -> bool:
         os.lseek(descriptor, _LOCKED_BYTE, os.SEEK_SET)
@@ -404,6 +427,10 @@ if sys.platform == "win32":  # tested with a simulated `msvcrt` only, never on W
         msvcrt.locking(descriptor, msvcrt.LK_UNLCK, 1)
 
 else:
+
+    def _is_running(pid: int) -> bool:
+        os.kill(pid, 0)
+        return True
 
     def _lock(descriptor: int, lock_path: str) -> bool:
         try:

@@ -1,0 +1,70 @@
+"""The interface of a transport, which carries bytes between a file's owner and other processes.
+
+`sockets` implements it with Unix sockets, and `pipes` with the named pipes of Windows. Each has a
+`Listener`, and a function `connect(database)` that returns a `Stream` or raises `Disconnected`
+without waiting for the owner.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol
+
+Exchange = Callable[[bytes, int], bytes]
+"""Sends the bytes, then receives exactly that number of bytes."""
+
+
+class Disconnected(Exception):
+    """The other process has ended, or has closed the connection."""
+
+
+class NoAddress(Disconnected):
+    """No owner has put its address beside the file."""
+
+
+class BacklogFull(Disconnected):
+    """The owner lives, and has too many connections that it has not accepted."""
+
+
+class Stream(Protocol):
+    """One end of a connection, for one thread at a time in each direction. `send` and `recv` raise
+    `TimeoutError`, after which the same call may be repeated, or another `OSError`."""
+
+    def authenticate(self, exchange: Exchange) -> None:
+        """Raises `Disconnected` unless the other side may use the file."""
+
+    def settimeout(self, seconds: float | None, /) -> None:
+        """Sets how long `send` and `recv` wait."""
+
+    def send(self, data: bytes | memoryview, /) -> int:
+        """Sends the first part of the data, and returns its length."""
+
+    def recv(self, size: int, /) -> bytes:
+        """Returns up to `size` bytes, or none if the other side has closed the connection."""
+
+    def spin(self, until: float) -> None:
+        """May poll for data until that time of `perf_counter`, if that is faster than sleeping."""
+
+    def end(self) -> None:
+        """Ends the connection, and wakes the threads that wait in it."""
+
+    def close(self) -> None:
+        """Frees what this process holds. Unlike `end`, it is safe in a forked child."""
+
+
+class Listener(Protocol):
+    """Accepts connections for the owner of a database. Its constructor takes the database's real
+    path, replaces the address of a dead owner, and raises `StorageError` if it cannot listen."""
+
+    path: str
+    """The file beside the database through which other processes find the listener."""
+
+    def accept(self, seconds: float) -> Stream | None:
+        """Returns the next connection, or `None` if none comes in that time."""
+
+    def is_lost(self) -> bool:
+        """Whether its file was deleted or replaced, so that a new listener is needed. Raises if
+        none may be made."""
+
+    def close(self) -> None:
+        """Stops listening, and deletes its file unless that is another listener's by now."""
