@@ -1,6 +1,6 @@
 # Read by build.py beside it, which gives Zensical a copy of the pages.
 site_name: bunqueue_py
-site_description: A job queue that runs inside your Python program.
+site_description: Background tasks for Python, with no server to run.
 extra_css: [style.css]
 
 theme:
@@ -47,11 +47,12 @@ plugins:
 
 nav:
   - Start:
-      - What it is: index.md
+      - Overview: index.md
       - quickstart.md
+      - concepts.md
       - which_queue.md
-      - comparison.md
       - limits.md
+      - figures.md
       - install.md
   - Use:
       - tasks.md
@@ -92,7 +93,8 @@ nav:
       - Celery: coming_from/celery.md
       - APScheduler: coming_from/apscheduler.md
       - BullMQ: coming_from/bullmq.md
-  - Look up:
+      - bunqueue: coming_from/bunqueue.md
+  - Reference:
       - api.md
       - API reference:
           - reference/tasks.md
@@ -109,9 +111,8 @@ nav:
           - reference/errors.md
       - settings.md
       - errors.md
-      - figures.md
       - repository/CHANGELOG.md
-  - Inside:
+  - Internals:
       - internals/README.md
       - internals/state_machine.md
       - internals/locking.md
