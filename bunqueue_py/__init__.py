@@ -1,4 +1,6 @@
-"""bunqueue_py: the job queue that a Python program carries inside itself.
+"""bunqueue_py: a job queue that runs inside your Python program.
+
+Start with `Tasks` to run decorated functions in the background, or with `Queue` and `Worker`.
 
 Imports go downward only:
 
@@ -6,8 +8,8 @@ Imports go downward only:
     model config                                              a job: its record, options, snapshot
     shard stores storage                                      where jobs are kept
     state                                                     all shards and stores of an engine
-    ops                                                       verbs: what can be done to a job
-    background observe                                        background tasks, figures, webhooks
+    ops                                                       operations on jobs
+    background observe                                        maintenance tasks, metrics, webhooks
     client.calls client.engine client.job                     the calls of a manager
     local_engine readonly manager                             engines that run them, QueueManager
     client                                                    Queue, Worker, QueueEvents and flows

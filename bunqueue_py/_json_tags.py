@@ -129,7 +129,7 @@ class Tags:
             except (RecursionError, MemoryError):
                 raise
             except Exception as fault:  # raised by user code: a tzinfo, a metaclass or a property
-                _refuse(stack, f"looking at it raised {type(fault).__name__}.", fault)
+                _refuse(stack, f"inspecting it raised {type(fault).__name__}.", fault)
             top.put(opened.out)
             inside.add(id(opened.source))
             stack.append(opened)
@@ -205,8 +205,8 @@ class Tags:
                 f"({type(fault).__name__}: {brief(str(fault))})."
             ) from fault
         raise SerializationError(
-            f"The payload cannot be read: {brief(repr(tag))} is no tag this version knows. "
-            "Was it written by another serializer, or by a newer version?"
+            f"The payload cannot be read: {brief(repr(tag))} is not a tag that this version "
+            "knows. Was it written by another serializer, or by a newer version?"
         )
 
     def _class(self, name: str, base: type) -> type:
@@ -269,13 +269,13 @@ def _as_base(value: Any, base: Any) -> Any:
             plain = plain.replace(fold=value.fold)
     except (TypeError, ValueError) as fault:  # pandas.NaT, or a year beyond 9999
         raise _Refusal(
-            f"{type_text(type(value))} holds no {base.__name__} here. Store None or a text."
+            f"{type_text(type(value))} holds no {base.__name__} here. Store None or a string."
         ) from fault
     if value == plain:
         return plain
     raise _Refusal(
         f"{type_text(type(value))} holds more than a {base.__name__} here. Round it to "
-        "microseconds, or store a text."
+        "microseconds, or store a string."
     )
 
 
@@ -289,7 +289,7 @@ def _advice(kind: type) -> str:
     for base in _COPYABLE:
         if issubclass(kind, base):
             return f"Convert it with {base.__name__}(...)."
-    return "Convert it to JSON types or a registered dataclass, or store what it is found by."
+    return "Convert it to JSON types or a registered dataclass, or store its id."
 
 
 def _check_key(key: object) -> None:
@@ -304,7 +304,7 @@ def _text(value: str, what: str = "text") -> str:
             value.encode()
         except UnicodeEncodeError as fault:
             raise _Refusal(
-                f"the {what} has a lone surrogate at index {fault.start}, which is no Unicode "
+                f"the {what} has a lone surrogate at index {fault.start}, which is not a Unicode "
                 "character. Remove it, or store bytes."
             ) from fault
     return value
@@ -324,13 +324,13 @@ def _integer(value: int) -> int:
 
 def _float(value: float) -> float:
     if not isfinite(value):
-        raise _Refusal(f"{value!r} is not a JSON number. Store None or a text in its place.")
+        raise _Refusal(f"{value!r} is not a JSON number. Store None or a string instead.")
     return value
 
 
 def _decimal(value: Decimal) -> list[Any]:
     if not value.is_finite():
-        raise _Refusal(f"Decimal {value} is not a number. Store None or a text in its place.")
+        raise _Refusal(f"Decimal {value} is not a number. Store None or a string instead.")
     return ["decimal", str(value)]
 
 
@@ -383,7 +383,7 @@ def _stored_fields(value: Any) -> Iterator[tuple[str, Any]]:
         if extra not in names and not isinstance(
             getattr_static(type(value), extra, None), cached_property
         ):
-            raise _Refusal(f"its attribute {extra!a} is no field and would be lost.")
+            raise _Refusal(f"its attribute {extra!a} is not a field and would be lost.")
     try:
         return iter([(name, getattr(value, name)) for name in names])
     except AttributeError as fault:

@@ -57,22 +57,23 @@ class ManagerConfig:
     Data and results:
 
     - `serializer`: encodes the data and results of jobs.
-    - `max_data_bytes` (1 to 1 GiB; with a file, to 1,000,000,000, of which 1,000 are reserved): how
-      large the encoded data of a job may be, and its result.
+    - `max_data_bytes` (1 to 1 GiB; with a file, to 1,000,000,000, of which 1,000 are reserved): the
+      maximum encoded size of a job's data, and of its result.
 
     Finished jobs:
 
     - `keep_completed` (0 to 100,000,000): how many completed jobs are kept. `None` keeps all; with
       a file, memory then keeps the newest, up to `max_completed_bytes`.
-    - `max_completed_bytes`: how much memory the data of completed jobs may take, and how much their
-      results.
-    - `keep_results` (0 to 100,000,000): how many results are kept in memory. A file has the results
-      of all jobs that it has.
-    - `keep_logs_jobs` (0 to 1,000,000): how many jobs' logs are kept, those written to last.
+    - `max_completed_bytes`: the memory limit for the data of completed jobs, and separately for
+      their results.
+    - `keep_results` (0 to 100,000,000): how many results are kept in memory. A file keeps the
+      results of all jobs that it contains.
+    - `keep_logs_jobs` (0 to 1,000,000): how many jobs keep their logs; the most recently written
+      logs are kept.
     - `completed_metrics_days` (0 to 366): for how many days `queue.metrics()` goes back.
     - `max_timeline` (1 to 1,000): how many steps of a job's timeline are kept.
 
-    Observation:
+    Observability:
 
     - `measure_times`: measure how long push, pull and ack take, and how long jobs wait and run, for
       `stats()` and `metrics`.
@@ -80,32 +81,32 @@ class ManagerConfig:
       `TracerProvider` (`True`) or the given one.
     - `allow_private_webhooks`: allow webhooks to addresses that are not public.
 
-    Background tasks:
+    Maintenance:
 
-    - `shards`: over how many locks the queues are spread; a power of two from 1 to 64. `None`: as
-      many as there are CPUs, rounded up to one.
+    - `shards`: the number of locks over which the queues are spread; a power of two from 1 to 64.
+      `None`: as many as there are CPUs, rounded up to a power of two.
     - `stall_check_interval` (1 to 60 s): how much time a job pulled without a lock has for a
       heartbeat once it is suspected to be stalled.
     - `cleanup_interval` (1 s to 1 h): how soon expired entries are cleaned up.
     - `stale_share` (0.05 to 0.9): which share of an index may be stale before it is rebuilt.
-    - `empty_queue_after` (1 min to 36,500 days; `None`: never): when a queue is deleted that has no
-      jobs, settings or waiting callers.
+    - `empty_queue_after` (1 min to 36,500 days; `None`: never): how long a queue without jobs,
+      settings or waiting callers is kept.
     - `dependency_fallback` (1 s to 1 h): when dependent jobs are updated at the latest, if the
       thread that finished a job was interrupted before it could do so.
     - `worker_stale_after` (1 s to 1 day), `worker_removed_after` (1 s to 7 days): how long after
       its last heartbeat a worker counts as stale, and is removed from the list of workers.
-    - `task_retry_delay` (0.1 s to 1 h): the wait after the first failure of a background task; it
-      doubles with each further one. After `circuit_failures` (1 to 1,000) in a row, the task runs
-      every `circuit_retry_delay` (0.1 s to 1 day) until it succeeds.
+    - `task_retry_delay` (0.1 s to 1 h): the wait after the first failure of a maintenance task; it
+      doubles with each further failure. After `circuit_failures` (1 to 1,000) failures in a row,
+      the maintenance task runs every `circuit_retry_delay` (0.1 s to 1 day) until it succeeds.
 
-    When `health` events are sent, which are checked every `check_interval` (1 s to 1 h):
+    Thresholds for `health` events, which are checked every `check_interval` (1 s to 1 h):
 
     - `queue_idle_after` (1 s to 365 days): jobs are ready, but none has started for that long.
     - `queue_size_alarm` (1 to 100,000,000): more jobs than that are pending in one queue.
     - `worker_saturated_after` (1 s to 365 days): a worker has run as many jobs as it can for that
       long, with more jobs waiting.
     - `listener_backlog_alarm` (1 to 100,000): more events than that are buffered for one listener.
-    - `scheduler_late_after` (0.1 s to 1 day): background tasks run that much too late.
+    - `scheduler_late_after` (0.1 s to 1 day): maintenance tasks are late by that much.
     - `handler_overdue_after` (0 to 1 day): a handler still runs that long after its job was ended.
 
     Raises `ValidationError` for a bad value, `TypeError` for an unknown setting.
@@ -147,8 +148,8 @@ class ManagerConfig:
     def __post_init__(self) -> None:
         if isinstance(self.serializer, type):
             raise ValidationError(
-                f"serializer must be an object, not a class: {shown(self.serializer)}; "
-                "make one with ()"
+                f"serializer must be an object, not a class: {shown(self.serializer)}; add () to "
+                "create an instance"
             )
         for part in ("dumps", "loads", "name"):
             if not hasattr(self.serializer, part):

@@ -52,10 +52,10 @@ def _as_in_parent(storage: Storage | PostgresStorage | None) -> Storage | Postgr
 def get_default_manager() -> QueueManager:
     """Returns the default manager of this process, and opens it on first use.
 
-    Its settings are those given to `configure()`. Without that call, it keeps its jobs in the file
-    or database that the environment variable `BUNQUEUE_DATA_PATH` names, or if that is unset or
-    empty, in memory. `BUNQUEUE_SHARE` is its `share`: `1`, or `join`. Raises the same errors as
-    `QueueManager`.
+    Its settings are those given to `configure()`. Without that call, the manager keeps its jobs in
+    the file or database that the environment variable `BUNQUEUE_DATA_PATH` names, or if that is
+    unset or empty, in memory. `BUNQUEUE_SHARE` sets its `share`: `1`, or `join`. Raises the same
+    errors as `QueueManager`.
     """
     global _manager
     if _manager is None or _manager._in_memory is None:
@@ -105,7 +105,7 @@ def configure(
     **config: Any,
 ) -> None:
     """Sets the storage of the default manager, and its `share` (see `QueueManager` for both), and
-    fields of its `ManagerConfig`. The environment variables are ignored then.
+    fields of its `ManagerConfig`. The environment variables are then ignored.
 
     Raises `BunqueueError` if the default manager is open already, `ValidationError` for a bad
     argument.

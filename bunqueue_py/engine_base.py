@@ -183,8 +183,9 @@ class EngineBase(ABC):
         """Called in a forked child."""
         if self.attached():
             _log.warning(
-                "%s: not in this process, which was forked after the start; workers run in the "
-                "parent only. A child that is to work opens its own manager and workers",
+                "%s: not running in this process, which was forked after the start; workers run "
+                "in the parent only. To run jobs in a child process, open its own manager and "
+                "workers",
                 ", ".join(map(repr, self.attached())),
             )
 

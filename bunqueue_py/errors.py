@@ -16,7 +16,7 @@ class BunqueueError(Exception):
 
 
 class ValidationError(BunqueueError, ValueError):
-    """An argument is out of its bounds; nothing has been changed."""
+    """An argument is invalid or out of range; nothing has been changed."""
 
 
 class SerializationError(BunqueueError, ValueError):
@@ -28,7 +28,7 @@ class SerializationError(BunqueueError, ValueError):
 
 
 class ManagerClosedError(BunqueueError):
-    """The manager is closed. Open a new `QueueManager` to go on."""
+    """The manager is closed. Open a new `QueueManager` to continue."""
 
 
 class ForkedManagerError(ManagerClosedError):
@@ -50,8 +50,8 @@ class JobStateError(_JobError):
 
 
 class DuplicateJobError(_JobError):
-    """The job cannot run again: its deduplication key `key` now belongs to another live job, whose
-    id is `owner`."""
+    """The job cannot run again: its deduplication key `key` now belongs to another unfinished job,
+    whose id is `owner`."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class GroupFullError(BunqueueError):
 
 
 class BulkAddError(BunqueueError):
-    """A batch was added only in part. `accepted` are the jobs that were added, `index` is the
+    """A batch was only partly added. `accepted` are the jobs that were added, `index` is the
     position of the job that was refused, and `__cause__` says why."""
 
     def __init__(self, message: str, *, accepted: Sequence[object], index: int) -> None:
@@ -99,11 +99,11 @@ class CronExtraError(CronError, ImportError):
 
 class FlowError(BunqueueError):
     """A flow was refused: it has a cycle or an unknown dependency, is too deep or too large, or a
-    custom id belongs to a live job. Nothing has been changed."""
+    custom id belongs to an unfinished job. Nothing has been changed."""
 
 
 class JobFailedError(BunqueueError):
-    """The awaited job has failed for good. Attributes: `job_id`, `reason`, `error`,
+    """The awaited job has failed permanently. Attributes: `job_id`, `reason`, `error`,
     `stacktrace`."""
 
     def __init__(
@@ -120,8 +120,7 @@ class JobFailedError(BunqueueError):
 
 
 class ResultExpiredError(BunqueueError):
-    """The job has completed, but its result was deleted to make room for newer ones
-    (`keep_results`)."""
+    """The job has completed, but its result was evicted by newer results (`keep_results`)."""
 
 
 class WaitTimeoutError(BunqueueError, TimeoutError):
@@ -150,7 +149,7 @@ class StorageLockedError(StorageError):
 
 
 class StorageFullError(StorageError):
-    """The disk is full, or too much waits to be written to it."""
+    """The disk is full, or too many changes are waiting to be written."""
 
 
 class StorageCorruptError(StorageError):
@@ -162,7 +161,7 @@ class SchemaVersionError(StorageError):
 
 
 class UnrecoverableError(BunqueueError):
-    """Raised by a handler: fails the job for good, even if it has attempts left.
+    """Raised by a handler: fails the job permanently, even if it has attempts left.
 
     >>> raise UnrecoverableError("the account is closed")
     Traceback (most recent call last):
@@ -203,9 +202,9 @@ class DelayJob(BunqueueError):
 
 
 class RateLimited(BunqueueError):
-    """Raised by a handler that some service has told to call again later: no job of this job's
-    group (without a group: of its queue) starts for `delay` (seconds or a timedelta, over 0). The
-    job keeps its place in the queue. Does not count as an attempt.
+    """Raised by a handler when an external service asks it to slow down: no job of this job's group
+    (without a group: of its queue) starts for `delay` (seconds or a timedelta, over 0). The job
+    keeps its position in the queue. Does not count as an attempt.
 
     >>> RateLimited(1.5).delay_ms
     1500
@@ -222,7 +221,7 @@ class RateLimited(BunqueueError):
 class JobInterrupted(BunqueueError):
     """Raised by `job.cancelled.raise_if_set()`. `reason` is `cancelled`, `timeout`, `lock_lost` or
     `closing`. A handler should not catch it: what happens to the job is already decided. With
-    `closing`, the job goes back to the queue, and the run does not count as an attempt."""
+    `closing`, the job is requeued, and the run does not count as an attempt."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"the run was interrupted: {reason}")

@@ -93,7 +93,7 @@ def _renew(*, hooked: bool) -> None:
                 try:
                     callback()
                 except Exception:  # any kind: the other managers must still be renewed
-                    _log.exception("a manager could not be renewed after a fork")
+                    _log.exception("a manager could not be reinitialized after a fork")
         finally:
             _pid, _renewing_pid = pid, 0
             _locks.clear()

@@ -315,7 +315,7 @@ class LocalEngine(EngineBase):
         storage = self.state.storage
         if not isinstance(storage, SqliteStorage):
             raise ValidationError(
-                f"{verb}() is about a file, and this manager has none: open it as "
+                f"{verb}() requires a file, but this manager has none: open it as "
                 'QueueManager("jobs.db")'
             )
         return storage

@@ -72,7 +72,7 @@ _LOCKING_PACKAGES = frozenset(
 
 
 class QueueManager(ManagerCalls):
-    """Keeps queues and their jobs in this process, and runs the background tasks.
+    """Opens the storage, manages the queues and their jobs, and runs the maintenance tasks.
 
     `storage`: `None` or `MemoryStorage()` keep jobs in memory only. A path also keeps them in that
     SQLite file, where the next manager finds them; `SqliteStorage(path, ...)` has more settings.
@@ -81,8 +81,8 @@ class QueueManager(ManagerCalls):
     `config`: a `ManagerConfig`. `clock`: replaces the system's clock. `background=False`: starts no
     threads; call `run_pending()` instead.
 
-    `share=True`: several processes can open the same file. The first one owns it, and the others
-    reach their jobs through that one; `share="join"` never owns the file, and waits for an owner.
+    `share=True`: several processes can open the same file. The first process owns the file, and the
+    others connect to the owner. `share="join"` never owns the file, and waits for an owner.
 
     Use it as a context manager, or call `close()`. Raises `StorageError` if the storage cannot be
     opened.
@@ -132,8 +132,8 @@ class QueueManager(ManagerCalls):
         check_clock(clock)
         if background and getattr(clock, "is_virtual", False):
             raise ValidationError(
-                "a virtual clock moves only by hand, and threads would wait on it for ever: "
-                "give background=False and step with run_pending()"
+                "a virtual clock only advances manually, so threads would wait on it forever: "
+                "pass background=False and step with run_pending()"
             )
         config, clock = config or ManagerConfig(), clock or SystemClock()
 
@@ -310,9 +310,9 @@ class QueueManager(ManagerCalls):
         `ManagerClosedError`. Returns whether everything ended in time.
 
         Each worker waits for its handlers, up to `timeout`, or by default up to its own
-        `close_timeout`. May be called several times, and from a handler or listener. If a signal
-        handler or finaliser that has interrupted another call calls this, it returns False at once,
-        and the manager closes in the background.
+        `close_timeout`. May be called several times, and from a handler or listener. If it is
+        called from a signal handler or finalizer that has interrupted another call, it returns
+        False at once, and the manager closes in the background.
         """
         timeout_ms = timeout_to_ms(timeout)
         engine = self._engine
@@ -370,12 +370,12 @@ class QueueManager(ManagerCalls):
     @contextlib.contextmanager
     def joining(self, connection: Any) -> Iterator[None]:
         """Jobs that this thread or asyncio task adds inside the block become part of the
-        connection's transaction: they come into the queue if, and only if, that is committed.
+        connection's transaction: they are enqueued if, and only if, the transaction commits.
 
         `connection`: an `sqlite3.Connection`, or for queues in PostgreSQL a `psycopg.Connection` to
-        their database; also an SQLAlchemy session or connection, or Django's connection.
-        Raises `ValidationError` if it is closed, in autocommit mode, or of another
-        thread. An add raises `StorageError` if the database is locked or read-only.
+        their database; also an SQLAlchemy session or connection, or Django's connection. Raises
+        `ValidationError` if it is closed, in autocommit mode, or belongs to another thread. An add
+        raises `StorageError` if the database is locked or read-only.
 
         >>> import os, sqlite3, tempfile
         >>> with tempfile.TemporaryDirectory() as folder, QueueManager() as manager:
@@ -396,9 +396,9 @@ class QueueManager(ManagerCalls):
             yield
 
     def backup(self, path: PathInput) -> None:
-        """Copies the file to `path`, with all jobs accepted before the call. Other calls go on
-        meanwhile. Blocks until the copy is complete and on disk. `SqliteStorage.backup` does the
-        same without a manager.
+        """Copies the file to `path`, with all jobs accepted before the call. Other calls
+        continue meanwhile. Blocks until the copy is complete and on disk. `SqliteStorage.backup`
+        does the same without a manager.
 
         Raises `StorageError`, and `ValidationError` for a manager without a file.
 
@@ -416,7 +416,7 @@ class QueueManager(ManagerCalls):
 
     def verify(self) -> FileReport:
         """Writes all changes to the file, then reads all of it and reports any problems. Other
-        calls go on meanwhile. `SqliteStorage.verify` does the same without a manager.
+        calls continue meanwhile. `SqliteStorage.verify` does the same without a manager.
 
         Raises `StorageError`, and `ValidationError` for a manager without a file.
 
@@ -440,7 +440,7 @@ class QueueManager(ManagerCalls):
 
         `serializer`: the one that the file was written with, if not `JsonSerializer`. `clock`:
         replaces the system's clock, for deciding which delayed jobs are due. Raises `StorageError`
-        if there is no such file, or it is no file of bunqueue_py.
+        if there is no such file, or if it is not a bunqueue_py database.
 
         >>> import os, tempfile
         >>> with tempfile.TemporaryDirectory() as folder:
@@ -458,8 +458,8 @@ class QueueManager(ManagerCalls):
         self.close(timeout)
 
     def run_pending(self) -> int:
-        """With `background=False`: does the background work that is due now, such as deadlines and
-        calls of listeners. Returns how much that was."""
+        """With `background=False`: does the maintenance work that is due now, such as deadlines and
+        calls of listeners. Returns the amount of work done."""
         return self._engine.run_pending()
 
     def next_due(self) -> datetime | None:
@@ -467,20 +467,20 @@ class QueueManager(ManagerCalls):
         return optional_moment(self._engine.next_due())
 
     def health(self) -> HealthReport:
-        """Reports the state of background tasks, storage and workers, handlers that are overdue,
-        and any problems, in sentences. Never blocks; on PostgreSQL or while the owner of a
-        shared file does not answer, for a few seconds at most."""
+        """Reports the state of maintenance tasks, storage and workers, handlers that are overdue,
+        and any problems, as sentences. Does not block, except for a few seconds at most on
+        PostgreSQL, or while the owner of a shared file does not answer."""
         return self._engine.health()
 
 
 class Workers:
-    """`manager.workers`: the workers that run."""
+    """`manager.workers`: the running workers."""
 
     def __init__(self, manager: ManagerCalls) -> None:
         self._manager = manager
 
     def list(self) -> list[WorkerInfo]:
-        """All workers that have started and not ended, in the order of their start.
+        """All workers that have started and not ended, in the order in which they started.
 
         >>> from bunqueue_py import Queue, QueueManager, Worker
         >>> with QueueManager() as manager:
@@ -529,7 +529,7 @@ class AsyncCalls:
 
     Each method takes and returns the same as the manager's method of that name. If the caller of a
     `push` or `ack` is cancelled while it waits, the call still takes effect. A `pull` that is
-    cancelled gives its jobs back; that does not count as an attempt.
+    cancelled requeues its jobs without using an attempt.
 
     >>> import asyncio
     >>> from bunqueue_py import QueueManager

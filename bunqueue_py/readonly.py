@@ -128,7 +128,7 @@ def open_readonly(
     elif written not in (None, serializer.name):
         raise StorageError(
             f"{shown(reader.path)} was written with the serializer {written!r}, and "
-            f"{serializer.name!r} cannot read what it wrote: give that one"
+            f"{serializer.name!r} cannot read what it wrote: pass the original serializer"
         )
     return ReadonlyManager(reader, serializer.loads, clock)
 
@@ -155,14 +155,14 @@ class _QueueStub:
 class ReadonlyManager(ManagerCalls):
     """Reads the file of a manager without changing it; returned by `QueueManager.open_readonly`.
 
-    Each call reads the file as it is at that moment. The manager's latest changes, up to `max_lag`
-    old, may not be in the file yet. `Queue("emails", view)` works too.
+    Each call reads the file as it is at the time of the call. The manager's latest changes, up to
+    `max_lag` old, may not be in the file yet. `Queue("emails", view)` works too.
 
-    Calls that would change something, wait or run jobs raise `StorageError`, also those of the
-    returned jobs. So do calls about limits, groups, deduplication keys and `stats()`, which are not
-    in the file.
+    Calls that would change something, wait or run jobs raise `StorageError`, including such calls
+    on the returned jobs. So do calls about limits, groups, deduplication keys and `stats()`, which
+    are not in the file.
 
-    A job whose row is damaged is left out, and logged; `get_job` with its id raises `StorageError`.
+    A job whose row is damaged is skipped and logged; `get_job` with its id raises `StorageError`.
     Which delayed jobs are due is decided by the clock of this process.
     """
 
@@ -222,7 +222,7 @@ for _name in {*dir(ManagerCalls), *_CALLS_OF_QUEUE_MANAGER} - READS:
     if not _name.startswith("_"):
         setattr(ReadonlyManager, _name, _refusing_method(_name))
 ReadonlyManager.backend = property(  # type: ignore[assignment]
-    _refusing_method("run workers or hear of events")
+    _refusing_method("run workers or listen to events")
 )
 for _name in ("events", "webhooks"):
     setattr(ReadonlyManager, _name, property(_refusing_method(_name)))
@@ -330,7 +330,7 @@ class _FileEngine:
             return None
         data, what = row[RESULT], f"the result of job {row[0]}"
         if data is None:
-            raise ResultExpiredError(f"{what} has made room for newer ones")
+            raise ResultExpiredError(f"{what} was evicted by newer results")
         try:
             return self.decode(data)
         except (SerializationError, MemoryError):
@@ -497,7 +497,7 @@ class _FileEngine:
                 definition = definition_from(json.loads(text_of(body)))
                 runs = progress_from(json.loads(text_of(progress[key])))[0]
             except (ValueError, TypeError, LookupError, RecursionError) as error:
-                _log.warning("scheduler %s is left out: %r", shown(key), error)
+                _log.warning("scheduler %s is skipped: %r", shown(key), error)
             else:
                 found.append((name, known, definition, runs))
         return found
@@ -525,7 +525,7 @@ class _FileEngine:
             try:
                 yield parse(text_of(key), json.loads(text_of(body)))
             except (ValueError, TypeError, RecursionError) as error:
-                _log.warning("%s is left out: %r", shown(key), error)
+                _log.warning("%s is skipped: %r", shown(key), error)
 
     def _counts_and_settings(
         self, queue: str | None
@@ -639,7 +639,7 @@ def _with_pause(counts: JobCounts, settings: dict[str, Any]) -> JobCounts:
 
 
 def _log_left_out(error: UndecodableRowError) -> None:
-    _log.warning("%s; it is left out", error)
+    _log.warning("%s; it is skipped", error)
 
 
 def _figures(record: JobRecord) -> tuple[str, bool, bool, int]:

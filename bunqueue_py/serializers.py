@@ -35,7 +35,7 @@ _OUT_OF_STACK: Final = (
 
 
 class Serializer(Protocol):
-    """What a serializer needs: a name, `dumps` and `loads`."""
+    """The interface of a serializer: a name, `dumps` and `loads`."""
 
     @property
     def name(self) -> str:
@@ -49,11 +49,12 @@ class Serializer(Protocol):
 
 
 class JsonSerializer:
-    """Stores values as JSON. Each value comes back with its own type, or is refused when stored.
+    """Stores values as JSON. Each value is either decoded with its original type, or refused when
+    it is stored.
 
     Supports `None`, `bool`, `int`, `float`, `str`, `list`, `dict` with `str` keys, `tuple`, `set`,
     `frozenset`, `bytes`, `datetime`, `date`, `time`, `timedelta`, `Decimal`, `UUID` and classes
-    given to `register`, nested in any way. A `ZoneInfo` comes back as such, any other time zone as
+    given to `register`, nested in any way. A `ZoneInfo` is preserved; any other time zone becomes
     its UTC offset.
 
     >>> serializer = JsonSerializer()
@@ -238,7 +239,7 @@ def too_large_error(
     what: str, size: int, bound: int, *, at_least: bool = False
 ) -> SerializationError:
     return SerializationError(
-        f"{what} takes {'at least ' * at_least}{size:,} bytes; the bound max_data_bytes is "
+        f"{what} takes {'at least ' * at_least}{size:,} bytes; the limit max_data_bytes is "
         f"{bound:,}. Keep large data elsewhere and pass its name"
     )
 

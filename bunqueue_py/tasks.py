@@ -57,7 +57,7 @@ class Parameters:
         for each in self._signature.parameters.values():
             if each.kind in (each.VAR_POSITIONAL, each.POSITIONAL_ONLY):
                 raise TypeError(
-                    f"{self._title} cannot be a task: a job keeps arguments by their names, and "
+                    f"{self._title} cannot be a task: a job stores arguments by name, and "
                     f"{each.name!r} is {each.kind.description}. Make it a plain parameter"
                 )
             if each.kind is not each.VAR_KEYWORD:
@@ -83,11 +83,12 @@ class Parameters:
 
 
 class Task(Generic[P, R, Called]):
-    """A function that can also be run as a job; made by `Tasks.task`. Calling it runs the function
-    here and now. `name` and `queue` are those of its jobs.
+    """A function that can also run as a job; created by `Tasks.task`. Calling the task directly
+    runs the function immediately, without a job. `name` and `queue` are the name and queue of its
+    jobs.
 
-    The calls that make a job take the function's arguments. They raise `TypeError` if these do not
-    fit, and otherwise like `Queue.add`.
+    The methods that create a job take the function's arguments. They raise `TypeError` if the
+    arguments do not match the signature, and otherwise raise the same errors as `Queue.add`.
     """
 
     def __init__(
@@ -105,20 +106,21 @@ class Task(Generic[P, R, Called]):
         return self._fn(*args, **kwargs)
 
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
-        """Adds a job that makes this call."""
+        """Enqueues a job that calls the function with these arguments."""
         data = self._parameters.by_name(args, kwargs)
         return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)
 
     def after(self, delay: Duration, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
-        """Adds a job that makes this call after `delay`."""
+        """Enqueues a job that calls the function after `delay`."""
         return self.using(delay=delay).delay(*args, **kwargs)
 
     def at(self, moment: datetime, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
-        """Adds a job that makes this call at `moment`, which needs a time zone."""
+        """Enqueues a job that calls the function at `moment`, a datetime with a time zone."""
         return self.using(run_at=moment).delay(*args, **kwargs)
 
     def using(self, **options: Unpack[JobOptions]) -> Self:
-        """Returns the task with further job options. This one stays as it is."""
+        """Returns a copy of the task with additional job options; see `Queue.add`. This task is not
+        changed."""
         check_known({**options})
         changed = copy(self)
         changed._options = merged_options(self._options, {**options})
@@ -176,7 +178,7 @@ class TaskDecorator(Protocol):
 class Tasks:
     """The tasks of an application.
 
-    `where`: a `QueueManager`; or a path, address or storage, which is opened at the first use, with
+    `where`: a `QueueManager`; or a path, address or storage, which is opened on first use, with
     `config` and `share`; or `None` for the default manager. `queue` and the job options are
     defaults for all tasks.
 
@@ -207,7 +209,7 @@ class Tasks:
         if where is not None and not isinstance(where, QueueManager):
             self._lazy_manager = LazyManager(where, config, share)
         elif config is not None or share is not True:
-            raise ValidationError('config and share are for a file: Tasks("jobs.db", ...)')
+            raise ValidationError('config and share require a file: Tasks("jobs.db", ...)')
         self._globals = sys._getframe(1).f_globals
         self._by_queue: dict[str, dict[str, Task[..., Any]]] = {}
         self._executors: dict[str, str] = {}
@@ -216,7 +218,7 @@ class Tasks:
 
     @property
     def manager(self) -> QueueManager:
-        """The manager of the tasks. Opens it if this is its first use."""
+        """The manager of the tasks. It is opened on first use."""
         if self._given_manager is not None:
             return self._given_manager
         return get_default_manager() if self._lazy_manager is None else self._lazy_manager.get()
@@ -233,8 +235,8 @@ class Tasks:
             self._given_manager = before
 
     def close(self, timeout: Duration | None = None) -> bool:
-        """Closes the manager, if this object has opened it; see `QueueManager.close`. The end of
-        the program does it, too."""
+        """Closes the manager, if this object has opened it; see `QueueManager.close`. The manager
+        is also closed when the program exits."""
         return self._lazy_manager is None or self._lazy_manager.close(timeout)
 
     @overload
@@ -263,11 +265,13 @@ class Tasks:
         executor: Executor | None = None,
         **options: Unpack[JobOptions],
     ) -> Any:
-        """Makes a function a `Task`: `@tasks.task`, or `@tasks.task(queue="emails", attempts=5)`.
+        """Turns a function into a `Task`: `@tasks.task`, or
+        `@tasks.task(queue="emails", attempts=5)`.
 
-        `name`: of its jobs, by default that of the function; unique in its queue. `executor`: that
-        of its queue's worker, so of all tasks of the queue. Raises `TypeError` for anything but a
-        plain or coroutine function whose parameters can be given by name.
+        `name`: the name of the task's jobs, by default the function's name; it must be unique in
+        the queue. `executor`: the executor of the queue's worker, which applies to all tasks of the
+        queue. For the job options, see `Queue.add`. Raises `TypeError` for anything but a plain or
+        coroutine function whose parameters can be passed by name.
         """
 
         def decorate(fn: Callable[..., Any]) -> Task[..., Any]:
@@ -289,8 +293,8 @@ class Tasks:
         executor: Executor | None = None,
         **options: Unpack[JobOptions],
     ) -> TaskDecorator:
-        """Like `task`, for a function that needs no arguments and runs at planned times; see
-        `QueueSchedulers.upsert`. The plan takes effect when workers start."""
+        """Like `task`, for a function that needs no arguments and runs at scheduled times; see
+        `QueueSchedulers.upsert`. The schedule takes effect when workers start."""
         checked_timing(every, cron, tz)
         plan = {
             "every": every,
@@ -341,10 +345,11 @@ class Tasks:
         return task
 
     def workers(self, *queues: str, executor: Executor = "thread", **options: Any) -> TaskWorkers:
-        """Returns a worker for each queue that has tasks, or for those named; not started yet.
+        """Returns a worker for each queue that has tasks, or for the named queues. The workers are
+        not started yet.
 
-        `options` are those of `Worker`, and count for each: `concurrency=4` is four for each queue.
-        `executor` is for queues whose tasks name none.
+        `options` are those of `Worker`, and apply to each worker: `concurrency=4` means four jobs
+        per queue. `executor` is for queues whose tasks set no executor.
         """
         checked_executor(executor)
         self._adopt_second_import()
@@ -392,7 +397,9 @@ class Tasks:
                 is_ours = old.queue in queues or (has_tag and not only)
                 if is_ours and (old.queue, old.id.removeprefix(IN_CODE)) not in self._plans:
                     manager.schedulers.remove(old.queue, old.id)
-                    _log.warning("scheduler %r of %r is removed: no task has it", old.id, old.queue)
+                    _log.warning(
+                        "scheduler %r of %r is removed: no task defines it", old.id, old.queue
+                    )
         for (queue, name), plan in self._plans.items():
             if queue in queues:
                 task = self._by_queue[queue][name]
@@ -410,15 +417,18 @@ class Tasks:
 
 def _why_no_task(fn: Any) -> str | None:
     if isinstance(fn, Task):
-        return "it is one already"
+        return "it is already a task"
     if isinstance(fn, type):
         return "it is a class. Decorate a function that uses it"
     if not inspect.ismethod(fn) and not inspect.isfunction(inspect.unwrap(fn)):
-        return "it is no Python function. Decorate one that calls it"
+        return "it is not a Python function. Decorate a function that calls it"
     if fn.__name__ == "<lambda>":
         return "a lambda has no name for its jobs. Use def"
     if inspect.ismethod(fn) or fn.__qualname__.split(".")[-2:-1] not in ([], ["<locals>"]):
-        return "it is a method, and a job keeps no object. Decorate a function that takes its id"
+        return (
+            "it is a method, and a job cannot store the instance. Decorate a function that takes "
+            "the instance's id"
+        )
     if inspect.isgeneratorfunction(fn) or inspect.isasyncgenfunction(fn):
         return "calling a generator function runs none of its code. Return a list"
     return None

@@ -19,7 +19,7 @@ class AnyGroup(Enum):
 
 
 ANY = AnyGroup.ANY
-"""Stands for jobs of every group, and those without one, where a call asks for a group."""
+"""As a `group` argument, matches the jobs of every group and ungrouped jobs."""
 
 GroupChoice = str | AnyGroup | None
 """The jobs of one group, any jobs (`ANY`), or those without a group (`None`)."""
@@ -154,11 +154,12 @@ class Repeat:
     """Repeats a job: whenever it completes, its next run is added as a new job.
 
     `every`: the time from one run to the next. `cron`: a cron expression, in the time zone `tz`.
-    Times that are already past are skipped. The first run is that of any other job: at once, or
-    after its `delay`, or at its `run_at`, but not before `start`. `limit`: how many runs in all, 1
-    or more (`None`: no limit). `end`: no run is planned for later than that.
+    Times that are already past are skipped. The first run starts like any other job: at once, or
+    after its `delay`, or at its `run_at`, but not before `start`. `limit`: the maximum number of
+    runs, 1 or more (`None`: no limit). `end`: no run is scheduled later than this time.
 
-    A run that fails for good ends the repetition; if that job is retried and completes, it goes on.
+    A run that fails permanently ends the repetition; if that job is retried and completes, the
+    repetition continues.
 
     >>> Repeat(every=3600, limit=24).every
     3600
@@ -191,10 +192,10 @@ class Deduplication:
     """A key that only one job of a queue can own at a time. A job that is added with a taken key is
     a duplicate.
 
-    `ttl`: the key becomes free that long after it was taken, at the latest. `mode`: what happens to
-    a duplicate. "skip" adds nothing and returns the owner; "extend" also restarts the owner's
-    `ttl`; "replace" puts the new job in the place of the owner, if that has not started. `hold`:
-    "live" frees the key when its owner has finished, "ttl" only when the `ttl` has passed.
+    `ttl`: the key is released at most this long after it was taken. `mode`: what happens to a
+    duplicate. "skip" adds nothing and returns the owner; "extend" also restarts the owner's `ttl`;
+    "replace" puts the new job in the place of the owner, if that has not started. `hold`: "live"
+    frees the key when its owner has finished, "ttl" only when the `ttl` has passed.
 
     >>> Deduplication("report-7", ttl=60).mode
     'skip'
@@ -258,8 +259,8 @@ class RateLimit:
 
 @dataclass(frozen=True)
 class BatchOptions:
-    """Has a worker call its handler with a list of up to `size` jobs (2 to 10,000). Once it has the
-    first job, it waits up to `max_wait` for others."""
+    """Makes a worker call its handler with a list of up to `size` jobs (2 to 10,000). After the
+    first job, the worker waits up to `max_wait` for more."""
 
     size: int
     max_wait: Duration = 0
@@ -276,7 +277,7 @@ class Recycle:
 
 @dataclass(frozen=True)
 class LimitStatus:
-    """The limits of a queue, and how much of them is used.
+    """The limits of a queue, and their current usage.
 
     `active`: how many jobs are active. `used`: how many have started in the last period of the rate
     limit. `cooling_until`: until then no job starts. `opens_at`: when the next job may start, if
@@ -314,7 +315,7 @@ class Attempt:
 
 @dataclass(frozen=True)
 class TimelineEntry:
-    """One step of a job's life: which state it entered, and when."""
+    """One entry of a job's timeline: the state that the job entered, and when."""
 
     state: str
     at: datetime
@@ -372,7 +373,8 @@ class DlqCause:
     """The dead letters of a queue that have the same `name` and `cause`.
 
     `cause`: the class of their exception, or their `FailureReason` if there was none. `oldest` and
-    `newest`: when the first and the last of them failed. `newest_id`, `error`: of the last one.
+    `newest`: when the first and the last of them failed. `newest_id` and `error` belong to the last
+    one.
     """
 
     name: str
@@ -410,8 +412,8 @@ class LogEntry(NamedTuple):
 
 
 class LogPage(NamedTuple):
-    """Some lines of a job's log, oldest first. `total` is how many the job has ever written, of
-    which the newest 100 are kept."""
+    """Some lines of a job's log, oldest first. `total` is how many lines the job has ever written,
+    of which the newest 100 are kept."""
 
     entries: Sequence[LogEntry]
     total: int

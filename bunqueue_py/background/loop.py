@@ -172,7 +172,7 @@ class BackgroundTask:
         if self.due_time is not None:
             self.due_time.arm(self.not_before)
         if stats.in_a_row == 1 or type(error) is not self._last_error:
-            message = "background task %r failed; it is tried again until it succeeds"
+            message = "maintenance task %r failed; it is retried until it succeeds"
             log(_log, logging.ERROR, message, self.name, exc_info=error)
         self._last_error = type(error)
         if opens:

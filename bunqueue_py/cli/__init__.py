@@ -71,13 +71,15 @@ def _without_password(message: str) -> str:
 def _seconds(text: str) -> float:
     found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([smhd]?)", text)
     if found is None:
-        raise ArgumentTypeError(f"{text!r} is no time: give seconds, or such as 10m, 2h or 7d")
+        raise ArgumentTypeError(
+            f"{text!r} is not a duration: give seconds, or a value such as 10m, 2h or 7d"
+        )
     return float(found[1]) * _SECONDS[found[2]]
 
 
 def _number(text: str) -> int:
     if not re.fullmatch(r"\d{1,9}", text):
-        raise ArgumentTypeError(f"{text!r} is no number from 0 up")
+        raise ArgumentTypeError(f"{text!r} is not a non-negative integer")
     return int(text)
 
 
@@ -95,8 +97,8 @@ def _parser() -> ArgumentParser:
     )
     parser = _Parser(
         prog="bunqueue-py",
-        description="Look at the queues in a file or in PostgreSQL, and steer them.",
-        epilog="Exit codes: 0 done, 1 the answer is no, 2 wrong use, 3 the queue cannot be had.",
+        description="Inspect and manage the queues in a file or in PostgreSQL.",
+        epilog="Exit codes: 0 success, 1 negative result, 2 usage error, 3 queue unavailable.",
         parents=[common],
     )
     choices = parser.add_subparsers(required=True, metavar="COMMAND")
@@ -117,27 +119,42 @@ def _parser() -> ArgumentParser:
 
     def selection(option: Callable[..., object]) -> None:
         option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
-        option("--all", metavar="QUEUE", help="all jobs of this queue that the filters find")
+        option("--all", metavar="QUEUE", help="all jobs of this queue that match the filters")
         filters(option)
         option("--older-than", **time, help="only jobs that have been in their state this long")
-        option("--yes", "-y", action="store_true", help="do not ask")
+        option("--yes", "-y", action="store_true", help="do not ask for confirmation")
 
     time = {"type": _seconds, "metavar": "TIME"}
     job_help = "an id, or QUEUE/CUSTOM-ID"
 
     option = command("status", commands.show_status, "show one line for each queue")
     option("queues", nargs="*", metavar="QUEUE")
-    option("--watch", action="store_true", help="show it again every 2 seconds, until Ctrl-C")
+    option("--watch", action="store_true", help="refresh every 2 seconds, until Ctrl-C")
     option("--max-wait", **time, help="exit with 1 if a job has waited longer for a worker")
-    option("--max-failed", type=_number, metavar="N", help="exit with 1 above N dead letters")
+    option(
+        "--max-failed",
+        type=_number,
+        metavar="N",
+        help="exit with 1 if there are more than N dead letters",
+    )
 
     option = command("jobs", commands.show_jobs, "list the jobs of a queue, newest first")
     option("queue", metavar="QUEUE")
     option("--state", choices=commands.STATES, metavar="STATE", help="%(choices)s")
     filters(option)
-    option("--limit", type=_number, default=20, metavar="N", help="how many to show (20)")
     option(
-        "--look-at", type=_number, default=10_000, metavar="N", help="how many to search (10000)"
+        "--limit",
+        type=_number,
+        default=20,
+        metavar="N",
+        help="number of jobs to show (default: 20)",
+    )
+    option(
+        "--look-at",
+        type=_number,
+        default=10_000,
+        metavar="N",
+        help="number of jobs to search (default: 10000)",
     )
 
     option = command("job", commands.show_job, "show one job with its attempts, log and data")
@@ -146,44 +163,50 @@ def _parser() -> ArgumentParser:
     option = command("add", commands.add_job, "add a job, and print its id")
     option("queue", metavar="QUEUE")
     option("name", metavar="NAME")
-    option("data", nargs="?", default="null", metavar="JSON", help="its data; - reads stdin")
-    option("--delay", **time, help="run it no earlier than after this time")
-    option("--priority", type=int, metavar="N", help="higher ones run first")
-    option("--attempts", type=_number, metavar="N", help="how many runs it may have")
+    option("data", nargs="?", default="null", metavar="JSON", help="the job's data; - reads stdin")
+    option("--delay", **time, help="wait at least this long before running the job")
+    option("--priority", type=int, metavar="N", help="jobs with a higher priority run first")
+    option("--attempts", type=_number, metavar="N", help="maximum number of attempts")
     option("--custom-id", metavar="ID", help="add nothing while a job with this id is unfinished")
     option("--wait", action="store_true", help="wait for the job, and print its result instead")
-    option("--timeout", **time, help="how long to wait at most")
+    option("--timeout", **time, help="maximum time to wait")
 
     option = command("retry", commands.retry_jobs, "run finished jobs or dead letters again")
     selection(option)
-    option("--one", action="store_true", help="only the newest, to see whether it works now")
-    option("--spread", **time, help="start them one after the other over this time")
+    option("--one", action="store_true", help="retry only the newest job, as a trial")
+    option("--spread", **time, help="spread the retries evenly over this duration")
 
     option = command("remove", commands.remove_jobs, "delete jobs")
     selection(option)
     states = [state for state in commands.STATES if state != "active"]
     option("--state", choices=states, metavar="STATE", help="with --all: %(choices)s")
 
-    option = command("pause", commands.pause_queues, "start no more jobs; running ones go on")
+    option = command("pause", commands.pause_queues, "stop starting jobs; running jobs continue")
     option("queues", nargs="+", metavar="QUEUE")
-    option = command("resume", commands.resume_queues, "end a pause")
+    option = command("resume", commands.resume_queues, "resume paused queues")
     option("queues", nargs="+", metavar="QUEUE")
 
     option = command(
         "move", commands.move_queues, "copy a file's queues into PostgreSQL", has_file=False
     )
-    option("file", metavar="FILE", help="no process may have it open; it stays as it is")
+    option("file", metavar="FILE", help="must not be open in any process; is left unchanged")
     option("address", metavar="ADDRESS", help="postgresql://...[?schema=NAME]")
     option("--json", action="store_true", default=SUPPRESS, help="print JSON")
 
     option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
     option("target", metavar="MODULE:NAME", help="a Tasks object, its workers(...), or a Worker")
     option("--queue", action="append", help="only this queue of the Tasks; may be repeated")
-    option("--concurrency", type=_number, metavar="N", help="jobs at once, for each queue (1)")
-    option("--executor", choices=("thread", "process"), help="for tasks that name none (thread)")
+    option(
+        "--concurrency", type=_number, metavar="N", help="concurrent jobs per queue (default: 1)"
+    )
+    option(
+        "--executor",
+        choices=("thread", "process"),
+        help="for tasks that set no executor (default: thread)",
+    )
 
     option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")
-    option("--port", type=_number, default=0, metavar="N", help="by default a free one")
+    option("--port", type=_number, default=0, metavar="N", help="default: a free port")
     option("--hide", action="append", default=[], metavar="KEY", help="a key or pattern to hide")
     option("--read-only", action="store_true", help="allow no changes")
     return parser

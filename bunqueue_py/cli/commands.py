@@ -221,7 +221,7 @@ def _summary(job: Job, now: datetime) -> str:
     age, attempt = _age(job, now), f"attempt {job.attempt} of {job.max_attempts}"
     if job.state == "failed":
         attempts = f"{job.attempts_made} of {counted(job.max_attempts, 'attempt')}"
-        return f"failed for good {age} ago ({job.failed_reason}), after {attempts}"
+        return f"failed permanently {age} ago ({job.failed_reason}), after {attempts}"
     if job.state == "completed":
         return f"completed {age} ago, in {attempt}"
     if job.state == "delayed":
@@ -290,23 +290,25 @@ def add_job(given: Namespace) -> int:
 def _read_stdin() -> str:
     data = b"" if sys.stdin is None else sys.stdin.buffer.read(MAX_STDIN + 1)
     if len(data) > MAX_STDIN:
-        raise ValidationError(f"stdin has more than {MAX_STDIN:,} bytes")
+        raise ValidationError(f"stdin is longer than {MAX_STDIN:,} bytes")
     try:
         # PowerShell writes UTF-16, and editors put a mark before UTF-8
         return data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
-        raise ValidationError(f"stdin is no text: {error}") from None
+        raise ValidationError(f"stdin is not valid text: {error}") from None
 
 
 def _parse_json(text: str) -> Any:
     def refuse(constant: str) -> NoReturn:
-        raise ValueError(f"{constant} is no number")
+        raise ValueError(f"{constant} is not a number")
 
     try:
         return json.loads(text, parse_constant=refuse)
     except (ValueError, RecursionError) as error:
         example = """'{"to": "ada"}' or '"some text"'"""
-        raise ValidationError(f"the data is no JSON ({error}); write such as {example}") from None
+        raise ValidationError(
+            f"the data is not valid JSON ({error}); write, for example, {example}"
+        ) from None
 
 
 # -- retry and remove ------------------------------------------------------------------------------
@@ -319,7 +321,7 @@ def retry_jobs(given: Namespace) -> int:
         raise ValidationError("give --one or --spread, not both")
     filters, newest_id = _select_dead_letters(given)
     if given.one:
-        say(f"trying the newest; see what becomes of it with: bunqueue-py job {newest_id}")
+        say(f"retrying the newest job; check its outcome with: bunqueue-py job {newest_id}")
         return _change_each(given, [newest_id], Job.retry, "retried")
     if not (given.yes or confirm("Retry them?")):
         return NO
@@ -342,7 +344,7 @@ def remove_jobs(given: Namespace) -> int:
     if given.state != "failed":
         return _remove_found(given)
     filters, _ = _select_dead_letters(given)
-    if not (given.yes or confirm("Remove them for good?")):
+    if not (given.yes or confirm("Remove them permanently?")):
         return NO
     with find_place(given).changing() as manager:
         done = manager.dlq_purge(given.all, **filters)
@@ -361,7 +363,7 @@ def _remove_found(given: Namespace) -> int:
     say(f"found {counted(len(ids), f'{given.state} job')} in {given.all}")
     if found.looked_at < found.total:
         say(f"there may be more: one call searches the newest {MAX_FOUND:,}")
-    if not ids or not (given.yes or confirm("Remove them for good?")):
+    if not ids or not (given.yes or confirm("Remove them permanently?")):
         return NO
     # a job may have run while the question was open
     return _change_each(given, ids, lambda job: job.state in states and job.remove(), "removed")
@@ -453,7 +455,9 @@ def _change_queues(given: Namespace, change: Callable[[ManagerCalls, str], None]
 
 def move_queues(given: Namespace) -> int:
     if given.at or given.serializer:
-        raise ValidationError("move takes no --at, and no --serializer: it decodes no data")
+        raise ValidationError(
+            "move takes no --at, and no --serializer: it does not decode job data"
+        )
     if is_postgres_address(given.file) or not is_postgres_address(given.address):
         raise ValidationError("move goes from a file to a database: move jobs.db postgresql://...")
     storage = database_at(given.address)
@@ -467,5 +471,5 @@ def move_queues(given: Namespace) -> int:
             f"moved {counted(moved.jobs, 'job')}, {counted(moved.schedules, 'schedule')} and "
             f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
         )
-    say("the file is as it was: run no workers on it any more, or its jobs run twice")
+    say("the file is unchanged: do not run workers on it again, or its jobs will run twice")
     return DONE

@@ -122,7 +122,9 @@ def clear_screen() -> None:
 def confirm(question: str) -> bool:
     """Asks on the terminal. Raises `ValidationError` if there is none."""
     if sys.stdin is None or not sys.stdin.isatty():
-        raise ValidationError("nothing was changed: there is no terminal to ask on, so add --yes")
+        raise ValidationError(
+            "nothing was changed: there is no terminal to ask for confirmation, so add --yes"
+        )
     say(f"{question} [y/N]", end=" ")
     agreed = sys.stdin.readline().strip().lower() in ("y", "yes")
     if not agreed:

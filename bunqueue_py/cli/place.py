@@ -158,7 +158,7 @@ class FilePlace:
             try:
                 return self.joining(0.001)
             except StorageError as error:
-                why = f"{owner} cannot be joined: {error}"
+                why = f"cannot connect to the owner, {owner}: {error}"
         self.not_joined = why if owner.may_live else "no process has it open"
         return QueueManager.open_readonly(self.path, self._config.serializer)
 

@@ -16,7 +16,9 @@ from .place import find_place, import_from_here
 
 def run_workers(given: Namespace) -> int:
     if given.at or given.json or given.serializer:
-        raise ValidationError("run takes no --at, --json or --serializer: the module has them")
+        raise ValidationError(
+            "run takes no --at, --json or --serializer: the module configures the storage"
+        )
     target = import_from_here(given.target)
     options = {"concurrency": given.concurrency, "executor": given.executor}
     options = {name: value for name, value in options.items() if value is not None}
@@ -25,7 +27,9 @@ def run_workers(given: Namespace) -> int:
     elif not isinstance(target, (TaskWorkers, Worker)):
         raise ValidationError(f"{given.target} must be a Tasks or a Worker, not {shown(target)}")
     elif options or given.queue:
-        raise ValidationError(f"{given.target} has its options already; they are for a Tasks")
+        raise ValidationError(
+            f"{given.target} is already configured; worker options apply only to a Tasks object"
+        )
     for worker in [target] if isinstance(target, Worker) else target:
         worker.on("ready", partial(say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
     target.run()
@@ -47,6 +51,6 @@ def serve_dashboard(given: Namespace) -> int:
             print_json({"url": server.url})
         else:
             print_lines([server.url])
-        say("anybody on this machine who has this link can use it; Ctrl-C ends it")
+        say("anybody on this machine who has this link can use it; press Ctrl-C to stop")
         server.serve_forever()
     return DONE

@@ -673,8 +673,8 @@ class AsyncCrew(CrewBase):
         if self._asked_ms is not None:
             self._throttle.warning(
                 f"worker {self._name!r}: a handler has blocked its event loop for "
-                f"{(now - self._asked_ms) / 1000:g} s; the others wait. Await what blocks, or hand "
-                "it to asyncio.to_thread()"
+                f"{(now - self._asked_ms) / 1000:g} s; the other handlers are waiting. Await the "
+                "blocking operation, or run it with asyncio.to_thread()"
             )
             return
         self._asked_ms = now

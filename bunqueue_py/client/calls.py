@@ -76,7 +76,7 @@ asyncio task that was created inside keeps a copy of this tuple."""
 
 
 class ManagerCalls(PartCalls):
-    """The calls that all managers have, whatever their engine is."""
+    """The methods that all managers have, regardless of their storage."""
 
     decode: Callable[[bytes], Any]
     """Decodes data. This is the serializer's own function, since every `job.data` calls it."""
@@ -145,11 +145,12 @@ class ManagerCalls(PartCalls):
         deduplication: Deduplication | None = None,
         **options: Unpack[OtherOptions],
     ) -> Job:
-        """Adds a job and returns it. If a live job has its `custom_id`, or owns its `deduplication`
-        key, returns that job instead, with `duplicate=True`.
+        """Adds a job and returns it. If an unfinished job has its `custom_id`, or owns its
+        `deduplication` key, returns that job instead, with `duplicate=True`. See `Queue.add` for
+        the options.
 
         Raises `ValidationError`, `SerializationError`, `ManagerClosedError`, and `TypeError` for an
-        unknown option. Nothing has changed then.
+        unknown option. In these cases, nothing is changed.
         """
         if custom_id is not None:
             options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
@@ -185,7 +186,7 @@ class ManagerCalls(PartCalls):
 
         The job is locked for `lock_duration` (`None`: without a lock), and has the `token` that
         `ack` and `fail` need. `owner`: a name for the caller, shown if the lock expires. `group`:
-        takes only jobs of that group, with `None` only jobs without one.
+        takes only jobs of that group, with `None` only ungrouped jobs.
         """
         take = (self._in_memory or self._engine).pull
         found = take(
@@ -223,7 +224,7 @@ class ManagerCalls(PartCalls):
         """Completes a pulled job and stores its result.
 
         The outcome has `applied=False`, and a `reason`, if the lock was lost, or the job is
-        finished or was removed. If the result cannot be encoded, the job fails for good
+        finished or was removed. If the result cannot be encoded, the job fails permanently
         (`reason="unserializable"`). Raises `LockError` if the token is missing or was never issued
         for this job.
         """
@@ -327,15 +328,15 @@ class ManagerCalls(PartCalls):
         ).outcome
 
     def release(self, job: Job | str, *, token: str | None = None, delay: Duration = 0) -> bool:
-        """Gives a pulled job back: to its old place in the queue, or to run after `delay`. Does not
-        count as an attempt. Returns False if the lock was lost."""
+        """Requeues a pulled job: at its previous position in the queue, or to run after `delay`.
+        Does not count as an attempt. Returns False if the lock was lost."""
         job_id, token = identify(job, token)
         return self._do(workers.release, job_id, token, to_ms(delay, "delay"))
 
     def release_owner(self, owner: str) -> int:
-        """Gives back all active jobs that were pulled with that `owner`, which for a worker's jobs
-        is the worker's name. Their handlers lose their locks; the runs do not count as attempts.
-        Returns how many jobs that were."""
+        """Requeues all active jobs that were pulled with that `owner`. For a worker's jobs, the
+        owner is the worker's name. The handlers lose their locks, and the runs do not count as
+        attempts. Returns the number of requeued jobs."""
         return self._do(workers.release_owner, checked_name(owner, "owner"))
 
     def heartbeat(self, job: Job | str, *, token: str | None = None) -> bool:
@@ -382,7 +383,7 @@ class ManagerCalls(PartCalls):
 
     def flush(self, timeout: Duration | None = None) -> None:
         """Waits until everything accepted so far is on disk; in memory mode returns at once. Raises
-        `WaitTimeoutError`, and `StorageError` if writing has failed, which will be tried again."""
+        `WaitTimeoutError`, and `StorageError` if a write has failed; the write is retried later."""
         self._do_if_open(sections.flush, timeout_to_ms(timeout))
 
     # -- reading -----------------------------------------------------------------------------
@@ -459,8 +460,8 @@ class ManagerCalls(PartCalls):
         return LogPage([LogEntry(x.level, ms_to_moment(x.at_ms), x.text) for x in lines], total)
 
     def stats(self) -> ManagerStats:
-        """Returns the manager's figures: jobs by state, totals, throughput, latencies, storage and
-        memory. The queues are read one after the other, so their figures may be of slightly
+        """Returns the manager's metrics: jobs by state, totals, throughput, latencies, storage and
+        memory. The queues are read one after the other, so their metrics may be from slightly
         different times.
 
         >>> from bunqueue_py import QueueManager
@@ -535,7 +536,7 @@ class ManagerCalls(PartCalls):
         return self._do_if_open(query.iter_jobs, name, wanted)  # type: ignore[arg-type]
 
     def counts_per_priority(self, queue: Any) -> dict[int, int]:
-        """Returns how many jobs wait, by priority; see `Queue.counts_per_priority`."""
+        """Returns the number of pending jobs by priority; see `Queue.counts_per_priority`."""
         return self._do_if_open(query.counts_per_priority, name_of_queue(queue))
 
     def queues(self) -> list[str]:
@@ -550,8 +551,8 @@ class ManagerCalls(PartCalls):
         return self._do_if_open(query.counts, name_of_queue(queue))
 
     def overview(self) -> list[QueueOverview]:
-        """Returns all queues, sorted by name: their counts, how long jobs have waited, since when
-        they are paused, and their last hour.
+        """Returns all queues, sorted by name: their counts, how long jobs have waited, when they
+        were paused, and their activity in the last hour.
 
         >>> from bunqueue_py import QueueManager
         >>> with QueueManager() as manager:
@@ -636,7 +637,7 @@ class ManagerCalls(PartCalls):
         return self._do(change.discard, identify(job, None)[0], queue)
 
     def cancel(self, job: Job | str, reason: str | None = None, queue: str | None = None) -> bool:
-        """Fails an active job for good, whichever worker or process runs it; see
+        """Permanently fails an active job, whichever worker or process runs it; see
         `Worker.cancel`."""
         if reason is not None and not isinstance(reason, str):
             raise ValidationError(f"reason must be text, not {shown(reason)}")
@@ -679,12 +680,12 @@ class ManagerCalls(PartCalls):
         return ManagerSchedulers(self)
 
     cron = schedulers
-    """Another name for `schedulers`."""
+    """An alias of `schedulers`."""
 
     # -- flows: called by `FlowProducer` and `Job` -------------------------------------------
 
     def add_flows(self, plan: FlowPlan, *, chain: bool = False) -> list[Job]:
-        """Adds the jobs of a flow, all or none; see `FlowProducer`."""
+        """Adds the jobs of a flow atomically; see `FlowProducer`."""
         self._engine.check_open()
         if not len(plan):
             return []

@@ -403,8 +403,8 @@ class CrewBase:
         if jobs and isinstance(error, StorageError):
             self._report(
                 StorageError(
-                    f"the worker closes before the outcomes of {len(jobs):,} jobs were saved, so "
-                    f"these may run again (the first is {jobs[0].id}): {error}"
+                    f"the worker closed before the outcomes of {len(jobs):,} jobs were saved, so "
+                    f"these jobs may run again (the first is {jobs[0].id}): {error}"
                 )
             )
 

@@ -23,8 +23,8 @@ _MARKS = {
 
 @dataclass(slots=True)
 class FlowResult:
-    """A job of a flow and its children, as they were when they were read. `print(result)` shows the
-    tree with the states; `FlowProducer.get` reads it again."""
+    """A snapshot of a job in a flow and of its children. `print(result)` shows the tree with the
+    states; `FlowProducer.get` reads the current state."""
 
     job: Job
     children: list[FlowResult] = field(default_factory=list)
@@ -64,7 +64,7 @@ class FlowResult:
         return "\n".join(lines)
 
     def walk(self) -> Iterable[FlowResult]:
-        """Iterates over this node and all below it, parents first."""
+        """Iterates over this node and all its descendants, parents first."""
         stack = [self]
         while stack:
             node = stack.pop()
@@ -86,10 +86,10 @@ _MERMAID_ENTITIES = {ord(character): f"#{ord(character)};" for character in '&"<
 
 class FlowProducer:
     """Adds flows: jobs that wait for each other, in one or several queues of a manager. Each call
-    adds all its jobs or none, also on disk.
+    is atomic: it adds all its jobs or none, also on disk.
 
-    A flow has at most 10,000 jobs and 100 levels. The `custom_id` of a live job is refused, since a
-    flow consists of new jobs only.
+    A flow has at most 10,000 jobs and 100 levels. The `custom_id` of an unfinished job is refused,
+    since a flow consists of new jobs only.
 
     >>> from bunqueue_py import FlowNode, QueueManager
     >>> with QueueManager() as manager:
@@ -118,13 +118,13 @@ class FlowProducer:
         have completed; their `on_failure` says what happens if one fails.
 
         Raises `FlowError`, `ValidationError`, `SerializationError` or `TypeError`, which name the
-        node (`node.children[2]`), and `GroupFullError`. Nothing has changed then.
+        node (`node.children[2]`), and `GroupFullError`. In these cases, nothing is changed.
         """
         plan = plan_flow([node], "node")
         return _trees_of(plan, self._manager.add_flows(plan))[0]
 
     def add_bulk(self, nodes: Iterable[FlowNode]) -> list[FlowResult]:
-        """Adds several flows, all or none, with at most 10,000 jobs together."""
+        """Adds several flows, all or none, with at most 10,000 jobs in total."""
         plan = plan_flow(read_past(MAX_NODES, nodes, "nodes"))
         return _trees_of(plan, self._manager.add_flows(plan))
 
@@ -137,25 +137,26 @@ class FlowProducer:
         return [jobs[root] for root in plan.roots]
 
     def fan_in(self, nodes: Iterable[FlowNode], final: FlowNode) -> FlowResult:
-        """Adds jobs that can run at the same time, and `final`, which runs when all of them are
-        done. They become children of `final`, besides those that it has."""
+        """Adds jobs that can run at the same time, and `final`, which runs when all of them have
+        finished. The jobs become children of `final`, in addition to its existing children."""
         if not isinstance(final, FlowNode):
             raise ValidationError(f"final must be a FlowNode, not {shown(final)}")
         root = FlowNode(final.queue, final.name, final.data, on_failure=final.on_failure)
         root.options = final.options
         root.children = [*read_past(MAX_NODES, nodes, "nodes"), *final.children]
         if any(child is final for child in root.children):
-            raise ValidationError("nodes must not have the final one among them")
+            raise ValidationError("nodes must not have the final node among them")
         return self.add(root)
 
     def recent(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
         """Finds the newest flows among the `look_at` (1 to 1,000,000) jobs that were added last.
-        Each is given by its root: the job at the top of a tree, or at the end of a chain."""
+        Each flow is represented by its root: the job at the top of a tree, or at the end of a
+        chain."""
         return self._manager.recent_flows(limit, look_at)
 
     def get(self, job: Job | str, depth: int = 10) -> FlowResult:
-        """Reads a job and the jobs below it, `depth` levels in all (1 to 100). Children that were
-        removed are left out. Raises `JobNotFoundError`."""
+        """Reads a job and its descendants, up to `depth` levels in total (1 to 100). Children that
+        were removed are left out. Raises `JobNotFoundError`."""
         checked_int(depth, "depth", 1, MAX_LEVELS)
         job_id = job.id if isinstance(job, Job) else job
         found = self._manager.get_job(job)

@@ -28,9 +28,9 @@ R = TypeVar("R", default=Any, covariant=True)
 
 
 class Job(JobSnapshot, Generic[R]):
-    """A job, with the values that it had when it was read; `refresh()` reads them again. `token` is
-    set if the job was pulled, or handed to a handler, and `None` if it was only looked up. For
-    type checkers, `Job[str]` is a job whose result is a `str`.
+    """A snapshot of a job; `refresh()` reads its current state. `token` is set if the job was
+    pulled, or passed to a handler, and `None` if it was only looked up. For type checkers,
+    `Job[str]` is a job whose result is a `str`.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:
@@ -55,12 +55,12 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def id(self) -> str:
-        """Its id, a UUIDv7 as text."""
+        """The job's id, a UUIDv7 as text."""
         return self._id
 
     @property
     def queue(self) -> str:
-        """The name of its queue."""
+        """The name of the job's queue."""
         return self._queue
 
     @property
@@ -70,10 +70,10 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def data(self) -> Any:
-        """Its data, decoded at the first access. This is a copy of the object that was added.
+        """The job's data, decoded on first access. This is a copy of the object that was added.
 
-        Raises `SerializationError` if it cannot be decoded. If a handler ends with that error, the
-        job fails for good, with the reason `undecodable`.
+        Raises `SerializationError` if it cannot be decoded. If a handler raises that error, the job
+        fails permanently, with the reason `undecodable`.
         """
         data = self._value
         if data is UNREAD:
@@ -103,82 +103,83 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def state(self) -> JobState:
-        """Its state."""
+        """The job's state."""
         return self._state
 
     @property
     def priority(self) -> int:
-        """Its priority. Jobs with a higher one run first."""
+        """The job's priority. Jobs with a higher priority run first."""
         return self._priority
 
     @property
     def created_at(self) -> datetime:
-        """When it was added."""
+        """When the job was added."""
         return ms_to_moment(self._created_ms)
 
     @property
     def run_at(self) -> datetime:
-        """The earliest time of its next run."""
+        """The earliest time of the job's next run."""
         return ms_to_moment(self._run_at_ms)
 
     @property
     def entered_at(self) -> datetime:
-        """When it entered its state."""
+        """When the job entered its current state."""
         # nothing is noted at the moment when a delayed job becomes due
         ready = self._state in (JobState.WAITING, JobState.PRIORITIZED)
         return ms_to_moment(max(self._entered_ms, self._run_at_ms if ready else 0))
 
     @property
     def started_at(self) -> datetime | None:
-        """When its latest run started."""
+        """When the job's latest run started."""
         return optional_moment(self._started_ms)
 
     @property
     def finished_at(self) -> datetime | None:
-        """When it completed or failed for good."""
+        """When the job completed or failed permanently."""
         finished = self._state in (JobState.COMPLETED, JobState.FAILED)
         return ms_to_moment(self._entered_ms) if finished else None
 
     @property
     def attempt(self) -> int:
-        """The number of the current or next run, from 1. For a finished job: of its last run."""
+        """The number of the current or next attempt, starting at 1. For a finished job, the number
+        of its last attempt."""
         if self._state is JobState.FAILED:
             return max(1, self._attempts_made)
         return self._attempts_made + 1
 
     @property
     def attempts_made(self) -> int:
-        """How many runs have failed so far."""
+        """The number of attempts that have failed so far."""
         return self._attempts_made
 
     @property
     def max_attempts(self) -> int:
-        """How many runs it may have."""
+        """The maximum number of attempts."""
         return self._options.attempts
 
     @property
     def progress(self) -> float:
-        """Its progress, 0 to 100, as last reported by its handler."""
+        """The job's progress, 0 to 100, as last reported by its handler."""
         extras = self._extras
         return 0 if extras is None else extras.progress
 
     @property
     def progress_message(self) -> str | None:
-        """The message that its handler has reported with the progress."""
+        """The message that the handler last reported with the progress."""
         extras = self._extras
         return None if extras is None else extras.progress_message
 
     @property
     def return_value(self) -> Any:
         """The result of a completed job; `None` in every other state. Raises `ResultExpiredError`
-        if it was deleted to make room for newer ones."""
+        if it was evicted by newer results."""
         if self._state is not JobState.COMPLETED:
             return None
         return self._manager.get_result(self._id)
 
     @property
     def failed_reason(self) -> str | None:
-        """The `FailureReason` of a job that failed for good."""
+        """The `FailureReason` of a job that failed permanently."""
         extras = self._extras
         if extras is None or extras.failure is None or self._state is not JobState.FAILED:
             return None
@@ -186,73 +187,74 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def error(self) -> str | None:
-        """The error of its last failed run, as text."""
+        """The error of the last failed attempt, as text."""
         extras = self._extras
         return None if extras is None or extras.failure is None else extras.failure.error
 
     @property
     def stacktrace(self) -> list[str]:
-        """The lines of that error's traceback, shortened to `stack_trace_limit`."""
+        """The traceback lines of `error`, shortened to `stack_trace_limit`."""
         extras = self._extras
         return [] if extras is None or extras.failure is None else list(extras.failure.stack)
 
     @property
     def failed_attempts(self) -> list[Attempt]:
-        """Its last 50 failed runs, oldest first. A retry by hand keeps them."""
+        """The job's last 50 failed attempts, oldest first. A manual retry keeps them."""
         extras = self._extras
         return [] if extras is None else [_attempt_from(row) for row in extras.attempts]
 
     @property
     def custom_id(self) -> str | None:
-        """The `custom_id` that it was added with."""
+        """The `custom_id` that the job was added with."""
         return self._custom_id
 
     @property
     def deduplication_key(self) -> str | None:
-        """The deduplication key that it was added with. Another job may own the key now; see
+        """The deduplication key that the job was added with. Another job may own the key now; see
         `queue.deduplication.owner(key)`."""
         return None if self._terms is None else self._terms[0]
 
     @property
     def group(self) -> str | None:
-        """The name of its group."""
+        """The name of the job's group."""
         extras = self._extras
         return None if extras is None else extras.group
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The tags that it was added with."""
+        """The tags that the job was added with."""
         extras = self._extras
         return () if extras is None else extras.tags
 
     @property
     def parent_id(self) -> str | None:
-        """The id of its parent job."""
+        """The id of the parent job."""
         extras = self._extras
         return None if extras is None or extras.links is None else extras.links.parent_id
 
     @property
     def children_ids(self) -> tuple[str, ...]:
-        """The ids of its children, in the order of adding."""
+        """The ids of the job's children, in the order in which they were added."""
         extras = self._extras
         return () if extras is None or extras.links is None else extras.links.others(children=True)
 
     @property
     def depends_on(self) -> tuple[str, ...]:
-        """The ids of the jobs that must complete before it runs, without its children."""
+        """The ids of the jobs that must complete before this job runs, excluding its children."""
         extras = self._extras
         return () if extras is None or extras.links is None else extras.links.others(children=False)
 
     @property
     def stall_count(self) -> int:
-        """How many of its runs have stalled: their lock expired, or without a lock their heartbeats
-        ended."""
+        """How many of the job's runs have stalled: the lock expired or, for a run without a lock,
+        the heartbeats stopped."""
         extras = self._extras
         return 0 if extras is None else extras.stall_count
 
     @property
     def timeline(self) -> list[TimelineEntry]:
-        """Its states so far and when it entered them, up to `max_timeline` steps."""
+        """The states that the job has entered and their timestamps, up to `max_timeline`
+        entries."""
         extras = self._extras
         steps = None if extras is None else extras.timeline
         if not isinstance(steps, tuple):
@@ -264,8 +266,8 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def cancelled(self) -> Cancellation:
-        """In a handler: tells when the run should end, like a `threading.Event` with a `reason`;
-        see `Cancellation`. Raises `LockError` if the job was only looked up."""
+        """In a handler: signals that the handler should stop, like a `threading.Event` with a
+        `reason`; see `Cancellation`. Raises `LockError` if the job was only looked up."""
         try:
             return self._cancelled
         except AttributeError:
@@ -306,7 +308,7 @@ class Job(JobSnapshot, Generic[R]):
         return self._manager.remove(self._id)
 
     def retry(self) -> bool:
-        """Has a finished job run again; see `Queue.retry`."""
+        """Runs a finished job again; see `Queue.retry`."""
         return self._manager.retry(self._id)
 
     def promote(self) -> bool:
@@ -314,21 +316,20 @@ class Job(JobSnapshot, Generic[R]):
         return self._manager.promote(self._id)
 
     def discard(self) -> bool:
-        """Fails a waiting job for good; see `Queue.discard`."""
+        """Permanently fails a waiting job; see `Queue.discard`."""
         return self._manager.discard(self._id)
 
     def update_data(self, data: Any) -> bool:
-        """Replaces its data; see `Queue.update_data`. This object keeps the old data until
-        `refresh()`. In a handler, raises `LockError` if this run has lost its lock.
-        """
+        """Replaces the job's data; see `Queue.update_data`. This object keeps the old data until
+        `refresh()`. In a handler, raises `LockError` if this run has lost its lock."""
         return self._manager.update_data(self, data)
 
     def change_priority(self, priority: int, lifo: bool | None = None) -> bool:
-        """Changes its priority while it waits; see `Queue.change_priority`."""
+        """Changes the priority of a waiting job; see `Queue.change_priority`."""
         return self._manager.change_priority(self._id, priority, lifo)
 
     def change_delay(self, delay: Duration) -> bool:
-        """Changes its delay while it waits; see `Queue.change_delay`."""
+        """Changes the delay of a waiting job; see `Queue.change_delay`."""
         return self._manager.change_delay(self._id, delay)
 
     def update_progress(self, percent: float, message: str | None = None) -> None:
@@ -339,15 +340,15 @@ class Job(JobSnapshot, Generic[R]):
     def log(self, text: str, level: str = "info") -> None:
         """In a handler: adds a line to the job's log.
 
-        `text` is cut at 10,000 characters. `level`: debug, info, warning, error or critical. A job
-        keeps its last 100 lines. Logs are kept for the 10,000 jobs that were last written to
+        `text` is truncated to 10,000 characters. `level`: debug, info, warning, error or critical.
+        A job keeps its last 100 lines. Logs are kept for the 10,000 jobs that were last written to
         (`keep_logs_jobs`), as long as the job is in memory. Raises `LockError` if this run has lost
         its lock, `JobNotFoundError` if the job was removed.
         """
         self._manager.add_log(self, text, level)
 
     def logs(self, offset: int = 0, limit: int = 100) -> LogPage:
-        """Returns a page of its log, oldest line first; see `Queue.logs`."""
+        """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
         return self._manager.job_logs(self._id, offset, limit)
 
     def extend_lock(self, duration: Duration) -> bool:
@@ -358,35 +359,35 @@ class Job(JobSnapshot, Generic[R]):
     def add_child(self, node: FlowNode) -> Job:
         """Adds a child to this job, and returns it. The node may have children of its own.
 
-        If this job has not started, it waits for the child. If it runs, it goes on, and its handler
-        may raise `WaitForChildren`. Raises `JobStateError` if this job is finished or this run has
-        lost its lock, `JobNotFoundError`, and the errors of `FlowProducer.add`.
+        If this job has not started, it waits for the child. If this job is running, it continues,
+        and its handler may raise `WaitForChildren`. Raises `JobStateError` if this job is finished
+        or this run has lost its lock, `JobNotFoundError`, and the errors of `FlowProducer.add`.
         """
         return self._manager.add_child(self, node)
 
     def children_values(self, offset: int = 0, limit: int | None = None) -> dict[str, Any]:
-        """Returns the results of its children and of the jobs it depends on, by id, in the order of
-        adding. Jobs that have not completed are left out. `offset` and `limit` choose a page of
-        these jobs. Raises `ResultExpiredError` if a result was deleted."""
+        """Returns the results of the job's children and dependencies, by id, in the order in which
+        they were added. Jobs that have not completed are left out. `offset` and `limit` choose a
+        page of these jobs. Raises `ResultExpiredError` if a result was deleted."""
         return self._manager.children_values(self._id, offset, limit)
 
     def failed_children(self) -> dict[str, str]:
-        """Returns the errors of the children and dependencies that have failed for good, by id,
-        without those in `ignored_failures()`."""
+        """Returns the errors of the children and dependencies that have failed permanently, by id,
+        excluding those in `ignored_failures()`."""
         return self._manager.failed_children(self._id)
 
     def ignored_failures(self) -> dict[str, str]:
-        """Returns the errors of the children and dependencies that have failed for good and have
+        """Returns the errors of the children and dependencies that have failed permanently and have
         `on_failure="ignore_dependency"`, by id."""
         return self._manager.ignored_failures(self._id)
 
     def unprocessed_children(self) -> list[str]:
-        """Returns the ids of the children that have neither completed nor failed for good."""
+        """Returns the ids of the children that have neither completed nor failed permanently."""
         return self._manager.unprocessed_children(self._id)
 
     def remove_dependency(self, job: Job | str) -> bool:
-        """Has this job no longer wait for that one, which itself does not change. Returns False if
-        it did not wait for it. Raises `JobStateError` if this job has completed."""
+        """Stops this job from waiting for the given job, which is not changed. Returns False if
+        this job was not waiting for it. Raises `JobStateError` if this job has completed."""
         return self._manager.remove_dependency(self._id, job)
 
     def remove_unprocessed_children(self) -> list[str]:
@@ -395,7 +396,7 @@ class Job(JobSnapshot, Generic[R]):
         return self._manager.remove_unprocessed_children(self._id)
 
     def to_dict(self) -> dict[str, Any]:
-        """Returns its values as a dictionary, with times as ISO 8601 text."""
+        """Returns the job's fields as a dictionary, with times as ISO 8601 text."""
         return {
             "id": self.id,
             "queue": self.queue,
@@ -426,7 +427,7 @@ class Job(JobSnapshot, Generic[R]):
         }
 
     def _gone(self) -> JobNotFoundError:
-        return JobNotFoundError(f"job {self._id} is gone", job_id=self._id)
+        return JobNotFoundError(f"job {self._id} no longer exists", job_id=self._id)
 
 
 class Ack(NamedTuple):
@@ -443,8 +444,9 @@ class Ack(NamedTuple):
 
 @dataclass(frozen=True)
 class SearchResult:
-    """What a search has found. `jobs` is a page of its `matches`; long data is read at the first
-    access. Of the `total` jobs that it could have searched, it has `looked_at` the newest."""
+    """The result of a search. `matches` is the number of matching jobs, and `jobs` is one page of
+    them; large data is read on first access. `total` is the number of jobs that could be searched,
+    and `looked_at` is how many of them, newest first, were searched."""
 
     jobs: Sequence[Job]
     matches: int
@@ -454,12 +456,12 @@ class SearchResult:
 
 @dataclass(frozen=True)
 class DlqEntry:
-    """A dead letter: a job that has failed for good.
+    """A dead letter: a job that has failed permanently.
 
-    `entered_at`: when it first failed for good. A failed automatic retry does not change this, nor
-    `expires_at`. `retry_count`: how often it was retried from the dead letters. `next_retry_at`:
-    the next automatic retry; `None` if there is none. `expires_at`: when it will be removed;
-    `None`: never.
+    `entered_at`: when it first failed permanently. A failed automatic retry does not change this,
+    nor `expires_at`. `retry_count`: how often it was retried from the dead letters.
+    `next_retry_at`: the next automatic retry; `None` if there is none. `expires_at`: when it will
+    be removed; `None`: never.
     """
 
     job: Job
@@ -516,10 +518,10 @@ def current_job() -> Job | None:
 
 class JobLogFilter(logging.Filter):
     """Gives every log record made in a handler a `job_id` and a `queue`; other records get `"-"`.
-    Records of the library itself about a job have them already.
+    The library's own records about a job already have both attributes.
 
-    Add it to a handler of `logging`, and name the two attributes in its format. In a batch they
-    are those of the first job. The filter never drops a record.
+    Add the filter to a `logging` handler, and name the two attributes in its format. In a batch
+    they are those of the first job. The filter never drops a record.
 
     >>> import logging
     >>> handler = logging.StreamHandler()
@@ -528,7 +530,7 @@ class JobLogFilter(logging.Filter):
     """
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Adds the two attributes."""
+        """Adds `job_id` and `queue` to the record."""
         job = current_snapshot()
         if not hasattr(record, "job_id"):
             record.job_id = "-" if job is None else job._id
@@ -578,9 +580,9 @@ class UncommittedJob(Job[R]):
         found = waiting.manager._do(id_in_queue, self._row[0])
         if found is None:
             raise JobStateError(
-                f"job {self._id} was added in a transaction and is not in the queue: this has to "
-                "wait for the commit. If the transaction has ended, it was rolled back, or "
-                "health() tells why the job cannot be taken over",
+                f"job {self._id} was added in a transaction and is not in the queue: this call is "
+                "possible only after the commit. If the transaction has ended, it was rolled "
+                "back, or health() reports why the job cannot be enqueued",
                 job_id=self._id,
             )
         self._id, self._duplicate, self._manager = found, found != self._row[0], waiting.manager

@@ -172,8 +172,8 @@ class Emitter(Generic[Name]):
     @overload
     def on(self, event: Name | str, fn: Fn) -> Fn: ...
     def on(self, event: Name | str, fn: Any = None) -> Any:
-        """Has `fn` called at every such event. Without `fn`, it is a decorator. The documentation
-        of the class lists the events and their arguments.
+        """Registers `fn` as a listener for the event. Without `fn`, returns a decorator. The
+        documentation of the class lists the events and their arguments.
 
         All listeners of this object are called one after the other, on their own thread (with
         `background=False`, in `run_pending()`). Their errors are logged. Raises `ValidationError`,
@@ -207,7 +207,7 @@ class Emitter(Generic[Name]):
 
 
 class EventHub:
-    """`manager.events`: calls functions at the events of all queues, or of one."""
+    """`manager.events`: subscriptions to the events of all queues, or of one queue."""
 
     def __init__(self, manager: ManagerCalls) -> None:
         self._engine = manager.backend
@@ -230,8 +230,8 @@ class EventHub:
         queue: Any = None,
         types: EventType | str | Iterable[EventType | str] | None = None,
     ) -> Callable[[], None]:
-        """Has `fn(event)` called for every event of that queue (`None`: of all queues and of the
-        manager itself) and of those types (`None`: all). Returns a function that ends this.
+        """Calls `fn(event)` for every event of that queue (`None`: of all queues and of the manager
+        itself) and of those types (`None`: all). Returns a function that unsubscribes.
 
         Each subscription has its own thread, and a buffer of 100,000 events, so a slow `fn` delays
         nothing else. Its errors are logged. With `background=False`, `run_pending()` calls it.
@@ -277,8 +277,8 @@ class EventHub:
         return ended
 
     def drain(self) -> int:
-        """With `background=False`: calls the listeners with all buffered events. Returns how many
-        calls it made."""
+        """With `background=False`: calls the listeners with all buffered events. Returns the number
+        of calls."""
         return self._engine.deliver_events()
 
 

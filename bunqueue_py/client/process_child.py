@@ -282,8 +282,9 @@ def pack_serializer(serializer: Serializer) -> list[Any]:
         lost = [path.partition(":")[2] for path in paths if is_out_of_reach(path)]
         if lost:
             raise ValidationError(
-                'executor="process": a process imports the classes that are registered with the '
-                f"serializer, and cannot do so with {', '.join(lost)}: put it into a module"
+                'executor="process": a worker process imports the classes that are registered '
+                f"with the serializer, and cannot do so with {', '.join(lost)}: put it into a "
+                "module"
             )
         return ["json", paths]
     if type(serializer) is PickleSerializer:
@@ -296,8 +297,8 @@ def pack_serializer(serializer: Serializer) -> list[Any]:
         name = None
     if path is None or is_out_of_reach(path) or name != serializer.name:
         raise ValidationError(
-            f'executor="process" needs a serializer that a process can make anew: {cls.__name__} '
-            "must be a class at the top of a module, and be made without arguments"
+            'executor="process" needs a serializer that a worker process can create: '
+            f"{cls.__name__} must be a class at module level that takes no arguments"
         )
     return ["class", path]
 
@@ -427,7 +428,7 @@ class HandlerProcess:
         if os.getpid() != self._pid:
             # in a process that the handler has forked: this process would get the answer
             raise ForkedManagerError(
-                f"{request} is not to be had in a process that the handler has forked: call it in "
+                f"{request} is unavailable in a process that the handler has forked: call it in "
                 "the handler itself"
             )
         # one at a time, so that each thread of a handler gets its own answer
@@ -620,8 +621,8 @@ class ChildManager:
 
     def __getattr__(self, name: str) -> NoReturn:
         raise BunqueueError(
-            f"{name}() is not to be had in a process of a worker: only the parent has the queue. "
-            "Return what is needed as the result, or run this handler on threads"
+            f"{name}() is unavailable in a worker process: only the parent process can access the "
+            "queue. Return what is needed as the result, or run this handler on threads"
         )
 
 

@@ -389,7 +389,7 @@ class ProcessCrew(Crew):
                 self._close_for_error(
                     BunqueueError(
                         f"the processes of worker {self._name!r} die before they are ready "
-                        f"({MAX_DEATHS} in a row): see what they wrote to standard error"
+                        f"({MAX_DEATHS} in a row): check their standard error output"
                     )
                 )
             else:

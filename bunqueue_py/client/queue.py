@@ -49,7 +49,7 @@ class QueuePart:
 
 
 class StallCheck(QueuePart):
-    """`queue.stalls`: finds jobs whose run was lost, because its process died for example."""
+    """`queue.stalls`: detects jobs whose run was lost, for example because the process died."""
 
     def configure(
         self,
@@ -62,10 +62,10 @@ class StallCheck(QueuePart):
         too.
 
         A job pulled without a lock is suspected when it has sent no heartbeat for `interval` (or
-        its own `stall_timeout`), but not in the first `grace` seconds of a run. If 5 s later there
-        still was none, the job has stalled, and runs again. `enabled=False` ends this check. A job
-        pulled with a lock has stalled when its lock expires. The `max_stalls`-th stall of a job
-        fails it for good, with the reason `stalled`; 0 means no limit.
+        its own `stall_timeout`), but not in the first `grace` seconds of a run. If there is still
+        no heartbeat 5 s later, the job has stalled and runs again. `enabled=False` disables this
+        check. A job pulled with a lock has stalled when its lock expires. The `max_stalls`-th stall
+        of a job fails it permanently, with the reason `stalled`; 0 means no limit.
         """
         self._manager.stalls_configure(self._queue, enabled, interval, max_stalls, grace)
 
@@ -76,7 +76,7 @@ class StallCheck(QueuePart):
 
 
 class QueueLimits(QueuePart):
-    """`queue.limits`: the limits of one queue, for all workers and pulls together.
+    """`queue.limits`: the limits of one queue, shared by all workers and pulls.
 
     >>> from bunqueue_py import Queue, QueueManager
     >>> with QueueManager() as manager:
@@ -93,7 +93,7 @@ class QueueLimits(QueuePart):
 
     def set_rate_limit(self, max: int, per: Duration = 1, ttl: Duration | None = None) -> None:
         """Allows at most `max` jobs (1 to 100,000) to start in any period of length `per`. With
-        `ttl`, the limit ends that long from now."""
+        `ttl`, the limit expires after that duration."""
         self._manager.set_rate_limit(self._queue, max, per, ttl)
 
     def clear_rate_limit(self) -> None:
@@ -101,16 +101,17 @@ class QueueLimits(QueuePart):
         self._manager.clear_rate_limit(self._queue)
 
     def cool_down(self, duration: Duration) -> None:
-        """Starts no job for that long from now; 0 ends an earlier cool-down."""
+        """Starts no jobs for the given duration; 0 ends an earlier cool-down."""
         self._manager.cool_down(self._queue, duration)
 
     def status(self) -> LimitStatus:
-        """Returns the limits, and how much of them is used."""
+        """Returns the limits, and their current usage."""
         return self._manager.limit_status(self._queue)
 
 
 class QueueGroup:
-    """`queue.groups[name]`: one group of a queue. Settings stay when the group has no jobs."""
+    """`queue.groups[name]`: one group of a queue. Its settings are kept even when the group has no
+    jobs."""
 
     def __init__(self, manager: ManagerCalls, queue: str, name: str) -> None:
         self._manager = manager
@@ -122,15 +123,15 @@ class QueueGroup:
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The queue's name."""
         return self._name
 
     def pause(self) -> None:
-        """Hands out no more jobs of the group. Active jobs go on."""
+        """Pauses the group: none of its jobs start. Active jobs continue."""
         self._manager.pause_group(self._queue, self._name, True)
 
     def resume(self) -> None:
-        """Ends the pause of the group."""
+        """Resumes the group."""
         self._manager.pause_group(self._queue, self._name, False)
 
     @property
@@ -144,7 +145,7 @@ class QueueGroup:
         self._manager.set_concurrency(self._queue, bound, self._name)
 
     def set_rate_limit(self, max: int, per: Duration) -> None:
-        """Allows at most `max` of its jobs (1 to 100,000) to start in any period of length
+        """Allows at most `max` of the group's jobs (1 to 100,000) to start in any period of length
         `per`."""
         self._manager.set_rate_limit(self._queue, max, per, group=self._name)
 
@@ -153,26 +154,26 @@ class QueueGroup:
         self._manager.clear_rate_limit(self._queue, self._name)
 
     def cool_down(self, duration: Duration) -> None:
-        """Starts none of its jobs for that long from now; 0 ends an earlier cool-down."""
+        """Starts none of the group's jobs for the given duration; 0 ends an earlier cool-down."""
         self._manager.cool_down(self._queue, duration, self._name)
 
     def pending(self) -> int:
-        """Returns how many of its jobs wait, ready or delayed."""
+        """Returns the number of the group's pending jobs, ready or delayed."""
         return sum(self._manager.group_view(self._queue, self._name)[0].values())
 
     def active(self) -> int:
-        """Returns how many of its jobs are active."""
+        """Returns the number of the group's active jobs."""
         return self._manager.group_view(self._queue, self._name)[1]
 
     def counts_per_priority(self) -> dict[int, int]:
-        """Returns how many of its jobs wait, by priority, the highest first."""
+        """Returns the number of the group's pending jobs by priority, highest first."""
         pending = self._manager.group_view(self._queue, self._name)[0]
         return dict(sorted(pending.items(), reverse=True))
 
 
 class QueueGroups(QueuePart):
     """`queue.groups`: the groups of one queue. Iteration gives the sorted names of groups that have
-    jobs or settings. Any other name stands for an empty group."""
+    jobs or settings. Any other name gives an empty group."""
 
     def __getitem__(self, name: str) -> QueueGroup:
         return QueueGroup(self._manager, self._queue, checked_name(name, "group"))
@@ -191,7 +192,7 @@ WEEK = 7 * 86_400
 
 
 class DeadLetterQueue(QueuePart):
-    """`queue.dlq`: the jobs of one queue that have failed for good, oldest first."""
+    """`queue.dlq`: the jobs of one queue that have failed permanently, oldest first."""
 
     def __len__(self) -> int:
         return self._manager.dlq_len(self._queue)
@@ -210,10 +211,10 @@ class DeadLetterQueue(QueuePart):
         """Changes all settings; those not given return to their defaults. Existing dead letters are
         affected too.
 
-        `auto_retry`: each is retried automatically after `retry_interval`, and if it fails again,
-        after twice that time, four times and so on, up to `max_retries` times (0 to 1000).
-        `max_age`: each is removed that long after it first failed for good (`None`: never).
-        `max_entries` (1 to 1,000,000): if there are more, the oldest are removed.
+        `auto_retry`: each dead letter is retried automatically after `retry_interval`, and if it
+        fails again, after twice that time, four times and so on, up to `max_retries` times (0 to
+        1000). `max_age`: each dead letter is removed that long after it first failed permanently
+        (`None`: never). `max_entries` (1 to 1,000,000): if there are more, the oldest are removed.
         """
         self._manager.dlq_configure(
             self._queue, auto_retry, retry_interval, max_retries, max_age, max_entries
@@ -237,7 +238,7 @@ class DeadLetterQueue(QueuePart):
         """Returns a page of the dead letters with their attempts, oldest first.
 
         The filters: `reason` is a `FailureReason`. `older_than` and `newer_than` are an age or a
-        time, compared with `entered_at`. `retriable`: whether an automatic retry is planned.
+        time, compared with `entered_at`. `retriable`: whether an automatic retry is scheduled.
         `name`, `error`, `cause` and `text`: see `Queue.find`. With a filter, the call reads all
         dead letters of the queue.
         """
@@ -264,9 +265,9 @@ class DeadLetterQueue(QueuePart):
         return self._manager.dlq_stats(self._queue)
 
     def retry(self, job: Job | str) -> bool:
-        """Has the job run again, with all its attempts. Raises `JobNotFoundError`, `JobStateError`
-        if the job is no dead letter or a live job has its custom id, and `DuplicateJobError` if a
-        live job owns its deduplication key."""
+        """Runs the job again with a fresh set of attempts. Raises `JobNotFoundError`,
+        `JobStateError` if the job is not a dead letter or an unfinished job has its custom id, and
+        `DuplicateJobError` if an unfinished job owns its deduplication key."""
         return self._manager.dlq_retry(self._queue, job)
 
     def retry_all(
@@ -280,8 +281,9 @@ class DeadLetterQueue(QueuePart):
         **terms: Unpack[SearchTerms],
     ) -> int:
         """Retries all dead letters that match the filters of `entries()`, except those that
-        `retry()` would refuse. Returns how many. With `spread`, they become ready one after the
-        other over that time, which spares a service that has just come back."""
+        `retry()` would refuse. Returns the number of retried jobs. With `spread`, the jobs become
+        ready one by one over that duration, which avoids overloading a service that has just
+        recovered."""
         return self._manager.dlq_retry_all(
             self._queue, reason, older_than, newer_than, retriable, spread=spread, **terms
         )
@@ -294,7 +296,8 @@ class DeadLetterQueue(QueuePart):
         retriable: bool | None = None,
         **terms: Unpack[SearchTerms],
     ) -> int:
-        """Removes all dead letters that match the filters of `entries()`. Returns how many."""
+        """Removes all dead letters that match the filters of `entries()`. Returns the number of
+        removed jobs."""
         return self._manager.dlq_purge(
             self._queue, reason, older_than, newer_than, retriable, **terms
         )
@@ -313,17 +316,23 @@ class DeduplicationKeys(QueuePart):
         return self._manager.deduplication_owner(self._queue, key)
 
     def release(self, key: str) -> bool:
-        """Frees the key, so that another job can be added with it. Its owner is not changed.
-        Returns whether the key was taken."""
+        """Frees the key, so that another job can be added with it. The job that owned the key is
+        not changed. Returns whether the key was taken."""
         return self._manager.deduplication_release(self._queue, key)
 
 
-NOT_GIVEN: Any = object()
+class _NotGiven:
+    def __repr__(self) -> str:
+        return "<queue default>"
+
+
+NOT_GIVEN: Any = _NotGiven()
 """Default value of options where `None` overrides a default of the queue."""
 
 
 class Queue:
-    """A named queue. Creates it in the manager (by default in `get_default_manager()`) if needed.
+    """A named queue of jobs. The queue is created in the manager (by default in
+    `get_default_manager()`) if needed.
 
     `name`: 1 to 256 of the characters `A-Z a-z 0-9 _ . : -`. `defaults`: options for all jobs that
     are added through this object, unless the call overrides them. `len(queue)` is the number of
@@ -369,22 +378,22 @@ class Queue:
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The queue's name."""
         return self._name
 
     @property
     def manager(self) -> ManagerCalls:
-        """Its manager."""
+        """The queue's manager."""
         return self._manager
 
     @property
     def dlq(self) -> DeadLetterQueue:
-        """Its dead letters."""
+        """The queue's dead letters."""
         return DeadLetterQueue(self._manager, self._name)
 
     @property
     def deduplication(self) -> DeduplicationKeys:
-        """Its deduplication keys."""
+        """The queue's deduplication keys."""
         return DeduplicationKeys(self._manager, self._name)
 
     @property
@@ -394,17 +403,17 @@ class Queue:
 
     @property
     def groups(self) -> QueueGroups:
-        """Its groups: `queue.groups["acme"].pause()`."""
+        """The queue's groups: `queue.groups["acme"].pause()`."""
         return QueueGroups(self._manager, self._name)
 
     @property
     def limits(self) -> QueueLimits:
-        """Its limits on active jobs and on starts."""
+        """The queue's concurrency and rate limits."""
         return QueueLimits(self._manager, self._name)
 
     @property
     def schedulers(self) -> QueueSchedulers:
-        """Its schedulers, which add jobs at planned times."""
+        """The queue's schedulers, which add jobs at scheduled times."""
         return QueueSchedulers(self._manager, self._name)
 
     # -- adding ------------------------------------------------------------------------------
@@ -418,11 +427,44 @@ class Queue:
         deduplication: Deduplication | None = NOT_GIVEN,
         **options: Unpack[OtherOptions],
     ) -> Job:
-        """Adds a job and returns it. If a live job of this queue has the same `custom_id`, or owns
-        the `deduplication` key, returns that job instead, with `duplicate=True`.
+        """Adds a job and returns it. If an unfinished job of this queue has the same `custom_id`,
+        or a job owns the `deduplication` key, returns that job instead, with `duplicate=True`.
 
-        Raises `ValidationError`, `SerializationError`, and `TypeError` for an unknown option.
-        Nothing has changed then.
+        `name` is the kind of job, and `data` is what the handler gets as `job.data`. All options
+        are keyword arguments, and override the queue's `defaults`. Durations are seconds or a
+        `timedelta`.
+
+        - `priority`: -1,000,000 to 1,000,000, by default 0. Jobs with a higher priority run first.
+        - `delay`: how long to wait before the job may run.
+        - `run_at`: the earliest time at which the job may run, with a time zone. Excludes `delay`.
+        - `attempts`: the maximum number of attempts, including the first; 1 to 1000, by default 3.
+        - `backoff`: the wait between attempts: a `Backoff`, or a duration that grows exponentially.
+        - `timeout`: the maximum duration of one attempt.
+        - `ttl`: the job fails with `ttl_expired` if its first run has not started within this time.
+        - `custom_id`: your own id. No job is added while an unfinished job of the queue has this
+          id.
+        - `deduplication`: a `Deduplication` key that only one job of the queue can own at a time.
+        - `group`: the name of the job's group. Groups are served round-robin.
+        - `group_limit`: raise `GroupFullError` if this many jobs of the group are already waiting.
+        - `lifo`: run before the first-in, first-out jobs of the same priority.
+        - `remove_on_complete`: `True` removes the job when it completes; a `KeepJobs` keeps it for
+          a limited time or count.
+        - `remove_on_fail`: the same for a job that fails permanently.
+        - `tags`: labels for your own use.
+        - `stack_trace_limit`: how many traceback lines are kept; 0 to 1000, by default 10.
+        - `stall_timeout`: how long a run without a lock may go without a heartbeat; by default the
+          queue's stall interval.
+        - `durable`: write the job to disk before the call returns, and its outcome before the call
+          that finishes the job returns. Has no effect with memory storage.
+        - `repeat`: a `Repeat` rule. Each time the job completes, its next run is scheduled.
+        - `depends_on`: the jobs that must complete before this job runs, as `Job` objects or ids.
+          In `add_bulk`, also a `JobSpec` of the same call.
+        - `on_dependency_failure`: what happens if a dependency fails permanently. With `"fail"`
+          (the default) this job fails too, with `"wait"` it waits until the dependency is retried
+          and completes, and with `"ignore"` it runs without the dependency.
+
+        Raises `ValidationError`, `SerializationError`, and `TypeError` for an unknown option. In
+        these cases, nothing is changed.
         """
         if options or self._defaults:
             given: dict[str, Any] = {**options}
@@ -481,7 +523,7 @@ class Queue:
         with_data: bool = True,
     ) -> list[Job]:
         """Returns a page of the jobs in those states (`None`: all), in the order in which they
-        entered their state. With `with_data=False` their data is read at the first access to
+        entered their state. With `with_data=False` their data is read on first access to
         `job.data`. Takes O(offset + limit) time, and O(groups) more if waiting jobs have groups."""
         return self._manager.get_jobs(
             self._name,
@@ -504,8 +546,8 @@ class Queue:
         """Searches the `look_at` (1 to 1,000,000) newest jobs in those states (`None`: all), and
         returns a page of those that match all terms, newest first.
 
-        `name`: the job's name. `error`: a part of its last error. `cause`: what `dlq.causes()`
-        calls that error. `text`: a part of its id, custom id, name, last error, or of the first
+        `name`: the job's name. `error`: a part of its last error. `cause`: the cause of that error,
+        as in `dlq.causes()`. `text`: a part of its id, custom id, name, last error, or of the first
         64 KiB of its encoded data. Case does not matter for `error` and `text`.
 
         >>> from bunqueue_py import QueueManager
@@ -526,13 +568,13 @@ class Queue:
         """Iterates over all jobs in those states (`None`: all), in no particular order. Reads one
         page at a time, so memory does not grow with the queue.
 
-        Jobs may change meanwhile. Each job comes at most once. Jobs that are added, or that change
-        their state or place, during the iteration may be missing.
+        Jobs may change during the iteration. Each job is returned at most once. Jobs that are
+        added, or that change their state or position, during the iteration may be missing.
         """
         return self._manager.iter_jobs(self._name, states)
 
     def counts_per_priority(self) -> dict[int, int]:
-        """Returns how many jobs wait, ready or delayed, by priority, the highest first."""
+        """Returns the number of pending jobs, ready or delayed, by priority, highest first."""
         return self._manager.counts_per_priority(self._name)
 
     def counts(self) -> JobCounts:
@@ -545,19 +587,19 @@ class Queue:
         return self._manager.job_logs(job_id, offset, limit)
 
     def metrics(self, kind: Literal["completed", "failed"]) -> list[MinuteCount]:
-        """Returns how many jobs completed, or failed for good, in each minute of the last 14 days
-        (`completed_metrics_days`), oldest first, without minutes that had none. Kept in the file,
-        if there is one; a crash may lose the counts of the last seconds."""
+        """Returns how many jobs completed, or failed permanently, in each minute of the last 14
+        days (`completed_metrics_days`), oldest first, omitting minutes without any. The counts are
+        kept in the file, if there is one; a crash may lose the counts of the last seconds."""
         return self._manager.minute_counts(self._name, kind)
 
     # -- control -----------------------------------------------------------------------------
 
     def pause(self) -> None:
-        """Hands out no more jobs. Active jobs go on."""
+        """Pauses the queue: no more jobs start. Active jobs continue."""
         self._manager.pause(self._name)
 
     def resume(self) -> None:
-        """Ends the pause of the queue."""
+        """Resumes the queue."""
         self._manager.resume(self._name)
 
     @property
@@ -566,13 +608,14 @@ class Queue:
         return self._manager.is_paused(self._name)
 
     def drain(self, delayed: bool = True) -> int:
-        """Removes all waiting jobs, with `delayed=False` except delayed ones. Returns how many."""
+        """Removes all waiting jobs. With `delayed=False`, delayed jobs are kept. Returns the number
+        of removed jobs."""
         return self._manager.drain(self._name, delayed)
 
     def obliterate(self, force: bool = False) -> int:
-        """Removes all jobs, also finished ones and dead letters. Returns how many. Raises
-        `JobStateError` while jobs are active, unless `force` is set: their handlers then go on, but
-        their results are ignored."""
+        """Removes all jobs, including finished jobs and dead letters. Returns the number of removed
+        jobs. Raises `JobStateError` while jobs are active, unless `force` is set: their handlers
+        then keep running, but their results are ignored."""
         return self._manager.obliterate(self._name, force)
 
     def remove(self, job: Job | str) -> bool:
@@ -580,17 +623,17 @@ class Queue:
         return self._manager.remove(job, self._name)
 
     def retry(self, job: Job | str) -> bool:
-        """Has a failed or completed job run again, with all its attempts. Raises
+        """Runs a failed or completed job again with a fresh set of attempts. Raises
         `JobNotFoundError`, `JobStateError` for a job that is pending or active, and
-        `DuplicateJobError` if another live job owns its deduplication key."""
+        `DuplicateJobError` if another unfinished job owns its deduplication key."""
         return self._manager.retry(job, self._name)
 
     def retry_all(
         self, state: JobState | StateName = JobState.FAILED, limit: int | None = None
     ) -> int:
-        """Has all failed (or completed) jobs run again, or the oldest `limit` of them, except those
-        that `retry()` would refuse. Returns how many. Works in small steps, so an interrupted call
-        may have retried some of them."""
+        """Runs all failed (or completed) jobs again, or the oldest `limit` of them, except those
+        that `retry()` would refuse. Returns the number of retried jobs. Works in small steps, so an
+        interrupted call may have retried some of them."""
         return self._manager.retry_all(self._name, state, limit)
 
     def clean(
@@ -602,22 +645,24 @@ class Queue:
         return self._manager.clean(self._name, older_than, state=state, limit=limit)
 
     def promote(self, job: Job | str) -> bool:
-        """Makes a delayed job ready now, behind those that are ready already. Returns False if it
-        was ready. Raises `JobNotFoundError`, and `JobStateError` for a job that does not wait."""
+        """Makes a delayed job ready now, behind the jobs that are already ready. Returns False if
+        the job was already ready. Raises `JobNotFoundError`, and `JobStateError` for a job that is
+        not waiting."""
         return self._manager.promote(job, self._name)
 
     def promote_all(self, limit: int | None = None) -> int:
-        """Makes all delayed jobs ready, or the first `limit` that are due. Returns how many."""
+        """Makes all delayed jobs ready, or the first `limit` that are due. Returns the number of
+        promoted jobs."""
         return self._manager.promote_all(self._name, limit)
 
     def discard(self, job: Job | str) -> bool:
-        """Fails a waiting job for good, with the reason `discarded`; it becomes a dead letter.
-        Raises `JobNotFoundError`, and `JobStateError` for a job that does not wait."""
+        """Permanently fails a waiting job, with the reason `discarded`; it becomes a dead letter.
+        Raises `JobNotFoundError`, and `JobStateError` for a job that is not waiting."""
         return self._manager.discard(job, self._name)
 
     def update_data(self, job: Job | str, data: Any) -> bool:
-        """Replaces the data of a job that waits or has failed. For an active job, `job` must be the
-        `Job` that was pulled. Returns False if the data is the same as before.
+        """Replaces the data of a waiting or failed job. For an active job, `job` must be the `Job`
+        that was pulled. Returns False if the data is the same as before.
 
         Raises `SerializationError`, `JobNotFoundError`, `LockError` for an active job without its
         lock, and `JobStateError` for a completed job.
@@ -625,14 +670,15 @@ class Queue:
         return self._manager.update_data(job, data, self._name)
 
     def change_priority(self, job: Job | str, priority: int, lifo: bool | None = None) -> bool:
-        """Changes the priority of a waiting job, and its `lifo` option if given. It gets the place
-        that it would have if it had been added with them. Returns False if nothing changes. Raises
-        `JobNotFoundError`, and `JobStateError` for a job that does not wait."""
+        """Changes the priority of a waiting job, and its `lifo` option if given. The job moves to
+        the position that it would have if it had been added with these values. Returns False if
+        nothing changes. Raises `JobNotFoundError`, and `JobStateError` for a job that is not
+        waiting."""
         return self._manager.change_priority(job, priority, lifo, self._name)
 
     def change_delay(self, job: Job | str, delay: Duration) -> bool:
         """Delays a waiting job until `delay` from now; 0 makes it ready. Returns False if nothing
-        changes. Raises `JobNotFoundError`, and `JobStateError` for a job that does not wait."""
+        changes. Raises `JobNotFoundError`, and `JobStateError` for a job that is not waiting."""
         return self._manager.change_delay(job, delay, self._name)
 
     def wait_until_empty(self, timeout: Duration | None = None) -> None:

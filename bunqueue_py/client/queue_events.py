@@ -26,14 +26,15 @@ _log = logging.getLogger("bunqueue_py.events")
 
 
 class QueueEvents(Emitter[EventType | Literal["*"]]):
-    """The events of a queue. `None` stands for all queues, and adds events of the manager itself.
+    """The events of a queue. With `None` as the queue, the events of all queues and of the manager
+    itself.
 
     Callbacks: `on(type, fn)`, `once` and `off`, with `"*"` for every type. `fn` takes a `JobEvent`.
 
     Iteration: `for event in events` waits for each event, from the call of `iter()` on, until this
     object or the manager is closed. `async for` does the same in a coroutine. Each iterator has its
-    own buffer of 100,000 events. If it reads too slowly, the oldest are lost: `lost` counts them,
-    and the `sequence` numbers of the others show a gap.
+    own buffer of 100,000 events. If an iterator is read too slowly, the oldest events are lost:
+    `lost` counts them, and the `sequence` numbers of the others show a gap.
 
     `manager`: as for `Queue`. Raises `ManagerClosedError` if it is closed, and `ValidationError` if
     it is not the manager of the given `Queue`.
@@ -110,7 +111,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
 
     @property
     def lost(self) -> int:
-        """How many events its iterators have lost so far because they read too slowly."""
+        """The number of events that the iterators have lost because they were read too slowly."""
         check_process(self._engine)
         with self._lock:
             return self._lost_before + sum(inbox.lost for inbox in self._inboxes)
@@ -122,7 +123,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
 
     def close(self) -> None:
         """Ends the iterators, which still return the buffered events, and waits for the callbacks
-        of events so far (not if a callback calls this). May be called several times."""
+        of the events so far (unless called from a callback). May be called several times."""
         if self._engine.is_forked:
             # its threads do not exist here, and nothing would release a lock that one has held
             self._closed = True
@@ -235,7 +236,7 @@ class _IteratorInbox:
         with self._lock:
             lost, self._reported = self.lost - self._reported, self.lost
         if lost:
-            _log.warning("an iterator over events has lost %d of them: it is read too slowly", lost)
+            _log.warning("an event iterator has lost %d events: it is read too slowly", lost)
 
     def drain(self) -> int:
         return 0

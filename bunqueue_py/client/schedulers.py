@@ -21,8 +21,8 @@ ScheduledJobs = list[ScheduledJob]
 
 
 class QueueSchedulers:
-    """`queue.schedulers`: the schedulers of one queue. Each adds one job at every planned time.
-    With a file, they survive restarts and crashes.
+    """`queue.schedulers`: the schedulers of one queue. Each scheduler adds one job at every
+    scheduled time. With a file or PostgreSQL, schedulers survive restarts and crashes.
 
     >>> from bunqueue_py import JobSpec, Queue, QueueManager
     >>> with QueueManager() as manager:
@@ -62,20 +62,22 @@ class QueueSchedulers:
         at every start.
 
         If the definition is the same as before, nothing changes. A new definition takes effect from
-        the next run; the number of runs so far stays, and so do jobs that were already added.
+        the next run; the run count and the jobs that were already added are kept.
 
         - `every`: the time between two runs. `cron`: five fields, six with seconds, or a name like
           `@daily`, in the time zone `tz` (needs `pip install bunqueue-py[cron]`). Give one of them.
-        - `limit`: how many runs in all.
+        - `limit`: the maximum number of runs.
         - `immediately`: also run at once when the scheduler, or its timing, is new. If the next
-          planned run is less than half a period away, this run replaces it.
-        - `catch_up`: if runs were missed while no process ran, add one job for all of them.
+          scheduled run is less than half a period away, this run replaces it.
+        - `catch_up`: if runs were missed while no process ran, add a single job to make up for
+          them.
         - `skip_if_no_worker`: add no job while no worker takes jobs of the queue.
         - `prevent_overlap`: add no job while the previous one is unfinished.
         - `job`: the job to add, with any options except `run_at` and `repeat`. By default a job
           without data, named like the scheduler.
 
-        Raises `CronError`, `ValidationError` or `SerializationError`; nothing has changed then.
+        Raises `CronError`, `ValidationError` or `SerializationError`; in these cases, nothing is
+        changed.
         """
         return self._manager.scheduler_upsert(
             self._queue,
@@ -96,7 +98,8 @@ class QueueSchedulers:
         return self._manager.scheduler_get(self._queue, id)
 
     def remove(self, id: str) -> bool:
-        """Removes the scheduler; jobs that it has added stay. Returns whether there was one."""
+        """Removes the scheduler; jobs that it has added are kept. Returns whether the scheduler
+        existed."""
         return self._manager.scheduler_remove(self._queue, id)
 
     def list(self) -> Schedulers:
@@ -104,31 +107,33 @@ class QueueSchedulers:
         return self._manager.scheduler_list(self._queue)
 
     def preview(self, id: str, n: int) -> Moments:
-        """Returns the next `n` (0 to 1,000) planned times, or fewer if the scheduler ends before.
-        Raises `ValidationError` if there is no such scheduler."""
+        """Returns the next `n` (0 to 1,000) scheduled times, or fewer if the scheduler ends
+        earlier. Raises `ValidationError` if there is no such scheduler."""
         return self._manager.scheduler_preview(self._queue, id, n)
 
     def run_now(self, id: str) -> Job:
-        """Adds the scheduler's job at once, even during a pause or while the previous one runs. Its
-        plan and its number of runs do not change. Raises like `preview` and `Queue.add`."""
+        """Adds the scheduler's job at once, even during a pause or while the previous job is
+        running. The schedule and the run count do not change. Raises like `preview` and
+        `Queue.add`."""
         return self._manager.scheduler_run_now(self._queue, id)
 
     def pause(self, id: str) -> None:
-        """Has the scheduler add no jobs until `resume`. The pause outlasts restarts and `upsert`.
-        Raises like `preview`."""
+        """Pauses the scheduler: it adds no jobs until `resume`. The pause survives restarts and
+        `upsert`. Raises like `preview`."""
         self._manager.scheduler_pause(self._queue, id, True)
 
     def resume(self, id: str) -> None:
-        """Ends the pause. The runs that it has left out are not made up for."""
+        """Resumes the scheduler. Runs that were skipped during the pause are not caught up."""
         self._manager.scheduler_pause(self._queue, id, False)
 
     def history(self, id: str) -> ScheduledJobs:
-        """Returns what became of its last ten jobs, newest first. Raises like `preview`."""
+        """Returns the scheduler's last ten jobs with their states, newest first. Raises like
+        `preview`."""
         return self._manager.scheduler_history(self._queue, id)
 
 
 class ManagerSchedulers:
-    """`manager.schedulers`: the schedulers of all queues. The calls are those of
+    """`manager.schedulers`: the schedulers of all queues. The methods are those of
     `queue.schedulers`, with the queue (its name or a `Queue`) as first argument."""
 
     def __init__(self, manager: ManagerCalls) -> None:

@@ -79,30 +79,32 @@ class Worker(Emitter[WorkerEvent]):
     Use it as a context manager, or `start()` and `close()`, or `run()`.
 
     `handler`: a function that takes the job and returns its result, a coroutine function, or a
-    mapping from job names to such functions (`"*"` for all other names). If it raises, the run has
-    failed. `UnrecoverableError` fails the job for good; `DelayJob` and `RateLimited` put it off.
+    mapping from job names to such functions (`"*"` for all other names). If the handler raises, the
+    attempt has failed. `UnrecoverableError` fails the job permanently; `DelayJob` and `RateLimited`
+    postpone it.
 
     Plain functions run on threads or, with `executor="process"`, in separate processes, which
     import the handler by its name. Coroutine functions run on the worker's own event loop; with
-    `async with` and `serve()` on the caller's.
+    `async with` and `serve()` they run on the caller's event loop.
 
     - `lock_duration`: how long a job stays locked after a heartbeat. `heartbeat_interval`: by
       default a third of that.
-    - `prefetch`: how many jobs a thread takes at once. `"auto"`: as many as take about 5 ms.
+    - `prefetch`: how many jobs a thread takes at once. `"auto"`: as many jobs as run in about 5 ms.
     - `rate_limit`: limits how many jobs this worker starts in a period of time.
     - `group_concurrency`: while this worker runs, at most that many jobs of each group are active,
-      in all workers together. A limit of the group itself comes first; of several workers, the
-      smallest value counts.
+      in all workers together. A limit set on the group itself takes precedence; with several
+      workers, the smallest value applies.
     - `batch`: the handler takes a list of jobs and returns a list of results. An exception in that
       list fails only its own job.
-    - `retry_on`: only errors of these classes are retried. `no_retry_on`: these are not.
-    - `recycle`: when a process is replaced by a new one.
+    - `retry_on`: only errors of these classes are retried. `no_retry_on`: errors of these classes
+      are not retried.
+    - `recycle`: when a worker process is replaced by a new one.
     - `close_timeout`: how long `close()` waits for handlers by default.
 
-    Events for `on`: `ready()`, `active(job)`, `completed(job, result)`, `failed(job, error,
-    will_retry)`, `progress(job)`, `stalled(job)` (its lock has expired), `cancelled(job)`,
-    `drained()` (no job of the queue waits or runs; this may come before the last `completed`),
-    `error(exception)` and `closed()`.
+    Events for `on`: `ready()`, `active(job)`, `completed(job, result)`,
+    `failed(job, error, will_retry)`, `progress(job)`, `stalled(job)` (its lock has expired),
+    `cancelled(job)`, `drained()` (no job of the queue is waiting or running; this may come before
+    the last `completed`), `error(exception)` and `closed()`.
 
     >>> from bunqueue_py import Queue, QueueManager
     >>> with QueueManager() as manager:
@@ -165,8 +167,8 @@ class Worker(Emitter[WorkerEvent]):
         check_no_generator(handler, engine.serializer)
         if engine.crew_class is None and not engine.runs_threads and not engine.is_inert:
             raise ValidationError(
-                "a Worker needs threads, and this manager has background=False: "
-                "pull(), ack() and run_pending() by hand instead, or test with "
+                "a Worker needs threads, and this manager has background=False: call pull(), "
+                "ack() and run_pending() manually instead, or test with "
                 "bunqueue_py.testing.Harness, whose workers run on the test's own thread"
             )
         self.name = name or engine.new_worker_name()
@@ -237,8 +239,9 @@ class Worker(Emitter[WorkerEvent]):
     # -- life --------------------------------------------------------------------------------
 
     def start(self) -> Self:
-        """Starts the worker, unless it runs. Coroutine handlers run on its own event loop. Raises
-        `BunqueueError` if the worker is closed, `ManagerClosedError` if the manager is."""
+        """Starts the worker, unless it is already running. Coroutine handlers run on the worker's
+        own event loop. Raises `BunqueueError` if the worker is closed, `ManagerClosedError` if the
+        manager is closed."""
         return self._start(self._crew.start)
 
     def _start(self, start: Callable[[], None]) -> Self:
@@ -264,7 +267,7 @@ class Worker(Emitter[WorkerEvent]):
         log(
             _log,
             logging.INFO,
-            "%r has started and runs up to %d at once",
+            "%r has started and runs up to %d jobs at once",
             *(self, self._crew.status.concurrency),
         )
         self._emit("ready")
@@ -290,8 +293,8 @@ class Worker(Emitter[WorkerEvent]):
 
     async def serve(self) -> None:
         """Starts the worker on the running event loop, and returns when it is closed. If this call
-        is cancelled, it closes the worker and waits for its handlers; cancelled again, it cancels
-        the handlers too."""
+        is cancelled, it closes the worker and waits for its handlers; if it is cancelled again, it
+        cancels the handlers too."""
         import asyncio
 
         if self._engine.crew_class is not None and len(asyncio.all_tasks()) < 2:
@@ -335,15 +338,15 @@ class Worker(Emitter[WorkerEvent]):
 
     def run(self) -> None:
         """Starts the worker and blocks until it is closed. On the main thread, SIGINT and SIGTERM
-        close it: the first signal waits for handlers, up to `close_timeout`, a second one does not.
-        Earlier signal handlers are restored at the end. Raises the error that stopped the worker,
-        if any, such as a process that cannot import the handler."""
+        start a graceful shutdown: the first signal waits for handlers, up to `close_timeout`, a
+        second one does not. Earlier signal handlers are restored at the end. Raises the error that
+        stopped the worker, if any, such as a process that cannot import the handler."""
         run_until_closed([self])
 
     def _never_ends(self, call: str) -> str:
         return (
-            f"{call} waits until the worker is closed, and on this manager, which has no threads, "
-            "nobody else could do that: start() it, and then run_until_idle(), advance() or drain()"
+            f"{call} waits until the worker is closed, but this manager has no other thread that "
+            "could close it: call start(), and then run_until_idle(), advance() or drain()"
         )
 
     def _when_ended(self, fn: Callable[[], None]) -> None:
@@ -371,7 +374,7 @@ class Worker(Emitter[WorkerEvent]):
 
     @property
     def is_running(self) -> bool:
-        """Whether it was started and not closed. Always False in a forked child."""
+        """Whether the worker was started and is not closed. Always False in a forked child."""
         return self._started and not self._stopping and not self._engine.is_forked
 
     @property
@@ -386,39 +389,40 @@ class Worker(Emitter[WorkerEvent]):
 
     @property
     def unfinished(self) -> list[str]:
-        """After `close()`: the ids of jobs whose handlers did not return in time. The jobs went
-        back to the queue; that does not count as an attempt."""
+        """After `close()`: the ids of jobs whose handlers did not return in time. These jobs were
+        requeued without using an attempt."""
         return list(self._unfinished)
 
     def pause(self) -> None:
-        """Takes no more jobs until `resume()`. Running handlers go on, and so do other workers;
-        `queue.pause()` pauses all of them."""
+        """Takes no more jobs until `resume()`. Running handlers and other workers continue;
+        `queue.pause()` pauses all workers of the queue."""
         check_process(self._engine)
         self._crew.pause()
 
     def resume(self) -> None:
-        """Ends a pause."""
+        """Resumes the worker."""
         check_process(self._engine)
         self._crew.resume()
 
     def cancel(self, job: Job | str, reason: str | None = None) -> bool:
-        """Fails an active job of the queue for good, with the reason `cancelled`. `reason` is added
-        to the error's text. Returns False if the job has finished.
+        """Permanently fails an active job of the queue, with the reason `cancelled`. `reason` is
+        added to the error's text. Returns False if the job has finished.
 
-        Its handler can see this in `job.cancelled`. A coroutine is cancelled. A process is killed
-        if the handler does not return within 5 s. Raises `JobNotFoundError`, and `JobStateError`
-        for a job that has not started.
+        The handler sees the cancellation in `job.cancelled`. A coroutine is cancelled. A process is
+        killed if the handler does not return within 5 s. Raises `JobNotFoundError`, and
+        `JobStateError` for a job that has not started.
         """
         return self._manager.cancel(job, reason, self._queue)
 
     def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
-        """Takes no more jobs, and waits for running handlers up to `timeout` (`None`: the worker's
-        `close_timeout`; with `force`: not at all). Returns whether all handlers have returned.
+        """Shuts down gracefully: takes no more jobs, and waits for running handlers up to `timeout`
+        (`None`: the worker's `close_timeout`; with `force`: not at all). Returns whether all
+        handlers have returned.
 
-        After the timeout, coroutines are cancelled and processes killed. Unfinished jobs go back to
-        the queue; that does not count as an attempt. May be called several times. A handler that
-        calls this does not wait for itself. On the event loop that runs the handlers, this returns
-        at once, and the close goes on in the background.
+        After the timeout, coroutines are cancelled and processes killed. Unfinished jobs are
+        requeued without using an attempt. May be called several times. A handler that calls this
+        does not wait for itself. On the event loop that runs the handlers, this returns at once,
+        and the shutdown continues in the background.
         """
         timeout_ms = (
             self._options.close_timeout_ms if timeout is None else to_ms(timeout, "timeout")
@@ -538,7 +542,9 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
     engine, options = setup.engine, setup.options
     batch = options.batch
     if options.recycle is not None and options.executor != "process":
-        raise ValidationError('recycle is about processes: give executor="process" with it')
+        raise ValidationError(
+            'recycle applies only to worker processes: also pass executor="process"'
+        )
     if batch is not None and isinstance(checked.call, HandlersByName):
         raise ValidationError(
             "batch: one function takes all jobs of a batch, so handler must not be a mapping"
@@ -546,8 +552,8 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
     if engine.crew_class is not None:
         if options.executor != "thread" or batch is not None:
             raise ValidationError(
-                "the Harness runs every handler on the test's own thread, one job at a time: "
-                "leave executor and batch out there, and try those on a QueueManager"
+                "the Harness runs every handler on the test's own thread, one job at a time: omit "
+                "executor and batch, and test those options on a QueueManager"
             )
         return engine.crew_class(  # type: ignore[no-any-return]
             setup, setup.tracing.wrap(checked.call)
@@ -555,8 +561,8 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
     if checked.is_async and options.executor == "thread":
         if options.prefetch not in (None, 1):
             raise ValidationError(
-                "prefetch is for handlers on threads: a coroutine handler has each of its "
-                "`concurrency` jobs running, and none waits"
+                "prefetch is for handlers on threads: a coroutine handler starts each of its "
+                "`concurrency` jobs immediately"
             )
         from .async_crew import AsyncCrew
 
@@ -566,7 +572,9 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
             call = call.on_threads(threads)
         return AsyncCrew(setup, setup.tracing.wrap(call), threads)
     if batch is not None and options.prefetch is not None:
-        raise ValidationError("prefetch: with batch, a batch is what a thread takes")
+        raise ValidationError(
+            "prefetch cannot be combined with batch: a thread takes one batch at a time"
+        )
     if options.executor == "process":
         from .process_crew import ProcessBatchCrew, ProcessCrew
 

@@ -61,8 +61,8 @@ def results_of(returned: Any, size: int) -> Sequence[Any]:
         kind = type(returned).__name__
         found = f"a {kind} of {len(returned)}" if isinstance(returned, (list, tuple)) else kind
         raise ValidationError(
-            f"a handler of batches returns None or a list with one result for each of its {size} "
-            f"jobs (an exception fails that one), not {found}"
+            f"a batch handler must return None or a list with one result for each of its {size} "
+            f"jobs (an exception fails that job), not {found}"
         )
     return returned
 
@@ -301,8 +301,8 @@ def checked_beat(interval: Duration | None, lease_ms: int) -> int:
     if interval is None:
         if lease_ms < 3:
             raise ValidationError(
-                f"lock_duration must be at least 0.003 seconds, not {lease_ms / 1000:g}: "
-                "a lock needs room for a heartbeat"
+                f"lock_duration must be at least 0.003 seconds, not {lease_ms / 1000:g}: a lock "
+                "must last long enough for a heartbeat"
             )
         return lease_ms // 3
     beat_ms = to_ms(interval, "heartbeat_interval", zero=False)

@@ -46,8 +46,9 @@ class Backend(BaseTaskBackend):
     """A backend for Django's setting `TASKS`. Its `OPTIONS`:
 
     - `path`, `share`, `config`: the arguments of the `QueueManager`, which is opened at its first
-      use. Or `manager`: one that is open, such as that of a `Harness`.
-    - `job`: job options for all tasks. `tasks`: further ones, by the dotted path of a task.
+      use. Alternatively, `manager`: an open manager, such as that of a `Harness`.
+    - `job`: job options for all tasks. `tasks`: job options for single tasks, by their dotted
+      paths.
     - `worker`: options of `Worker`.
     - `warn_in_tests`: `False` if Django's test runner is meant to add jobs to this `path`.
     """
@@ -56,7 +57,7 @@ class Backend(BaseTaskBackend):
 
     @property
     def manager(self) -> QueueManager:
-        """The manager of the jobs. Opens it if this is its first use in the process."""
+        """The manager that stores the jobs. It is opened on first use in each process."""
         source = self._manager_source()
         return source.get() if isinstance(source, LazyManager) else source
 
@@ -79,8 +80,9 @@ class Backend(BaseTaskBackend):
         return merged_options(of_all, self.options.get("tasks", {}).get(path, {}))
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: dict[str, Any]) -> TaskResult:
-        """Adds a job that makes this call. Raises `InvalidTask`, `TypeError` or `ValueError` for
-        arguments that JSON cannot hold, and otherwise like `Queue.add`."""
+        """Enqueues a job that calls the task with these arguments. Raises `InvalidTask`,
+        `TypeError` or `ValueError` for arguments that JSON cannot hold, and otherwise like
+        `Queue.add`."""
         self.validate_task(task)
         path = task.module_path
         import_task(path)  # refuses now what no worker would find
@@ -108,13 +110,14 @@ class Backend(BaseTaskBackend):
         raise TaskResultDoesNotExist(result_id)
 
     def workers(self, *queues: str, **options: Any) -> TaskWorkers:
-        """Returns a worker for each of `QUEUES`, or for those named; not started yet. `options` are
-        those of `Worker`, and override the settings. Raises `ValidationError`."""
+        """Returns a worker for each of `QUEUES`, or for the named queues. The workers are not
+        started yet. `options` are those of `Worker`, and override the settings. Raises
+        `ValidationError`."""
         options = {**_WORKER_DEFAULTS, **self.options.get("worker", {}), **options}
         if options.get("executor", "thread") != "thread" or options.get("batch"):
             raise ValidationError(
-                "tasks of Django run on threads, without executor and batch: "
-                "for more cores, start `manage.py bunqueue` several times"
+                "Django tasks run on threads, without executor and batch: for more cores, start "
+                "`manage.py bunqueue` several times"
             )
         names = sorted(set(queues) or self.queues)
         if not names:
@@ -125,9 +128,9 @@ class Backend(BaseTaskBackend):
         return TaskWorkers([_Runner(self, name, options).worker for name in names], lambda: None)
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
-        """Returns what is wrong with the settings, for `manage.py check`. Opens no file."""
+        """Returns the problems in the settings, for `manage.py check`. Opens no file."""
         problems = [
-            f"OPTIONS has {name!r}, which is none of {', '.join(_OPTIONS)}"
+            f"OPTIONS has {name!r}, which is not one of {', '.join(_OPTIONS)}"
             for name in self.options
             if name not in _OPTIONS
         ]

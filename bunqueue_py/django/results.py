@@ -44,7 +44,7 @@ def import_task(path: str) -> Task:
     except ImportError as error:
         raise InvalidTask(f"the task {path!r} cannot be imported: {error}") from error
     if not isinstance(found, Task):
-        raise InvalidTask(f"{path!r} is no task: put @task above the function, as the topmost")
+        raise InvalidTask(f"{path!r} is not a task: make @task the function's outermost decorator")
     return found
 
 

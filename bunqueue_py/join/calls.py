@@ -31,7 +31,7 @@ _log = logging.getLogger("bunqueue_py.share")
 
 _LOOK_S = 0.02
 _NO_RUN = None, None
-_NO_OWNER = "its owner has ended, and no other has opened it with share=True"
+_NO_OWNER = "its owner has exited, and no other process has opened it with share=True"
 
 Packed = tuple[list[Any], list[bytes]]
 """A message as `Codec.pack` makes it."""
@@ -433,12 +433,12 @@ class OwnerCalls:
             link = self._await_link()
             found, commit = self._ask(link, "once", kind, *values)
         except OwnerSilent as error:
-            raise StorageError(f"{error}; the call may yet be done") from None
+            raise StorageError(f"{error}; the call may still take effect") from None
         except Disconnected:
             self.lost(link)
             raise StorageError(
-                "the process that owned the shared file has ended during this call, which may have "
-                "been done: look before you call again"
+                "the process that owned the shared file exited during this call, which may have "
+                "taken effect: check before you repeat the call"
             ) from None
         self.committed(link.told["id"], commit)
         return found

@@ -113,7 +113,7 @@ class Connection:
         if len(text) + size > MAX_BYTES:
             raise ValidationError(
                 f"a message between processes may have {MAX_BYTES:,} bytes, not "
-                f"{len(text) + size:,}: make several calls of it"
+                f"{len(text) + size:,}: split it into several calls"
             )
         message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
         sent = self._transfer(self._socket.send, message, _NO_SIGNAL)
@@ -251,9 +251,9 @@ class Listener:
         except OSError as error:
             made.close()
             raise StorageError(
-                f"{shown(path)}: no socket can be made there ({error.strerror or error}), and "
-                "share needs one beside the file. Put the file on a local disk, or open it without "
-                "share"
+                f"{shown(path)}: a socket cannot be created there ({error.strerror or error}), "
+                "and share needs one beside the file. Put the file on a local disk, or open it "
+                "without share"
             ) from error
 
     def accept(self, seconds: float) -> Connection | None:
@@ -281,7 +281,7 @@ class Listener:
             pass
         except Disconnected:
             return True
-        raise StorageError(f"another process listens at {shown(self.path)}: end one of the two")
+        raise StorageError(f"another process listens at {shown(self.path)}: stop one of the two")
 
     def close(self) -> None:
         """Closes the socket, and deletes its file unless that is another one by now."""
@@ -304,8 +304,9 @@ def connect(database: str) -> Connection:
     except PermissionError as error:
         made.close()
         raise StorageError(
-            f"{shown(database)} is shared by another user, who does not let this one write to it: "
-            "give both users write permission for the file and its folder, then restart the owner"
+            f"{shown(database)} is shared by another user, and the current user may not write to "
+            "it: give both users write permission for the file and its folder, then restart the "
+            "owner"
         ) from error
     except OSError as error:
         made.close()

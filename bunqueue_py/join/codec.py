@@ -452,12 +452,12 @@ def _class_of(name: str) -> Any:
         found = getattr(builtins, path, None)
         if isinstance(found, type) and issubclass(found, BaseException):
             return found
-        raise ValueError(f"{shown(path)} is no exception")
+        raise ValueError(f"{shown(path)} is not an exception")
     found = import_module(f"{PACKAGE}.{module}")
     for part in path.split("."):
         found = getattr(found, part)
     if not isinstance(found, type):
-        raise ValueError(f"{shown(name)} is no class")
+        raise ValueError(f"{shown(name)} is not a class")
     return found
 
 

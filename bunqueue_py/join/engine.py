@@ -231,7 +231,7 @@ class JoinedEngine:
         jobs = self.calls.keep("do", name_of(push.push_batch), [queue, given], {}, ids=ids)
         if not all(jobs):
             raise StorageError(
-                "the batch was added, but the owner of the shared file has ended before it said "
+                "the batch was added, but the owner of the shared file exited before reporting "
                 "which jobs were duplicates or were refused",
                 accepted=True,
             )
@@ -358,7 +358,8 @@ class JoinedEngine:
     def check_open(self) -> None:
         if self.is_forked:
             raise ForkedManagerError(
-                "this worker or listener belongs to the parent process; make another in the child"
+                "this worker or listener belongs to the parent process; create a new one in the "
+                "child"
             )
         if self.calls.closed:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
@@ -376,7 +377,7 @@ class JoinedEngine:
             storage = StorageStatus(persistent=True, error=str(error))
             found = HealthReport(False, (str(error),), (), storage, (), (), 0, self.owner_pid)
         here = tuple(
-            f"background task {task.name!r} fails: {task.error}"
+            f"maintenance task {task.name!r} fails: {task.error}"
             for task in self._tasks.all()
             if task.in_a_row
         )

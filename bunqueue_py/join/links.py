@@ -144,9 +144,7 @@ class SocketLink:
                 raise OwnerSilent(f"{owner} has not answered for {late:g} s")
             if late >= WARN_AFTER_S and not self._warned:
                 self._warned = True
-                _log.warning(
-                    "%s does not answer: it stands still, or works in one long call", owner
-                )
+                _log.warning("%s does not answer: it is frozen, or busy with one long call", owner)
         return min(WARN_AFTER_S, self._timeout_s - late)
 
     def _close_idle(self, _: float = 0) -> float:

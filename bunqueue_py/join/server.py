@@ -91,7 +91,7 @@ def verb_of(name: str) -> Callable[..., Any]:
         code = getattr(found, "__code__", None)
         if code is not None and code.co_varnames[:1] == ("state",):
             return found  # type: ignore[no-any-return]
-    raise ValidationError(f"{name} is no verb")
+    raise ValidationError(f"{name} is not a known operation")
 
 
 @cache
@@ -634,7 +634,7 @@ class Peer:
 
     def webhooks(self, name: str, args: list[Any], options: dict[str, Any]) -> Any:
         if name.startswith("_") and name != "__len__":
-            raise ValidationError(f"webhooks.{name} is no call")
+            raise ValidationError(f"webhooks.{name} is not a known operation")
         return getattr(self._engine.webhooks, name)(*args, **options)
 
     # -- its end -----------------------------------------------------------------------------
@@ -898,8 +898,8 @@ class Server:
                 theirs += f" with protocol {PROTOCOL} and schema {self._schema}"
                 ours += f" with protocol {greeting.protocol} and schema {greeting.schema}"
             return "version", (
-                f"{here} runs bunqueue_py {theirs}, and this one {ours}: they "
-                "do not understand each other. End all processes of the older version"
+                f"{here} runs bunqueue_py {theirs}, and this one {ours}: the versions are "
+                "incompatible. Stop all processes of the older version"
             )
         serializer = self.engine.state.config.serializer.name
         if greeting.serializer != serializer:

@@ -47,13 +47,11 @@ def checked_share(
         raise ValidationError(f'share must be True, False or "join", not {shown(share)}')
     if not isinstance(storage, SqliteStorage):
         raise ValidationError(
-            "share is about a file, and this manager keeps its jobs in memory, where no other "
+            "share requires a file, but this manager keeps its jobs in memory, where no other "
             'process can reach them: open it as QueueManager("jobs.db", share=True)'
         )
     if not background:
-        raise ValidationError(
-            "share needs threads that answer other processes: leave background=True"
-        )
+        raise ValidationError("share needs threads to serve other processes: leave background=True")
     if not HAS_SOCKETS:
         raise ValidationError(
             "share needs Unix sockets, which this system does not have: open the file without "
@@ -132,14 +130,14 @@ class Sharing:
                 problem = StorageLockedError(str(error), pid=error.pid)
                 if not has_warned:
                     has_warned = True
-                    _log.warning("%s. This process waits for that", error)
+                    _log.warning("%s. This process is waiting for the owner", error)
                 # those that have joined it take over first: only they can repeat their last calls
                 if read_owner(f"{self._database}.lock").peers:
                     own_from = self._clock.effort()[0] + PATIENCE_S * 1000
             except OwnedByOtherPath as error:
                 problem, limit_ms = StorageLockedError(str(error)), self._lock_timeout_ms
             except OwnerSilent as error:
-                raise StorageLockedError(f"{error}: let it go on, or end it") from None
+                raise StorageLockedError(f"{error}: resume or stop that process") from None
             except Disconnected:
                 owner = read_owner(f"{self._database}.lock")
                 if owner.pid is not None and not owner.shared:
@@ -152,9 +150,9 @@ class Sharing:
                         limit_ms = max(self._lock_timeout_ms, 5 * _POLL_MS)
                 elif self._may_own:
                     text = (
-                        f"{shown(self._database)} is owned by {owner}, which has let nobody join "
-                        f"within {limit_ms / 1000:g} s: wait longer with "
-                        "SqliteStorage(lock_timeout=...), or end it"
+                        f"{shown(self._database)} is owned by {owner}, which has not accepted a "
+                        f"connection within {limit_ms / 1000:g} s: wait longer with "
+                        "SqliteStorage(lock_timeout=...), or stop that process"
                     )
                 else:
                     text = (
@@ -219,7 +217,8 @@ class Sharing:
         ]
         if others:
             _log.warning(
-                "%s: the ManagerConfig of process %d counts, which owns the file: %s",
+                "%s: the ManagerConfig of process %d applies, because that process owns the file: "
+                "%s",
                 *(self._database, told["pid"], "; ".join(others)),
             )
 
@@ -306,7 +305,7 @@ class Sharing:
                 # get space, and a missing file may be put back
                 calls.lost(calls.link)
                 if calls.problem != str(error):
-                    _log.warning("%s. This process goes on looking for an owner", error)
+                    _log.warning("%s. This process keeps looking for an owner", error)
                 calls.problem, pause_ms = str(error), 10 * _POLL_MS
             else:
                 if engine is not None:
@@ -331,7 +330,10 @@ class Sharing:
                     manager._switch_engine(engine)
             finally:
                 self._takeover.end()
-        _log.warning("%s: this process owns it now, since the owner has ended", self._database)
+        _log.warning(
+            "%s: this process now owns the file, because the previous owner has exited",
+            self._database,
+        )
 
     def _join_in_child(self) -> None:
         """In a forked child: the manager joins the owner with its next call."""

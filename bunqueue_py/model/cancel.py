@@ -58,7 +58,7 @@ class Cancellation:
         return self._reason is not None
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Blocks until it is set or the timeout has passed; returns whether it is set."""
+        """Blocks until the event is set or the timeout has passed; returns whether it is set."""
         timeout_ms = timeout_to_ms(timeout)
         now = self._clock.timeline_ms
         deadline = None if timeout_ms is None else now() + timeout_ms
@@ -83,7 +83,8 @@ class Cancellation:
             raise JobInterrupted(self._reason)
 
     def set(self, reason: str) -> None:
-        """Sets it. The first reason stays, except that any other reason replaces `closing`."""
+        """Sets the event. The first reason stays, except that any other reason replaces
+        `closing`."""
         with self._lock:
             if self._reason is None or self._reason == CLOSING:
                 self._reason = reason
@@ -95,7 +96,8 @@ class Cancellation:
             call(reason)
 
     def call_when_set(self, call: Callable[[str], object]) -> None:
-        """Has `call` called with the reason, under a shard's lock: it may touch memory only."""
+        """Registers `call` to be called with the reason. It runs under a shard's lock, so it may
+        only access memory."""
         self._call = call
 
 

@@ -67,7 +67,7 @@ def checked_listener(fn: Any, option: str) -> Callable[..., Any]:
     if is_function(iscoroutinefunction, fn):
         raise ValidationError(
             f"{option} must be a plain function, and {shown(fn)} is a coroutine function, which "
-            "nobody would await: use `async for event in QueueEvents(...)`"
+            "would never be awaited: use `async for event in QueueEvents(...)`"
         )
     listener: Callable[..., Any] = fn
     return listener

@@ -73,7 +73,7 @@ def _zone_advice(tz: str) -> str:
         if not hours and not minutes:
             return "Did you mean 'UTC'?"
         if minutes or hours > (14 if sign == "+" else 12):
-            return "An offset is no time zone: name a place that has it"
+            return "An offset is not a time zone: use the name of a place"
         name = f"Etc/GMT{'-' if sign == '+' else '+'}{hours}"
         return (
             f"{name!r} is UTC{sign}{hours} all year (its sign is the other way round); the name of "
@@ -89,7 +89,7 @@ def _zone_advice(tz: str) -> str:
     close = [wanted] if wanted in known else get_close_matches(wanted, known, 1, 0.8)
     if close:
         return f"Did you mean {known[close[0]]!r}?"
-    return "If it is one, this machine has no data of it: pip install -U tzdata"
+    return "If the name is correct, this machine lacks its time zone data: pip install -U tzdata"
 
 
 _MACROS = {
@@ -132,8 +132,8 @@ def parsed(text: str) -> tuple[list[str], CronSim]:
         from cronsim import CronSim, CronSimError
     except ImportError as error:
         raise CronExtraError(
-            "cron expressions need the extra 'cron': pip install bunqueue-py[cron]. "
-            "every= needs nothing",
+            "cron expressions need the extra 'cron': pip install bunqueue-py[cron]. every= needs "
+            "no extra",
             field="cron",
         ) from error
     try:
@@ -208,7 +208,7 @@ def _suggestion(name: str, field: str) -> str:
         reasons.append("names have three letters")
     meant = ",".join(_as_upward_ranges(name, term) for term in short.split(","))
     if meant != short:
-        reasons.append("ranges go upwards")
+        reasons.append("ranges must be ascending")
     return f": {' and '.join(reasons)}, as in {meant!r}" if reasons else ""
 
 

@@ -83,12 +83,12 @@ class JobEvent:
     `count` (drained, cleaned, obliterated), `subject`, the worker's id, and `reason`
     (worker_joined, worker_left). `cron_fired`, `cron_skipped` (`reason`: overlap, no_worker,
     duplicate, group_full, storage) and `cron_missed` (`count`) have the id of the `scheduler` and
-    `planned_at`, the planned time, or the first of those that were missed.
+    `planned_at`, the scheduled time, or the first of those that were missed.
 
     `health` events are about the whole manager. Their `queue` is empty, and their `sequence` counts
     only them. `reason` says what has changed, such as `storage_failing` (with the `error`),
-    `storage_recovered`, or `webhook_disabled` (`error` says which one and why). `subject` is what
-    it is about. docs/events.md lists them.
+    `storage_recovered`, or `webhook_disabled` (`error` says which one and why). `subject` names
+    what the event is about. docs/events.md lists them.
     """
 
     # There may be thousands of events a second, and listeners read a field or two of each. So an
@@ -121,7 +121,7 @@ class JobEvent:
 
     @property
     def sequence(self) -> int:
-        """The number among the events of its queue."""
+        """The event's sequence number within its queue."""
         return self._raw[4]
 
     @property
@@ -156,7 +156,7 @@ class JobEvent:
 
     @property
     def planned_at(self) -> datetime | None:
-        """The planned time of a scheduler's run."""
+        """The scheduled time of a scheduler's run."""
         carried = self._raw[5]
         return None if carried is None else optional_moment(carried.get("planned_at_ms"))
 
@@ -441,7 +441,7 @@ class Mailbox:
                 # with timeout=0, a thread that is just ending looks the same
                 if self.items or timeout != 0:
                     self._throttle.warning(
-                        f"{self._name} is left in a call that has not returned: "
+                        f"{self._name} is stuck in a call that has not returned: "
                         f"{len(self.items):,} events were not delivered"
                     )
                 return False

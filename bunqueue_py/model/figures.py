@@ -22,7 +22,7 @@ def ending_index(kind: object) -> int:
 
 
 class Totals(NamedTuple):
-    """How many jobs were added, completed, and failed for good, since the manager was opened."""
+    """How many jobs were added, completed, and failed permanently, since the manager was opened."""
 
     added: int = 0
     completed: int = 0
@@ -30,7 +30,7 @@ class Totals(NamedTuple):
 
 
 class Throughput(NamedTuple):
-    """Jobs per second, as moving averages in which each new second weighs 0.3.
+    """Jobs per second, as moving averages in which each new second has a weight of 0.3.
 
     Jobs that were added since a job of the queue last ended count as spread evenly over that time.
     """
@@ -50,7 +50,7 @@ class MinuteCount:
 
 @dataclass(frozen=True)
 class Latency:
-    """How long something took, in seconds. Quantiles are right to a factor of two."""
+    """How long something took, in seconds. Quantiles are accurate to a factor of two."""
 
     count: int
     mean: float
@@ -73,9 +73,10 @@ class QueueOverview:
     """One queue at a glance.
 
     `oldest_ready_age`: for how many seconds its oldest ready job has been ready; `None` if none is.
-    `paused_since`: `None` if it is not `paused`, or if its file does not say. `concurrency`: how
-    many jobs its workers can run at once; `None` in a read-only view. `completed_by_minute` and
-    `failed_by_minute`: how many jobs have ended in each of the last 60 minutes, this one last.
+    `paused_since`: `None` if it is not `paused`, or if the file does not record the time.
+    `concurrency`: how many jobs its workers can run at once; `None` in a read-only view.
+    `completed_by_minute` and `failed_by_minute`: how many jobs have ended in each of the last 60
+    minutes, ending with the current minute.
     """
 
     name: str
@@ -142,7 +143,7 @@ class ListenerStats:
     """The listeners of events.
 
     `count`: their number. `backlog`: number of events that are not delivered yet. `lost`: number of
-    events that were lost because a listener was too slow, with those of listeners that have ended.
+    events that were lost because a listener was too slow, including listeners that have ended.
     `each`: every subscription, callback and iterator of `QueueEvents`; webhooks count as one.
     """
 
@@ -154,7 +155,7 @@ class ListenerStats:
 
 @dataclass(frozen=True)
 class ManagerStats:
-    """The figures of a manager. The queues are read one after the other.
+    """The metrics of a manager. The queues are read one after the other.
 
     `times`: a `Latency` for "push", "pull" (without waiting), "ack", and the "wait" and "run" of
     jobs. It is empty without `ManagerConfig(measure_times=True)`. `storage`: `None` with memory
@@ -255,12 +256,12 @@ def distribution(
 
 @dataclass(frozen=True)
 class TaskHealth:
-    """One background task.
+    """One maintenance task.
 
-    `last_run`: `None` before its first run. `duration`: of the last run, in seconds. `lateness`:
-    how late the last run began, in seconds. `failures` count since the start, `failures_in_a_row`
-    since the last success. `circuit`: "closed", or "open" after `circuit_failures` failures in a
-    row. `error`: its last error.
+    `last_run`: `None` before its first run. `duration`: how long the last run took, in seconds.
+    `lateness`: how late the last run began, in seconds. `failures` count since the start,
+    `failures_in_a_row` since the last success. `circuit`: "closed", or "open" after
+    `circuit_failures` failures in a row. `error`: its last error.
     """
 
     name: str
@@ -315,9 +316,9 @@ class OverdueHandler:
 class WorkerInfo:
     """One worker of this manager.
 
-    `active`: number of jobs that it has, with prefetched ones. `processed`: number of jobs that it
-    has completed. `failed`: number of runs that failed. `last_seen`: the last heartbeat of a busy
-    worker, the current time for an idle one. `stale`: it has not been seen for
+    `active`: number of jobs that the worker holds, including prefetched jobs. `processed`: number
+    of jobs that it has completed. `failed`: number of runs that failed. `last_seen`: the last
+    heartbeat of a busy worker, the current time for an idle one. `stale`: it has not been seen for
     `worker_stale_after`. `job_ids`: the jobs whose handlers it has started.
     """
 
@@ -341,8 +342,8 @@ class HealthReport:
     """The health of a manager.
 
     `problems`: sentences, one for each problem. `ok`: whether there are none. `scheduler_late`: how
-    late the background thread is at the moment, in seconds. `owner`: the process that has the
-    jobs; `joined`: those that share its file.
+    late the background thread is at the moment, in seconds. `owner`: the process that owns the
+    jobs; `joined`: the processes that are connected to the owner of a shared file.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:

@@ -29,13 +29,14 @@ class FlowNode:
     The children may be in any queues, and have children of their own. The options are those of a
     job, except for `deduplication` and `repeat`.
 
-    `on_failure` says what happens to the parent if this job fails for good:
+    `on_failure` says what happens to the parent if this job fails permanently:
 
     - `fail_parent`: the parent fails too, with the reason `dependency_failed`.
     - `continue_parent`: the parent runs at once, even if it still waits for others.
-      `failed_children()` has this job.
-    - `ignore_dependency`: the parent does without it. `ignored_failures()` has this job.
-    - `remove_dependency`: the parent does without it.
+      `failed_children()` lists this job.
+    - `ignore_dependency`: the parent no longer waits for this job. `ignored_failures()` lists this
+      job.
+    - `remove_dependency`: the parent no longer waits for this job.
     - `wait`: the parent waits until this job is retried and completes.
 
     >>> page = FlowNode("pages", "render", {"page": 1}, on_failure="ignore_dependency")

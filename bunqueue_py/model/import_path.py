@@ -75,9 +75,9 @@ def checked_importable(fn: Callable[..., Any], option: str) -> None:
     """Raises `ValidationError` for a function that cannot be stored by its import path."""
     if import_path(fn) is None:
         raise ValidationError(
-            f"{option} must be a function at the top of a module (or a static method), so that the "
-            f"file can keep it by its name; {shown(fn)} cannot be found that way. A lambda or a "
-            "function inside a function serves only where everything is kept in memory"
+            f"{option} must be a function at the top of a module (or a static method), so that it "
+            f"can be stored by name; {shown(fn)} cannot be found that way. A lambda or a function "
+            "inside a function works only with memory storage"
         )
 
 

@@ -56,21 +56,36 @@ class OtherOptions(TypedDict, total=False):
 
 
 class JobOptions(OtherOptions, total=False):
-    """Keyword arguments of `push` and `Queue.add`; every one is optional.
+    """The optional keyword arguments of `Queue.add` and `push`. Durations are seconds or a
+    `timedelta`.
 
-    `priority`: -1,000,000 to 1,000,000, higher first. `delay` or `run_at`: not before.
-    `attempts`: runs in all, 1 to 1000. `backoff`: the wait between them (nothing to do with one
-    attempt alone); a bare duration grows exponentially from it. `timeout`: longest one run may
-    take. `ttl`: fails with `ttl_expired` if the first run has not started within it. `custom_id`:
-    idempotent while a job of the queue with it is live. `deduplication`: a key that one job of the
-    queue owns at a time. `group`: groups take turns; `group_limit`: `GroupFullError` where that
-    many of the group wait already. `lifo`: before the FIFO jobs of equal priority.
-    `remove_on_complete`, `remove_on_fail`: at once, or as `KeepJobs` says. `tags`: names for your
-    own use. `stack_trace_limit`: lines kept of a traceback, 0 to 1000. `stall_timeout`: how long a
-    run without a lock may be silent (`None`: the queue's interval). `durable`: it is on disk before
-    the call that adds it returns, and so is its outcome before the call that ends it does; with
-    memory storage there is no disk to wait for, and it changes nothing. `repeat`: each success
-    plans the next run.
+    - `priority`: -1,000,000 to 1,000,000, by default 0. Jobs with a higher priority run first.
+    - `delay`: how long to wait before the job may run.
+    - `run_at`: the earliest time at which the job may run, with a time zone. Excludes `delay`.
+    - `attempts`: the maximum number of attempts, including the first; 1 to 1000, by default 3.
+    - `backoff`: the wait between attempts: a `Backoff`, or a duration that grows exponentially.
+    - `timeout`: the maximum duration of one attempt.
+    - `ttl`: the job fails with `ttl_expired` if its first run has not started within this time.
+    - `custom_id`: your own id. No job is added while an unfinished job of the queue has this id.
+    - `deduplication`: a `Deduplication` key that only one job of the queue can own at a time.
+    - `group`: the name of the job's group. Groups are served round-robin.
+    - `group_limit`: raise `GroupFullError` if this many jobs of the group are already waiting.
+    - `lifo`: run before the first-in, first-out jobs of the same priority.
+    - `remove_on_complete`: `True` removes the job when it completes; a `KeepJobs` keeps it for a
+      limited time or count.
+    - `remove_on_fail`: the same for a job that fails permanently.
+    - `tags`: labels for your own use.
+    - `stack_trace_limit`: how many traceback lines are kept; 0 to 1000, by default 10.
+    - `stall_timeout`: how long a run without a lock may go without a heartbeat; by default the
+      queue's stall interval.
+    - `durable`: write the job to disk before the call returns, and its outcome before the call that
+      finishes the job returns. Has no effect with memory storage.
+    - `repeat`: a `Repeat` rule. Each time the job completes, its next run is scheduled.
+    - `depends_on`: the jobs that must complete before this job runs, as `Job` objects or ids. In
+      `add_bulk`, also a `JobSpec` of the same call.
+    - `on_dependency_failure`: what happens if a dependency fails permanently. With `"fail"` (the
+      default) this job fails too, with `"wait"` it waits until the dependency is retried and
+      completes, and with `"ignore"` it runs without the dependency.
     """
 
     custom_id: str | None
@@ -78,7 +93,7 @@ class JobOptions(OtherOptions, total=False):
 
 
 class JobSpec:
-    """A job that is yet to be added: its name, data and options.
+    """A job that has not been added yet: its name, data and options.
 
     >>> JobSpec("welcome", {"to": "ada@example.com"}, priority=5)
     JobSpec('welcome', {'to': 'ada@example.com'}, priority=5)

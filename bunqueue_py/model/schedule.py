@@ -48,13 +48,13 @@ _UNCHANGED = frozenset(
 
 @dataclass(frozen=True)
 class Scheduler:
-    """A scheduler at the time when it was read. Either `every` (in seconds) or `cron` is set.
+    """A snapshot of a scheduler. Either `every` (in seconds) or `cron` is set.
 
-    `job`: what it adds. `runs`: number of jobs that it has added. `skipped`: number of planned
-    times at which it added none although a manager was open. `next_run_at`: `None` when its `limit`
-    is reached or it is `paused`. `last_run_at`: when it added `last_job_id`. `last_planned_at`: the
-    planned time of that job. `problem`: why it cannot run, if this machine does not know its time
-    zone or the extra `cron` is not installed.
+    `job`: the job that the scheduler adds. `runs`: number of jobs that it has added. `skipped`:
+    number of scheduled times at which it added none although a manager was open. `next_run_at`:
+    `None` when its `limit` is reached or it is `paused`. `last_run_at`: when it added
+    `last_job_id`. `last_planned_at`: the scheduled time of that job. `problem`: why it cannot run,
+    if this machine does not know its time zone or the extra `cron` is not installed.
     """
 
     id: str
@@ -80,8 +80,8 @@ class Scheduler:
 
 @dataclass(frozen=True)
 class ScheduledJob:
-    """A job that a scheduler has added, and what became of it. `state` outlasts a finished job that
-    was deleted; it is `unknown` for one that was removed before it finished."""
+    """A job that a scheduler has added, and its state. `state` is kept after a finished job is
+    deleted; it is `unknown` for a job that was removed before it finished."""
 
     job_id: str
     added_at: datetime
@@ -193,7 +193,7 @@ def definition_from(body: Any) -> Definition:
     found = Definition(**given)
     limit = found.limit
     if limit is not None and (limit.__class__ is not int or limit < 1):
-        raise ValueError("a limit that is no number")
+        raise ValueError("a limit that is not a number")
     if {value.__class__ for value in found[2:6]} != {bool} or found.name.__class__ is not str:
         raise ValueError("a value is not of its kind")
     options_of(found.options)
@@ -215,7 +215,7 @@ def progress_from(body: Any) -> tuple[Progress, int, int]:
     if any(n.__class__ is not int or abs(n) >= 1 << 53 for n in (*numbers, *known)):
         raise ValueError("a number is not of its kind")
     if found.job_id is not None and found.job_id.__class__ is not str:
-        raise ValueError("an id that is no text")
+        raise ValueError("an id that is not text")
     checked_bool(found.paused, "paused")
     return found, now, wall
 
@@ -262,8 +262,8 @@ def option_parts(options: dict[str, Any]) -> dict[str, Any]:
             parts[option] = list(value)
         else:
             raise ValidationError(
-                f"the job of a scheduler cannot have {option}, which is for one job alone; "
-                f"not {shown(value)}"
+                f"the job of a scheduler cannot have {option}, which applies only to a single "
+                f"job; not {shown(value)}"
             )
     return parts
 

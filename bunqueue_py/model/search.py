@@ -68,7 +68,9 @@ def job_filter(terms: SearchTerms) -> JobFilter:
     checked = {}
     for term, value in terms.items():
         if term not in JobFilter._fields:
-            raise TypeError(f"{term!r} is no filter; text filters: {', '.join(JobFilter._fields)}")
+            raise TypeError(
+                f"{term!r} is not a filter; text filters: {', '.join(JobFilter._fields)}"
+            )
         if value is not None:
             if not isinstance(value, str) or not value:
                 raise ValidationError(f"{term} must be text that is not empty, not {shown(value)}")

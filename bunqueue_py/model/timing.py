@@ -22,7 +22,7 @@ _log = logging.getLogger("bunqueue_py.backoff")
 
 @dataclass(frozen=True)
 class Backoff:
-    """A rule for the wait between attempts; made by its three constructors.
+    """A rule for the wait between attempts; created with `exponential`, `fixed` or `custom`.
 
     `custom` rules are functions of the application. They run without any lock. If one raises or
     returns no duration, that is logged, and the default rule is used for this attempt.
@@ -58,7 +58,8 @@ class Backoff:
 
     @classmethod
     def custom(cls, fn: Callable[[int, BaseException | str], Duration]) -> Backoff:
-        """Waits what `fn(attempt, error)` returns; `attempt` is the run that failed, from 1."""
+        """Waits for the duration that `fn(attempt, error)` returns. `attempt` is the number of the
+        failed attempt, starting at 1."""
         if not callable(fn):
             raise ValidationError(f"backoff: custom needs a function, not {shown(fn)}")
         return cls("custom", fn=fn)
@@ -199,7 +200,7 @@ def timing_from(parts: Any) -> Timing:
         return Timing(every_ms)
     cron, tz = parts
     if cron.__class__ is not str or tz.__class__ is not str:
-        raise ValueError("an expression that is no text")
+        raise ValueError("an expression that is not text")
     return Timing(None, cron, tz)
 
 
@@ -215,7 +216,7 @@ def checked_timing(every: Duration | None, cron: str | None, tz: str, what: str 
     timing = Timing(None, cron, tz)
     # the search covers the 50 years from 1970, which include the leap year 2000
     if timing.expression.next_ms(0) is None:
-        raise CronError(f"{what}cron has no moment at all: {cron!r}", field="cron")
+        raise CronError(f"{what}cron never matches: {cron!r}", field="cron")
     return timing
 
 
@@ -263,7 +264,7 @@ def plan_from(parts: Any) -> Plan:
     timing, limit, start, end, run, planned = parts
     for number in (limit, start, end):
         if number is not None and number.__class__ is not int:
-            raise ValueError("a bound that is no number")
+            raise ValueError("a bound that is not a number")
     if not (run.__class__ is planned.__class__ is int and abs(planned) < 2 * MAX_DURATION_MS):
         raise ValueError("a run out of bounds")
     rule = timing_from(timing)

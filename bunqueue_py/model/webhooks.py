@@ -37,7 +37,7 @@ class Webhook:
     """A registered webhook. Its secret and the values of its headers are not shown.
 
     `queue`: `None` for all queues. `delivered`, `failed`: number of deliveries since the manager
-    was opened; one counts as failed after three tries. After 20 failures in a row
+    was opened; a delivery counts as failed after three tries. After 20 failures in a row
     (`failures_in_a_row`), `enabled` becomes false. `last_error`: why the last failed delivery
     failed.
     """
@@ -98,7 +98,7 @@ def checked_target(url: object) -> Target:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port
     except ValueError as error:
-        raise ValidationError(f"url is not one: {error}") from None
+        raise ValidationError(f"url is not valid: {error}") from None
     if parts.scheme not in ("http", "https"):
         raise ValidationError(f"url must begin with http:// or https://, not {parts.scheme!r}")
     # parsers disagree on whether the host is before or after an @
@@ -127,7 +127,7 @@ def checked_webhook(
     assert isinstance(url, str)
     wanted = checked_choices(events, "events", WEBHOOK_EVENTS, among=", ".join(WEBHOOK_EVENTS))
     if not wanted:
-        raise ValidationError("events must name at least one")
+        raise ValidationError("events must name at least one event")
     if secret is not None and (not isinstance(secret, str) or not 1 <= len(secret) <= MAX_SECRET):
         raise ValidationError(f"secret must be text of 1 to {MAX_SECRET:,} characters")
     if secret is not None:
@@ -153,7 +153,7 @@ def _headers(given: Any) -> tuple[tuple[str, str], ...]:
     found = []
     for name, value in given.items():
         if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
-            raise ValidationError(f"headers: {shown(name)} cannot be the name of one")
+            raise ValidationError(f"headers: {shown(name)} is not a valid header name")
         if name.lower() in _OURS or name.lower().startswith("x-webhook-"):
             raise ValidationError(f"headers: {name} is set by the sender itself")
         right = isinstance(value, str) and len(value) <= 4_096
@@ -206,7 +206,7 @@ def refused_addresses(host: str, addresses: Iterable[str]) -> str | None:
             public = False
         if not public:
             return (
-                f"{host} resolves to {address}, which is no public address; "
+                f"{host} resolves to {address}, which is not a public address; "
                 "ManagerConfig(allow_private_webhooks=True) allows those"
             )
     return None

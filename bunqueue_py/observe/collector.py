@@ -13,7 +13,7 @@ try:
 except ImportError as error:
     raise ImportError(
         "metrics.collector() needs prometheus_client: pip install 'bunqueue-py[metrics]'. "
-        "metrics.render_prometheus() does without"
+        "metrics.render_prometheus() works without it"
     ) from error
 
 

@@ -108,7 +108,7 @@ def report_from(
         for found in overdue
     )
     problems = [
-        f"background task {task.name!r} fails: {task.error}"
+        f"maintenance task {task.name!r} fails: {task.error}"
         for task in tasks
         if task.failures_in_a_row
     ]
@@ -278,7 +278,7 @@ class Checks:
             self._end("task_failing", name)
         else:
             self._begin(
-                "task_failing", name, f"background task {name!r} fails: {error}", error=error
+                "task_failing", name, f"maintenance task {name!r} fails: {error}", error=error
             )
 
     # -- one round ---------------------------------------------------------------------------
@@ -401,7 +401,7 @@ class Checks:
             due = soon
             if now - since >= self._state.periods.worker_saturated_after:
                 name = entry.status.name
-                text = f"worker {name!r} has all hands full, and {queue.ready:,} jobs wait"
+                text = f"worker {name!r} has no free slot, and {queue.ready:,} jobs are waiting"
                 self._begin(*problem, text, count=queue.ready)
         known = self.open.keys() | self._since.keys()
         for problem in [p for p in known if p[0] == "worker_saturated" and p not in here]:

@@ -287,7 +287,7 @@ def read_figures(state: State) -> Figures:
 
 
 class Metrics:
-    """`manager.metrics`: the manager's figures for Prometheus."""
+    """`manager.metrics`: the manager's metrics for Prometheus."""
 
     def __init__(self, do: Callable[..., Any]) -> None:
         #: has the engine run a verb, here `read_figures`
@@ -298,8 +298,8 @@ class Metrics:
         self._own = self._others = Totals()
 
     def render_prometheus(self) -> str:
-        """All figures in Prometheus' text format (version 0.0.4). Needs no extra. Costs as much as
-        `stats()`.
+        """All metrics in Prometheus' text format (version 0.0.4). Needs no optional dependency.
+        Costs as much as `stats()`.
 
         >>> from bunqueue_py import QueueManager
         >>> with QueueManager() as manager:
@@ -311,7 +311,7 @@ class Metrics:
         return render(self.families())
 
     def collector(self) -> QueueCollector:
-        """The same for a registry of `prometheus_client`:
+        """The same metrics as a collector for a registry of `prometheus_client`:
         `REGISTRY.register(manager.metrics.collector())`. Raises `ImportError` without the extra
         `metrics`."""
         from .collector import QueueCollector
@@ -319,14 +319,14 @@ class Metrics:
         return QueueCollector(self.families)
 
     def families(self) -> list[Family]:
-        """Reads all figures and returns them as families."""
+        """Reads all metrics and returns them as metric families."""
         figures: Figures = self._do(read_figures)
         stats = figures.stats
         found = [
             *_queue_families(stats, self._count_others(stats, figures.deleted)),
             *_time_families(figures.times),
         ]
-        found.append(_one("bunqueue_workers", "Workers that run here.", figures.workers))
+        found.append(_one("bunqueue_workers", "Running workers.", figures.workers))
         found += _storage_families(stats)
         found += _task_families(figures.tasks)
         listeners = stats.listeners
@@ -339,7 +339,7 @@ class Metrics:
             Family(
                 "bunqueue_memory_entries",
                 "gauge",
-                "Entries of each collection in memory; bytes where its name ends so.",
+                "Entries per in-memory collection; bytes if its name ends in bytes.",
                 [Sample("", {"collection": name}, n) for name, n in stats.memory.items()],
             )
         )
@@ -370,13 +370,13 @@ def _task_families(tasks: Iterable[TaskStats]) -> list[Family]:
         Family(
             "bunqueue_background_task_failures",
             "gauge",
-            "Passes of a background task that have failed in a row.",
+            "Consecutive failures of a maintenance task.",
             [Sample("", {"task": task.name}, task.in_a_row) for task in tasks],
         ),
         Family(
             "bunqueue_background_task_circuit_open",
             "gauge",
-            "1 while a background task has failed so often that it is tried at a slower pace.",
+            "1 while a maintenance task has failed so often that it is retried less frequently.",
             [Sample("", {"task": task.name}, task.open_since_ms is not None) for task in tasks],
         ),
     ]
@@ -402,9 +402,13 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
         if name != OTHERS:
             paused.append(Sample("", {"queue": name}, float(queue.paused)))
     yield Family("bunqueue_jobs", "gauge", "Jobs by state.", jobs)
-    yield Family("bunqueue_jobs_total", "counter", "Jobs that ended, since the start.", ended)
-    yield Family("bunqueue_jobs_added_total", "counter", "Jobs added, since the start.", added)
-    yield Family("bunqueue_throughput", "gauge", "Jobs a second, a moving average.", rates)
+    yield Family(
+        "bunqueue_jobs_total", "counter", "Jobs finished since the manager was opened.", ended
+    )
+    yield Family(
+        "bunqueue_jobs_added_total", "counter", "Jobs added since the manager was opened.", added
+    )
+    yield Family("bunqueue_throughput", "gauge", "Jobs per second, as a moving average.", rates)
     yield Family("bunqueue_queue_paused", "gauge", "Whether the queue is paused.", paused)
 
 
@@ -433,8 +437,8 @@ def _time_families(found: dict[str, Distribution]) -> Iterator[Family]:
         operations,
     )
     for name, text in (
-        ("wait", "How long jobs had waited when a run that has ended began."),
-        ("run", "How long the runs that have ended took."),
+        ("wait", "How long jobs waited before a run, recorded when the run ends."),
+        ("run", "Duration of finished runs."),
     ):
         samples = list(_buckets({}, found[name]))
         yield Family(f"bunqueue_job_{name}_seconds", "histogram", text, samples)
@@ -458,7 +462,7 @@ def _storage_families(stats: ManagerStats) -> Iterator[Family]:
     yield _one("bunqueue_storage_rows_waiting", "Changes not on disk.", storage.rows_waiting)
     yield _one("bunqueue_storage_log_bytes", "Size of the write-ahead log.", storage.log_bytes)
     failing = float(storage.error is not None)
-    yield _one("bunqueue_storage_failing", "Whether writing fails now.", failing)
+    yield _one("bunqueue_storage_failing", "Whether writes are currently failing.", failing)
     for name, text, n in (
         ("commits", "Transactions written.", storage.commits),
         ("rows_written", "Rows written.", storage.rows_written),

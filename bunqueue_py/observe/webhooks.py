@@ -241,7 +241,7 @@ class DeliveryQueue:
             self._held_back.clear()
         if given_up:
             self._throttle.warning(
-                f"at close {given_up:,} webhook deliveries were given up: the manager closes"
+                f"{given_up:,} webhook deliveries were abandoned because the manager is closing"
             )
         return ended
 
@@ -258,12 +258,13 @@ class Webhooks(ABC):
     """The webhooks of a manager. They need the extra `webhooks`.
 
     Each event is posted as JSON, `{event, timestamp, jobId, queue, data?, error?, progress?}`, by
-    at most four threads, three of them for one webhook: 10 seconds a try, three tries, 1 and 2
-    seconds between. 2xx is success; redirects are not followed. The headers are
-    `X-Webhook-Event`, `X-Webhook-Timestamp` (of the try, epoch milliseconds), `X-Webhook-Id` (of
-    the delivery, the same in every try) and, with a secret, `X-Webhook-Signature`: the hex
-    HMAC-SHA256 of `timestamp + "." + raw body`. Beside them go the headers of Standard Webhooks,
-    `webhook-id`, `webhook-timestamp` and `webhook-signature`, which covers the id as well.
+    at most four threads, of which one webhook may use three. A delivery is tried three times, with
+    a timeout of 10 seconds and pauses of 1 and 2 seconds. 2xx is success; redirects are not
+    followed. The headers are `X-Webhook-Event`, `X-Webhook-Timestamp` (of the try, epoch
+    milliseconds), `X-Webhook-Id` (of the delivery, the same in every try) and, with a secret,
+    `X-Webhook-Signature`: the hex HMAC-SHA256 of `timestamp + "." + raw body`. The Standard
+    Webhooks headers are sent too: `webhook-id`, `webhook-timestamp` and `webhook-signature`, which
+    covers the id as well.
     """
 
     def __init__(self, state: State, check_open: Callable[[], None]) -> None:
@@ -282,13 +283,13 @@ class Webhooks(ABC):
         secret: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> str:
-        """Registers a webhook and returns its id. On a file it survives restarts; its secret and
-        headers then stand in the file as they are.
+        """Registers a webhook and returns its id. With a file, the webhook survives restarts; its
+        secret and headers are then stored unencrypted.
 
-        `events`: of `job.pushed`, `job.started`, `job.completed`, `job.failed`, `job.progress`,
-        `job.stalled`. `queue`: `None` for all. Raises `ValidationError` for what is no http(s) URL
-        without credentials, and for a host that is, or resolves to, an address which is not public
-        (checked again at every connection); `ImportError` without the extra.
+        `events`: any of `job.pushed`, `job.started`, `job.completed`, `job.failed`, `job.progress`,
+        `job.stalled`. `queue`: `None` for all. Raises `ValidationError` for a URL that is not
+        http(s) or contains credentials, and for a host that is, or resolves to, an address which is
+        not public (checked again at every connection); `ImportError` without the extra.
         """
         from . import http
 
@@ -313,19 +314,19 @@ class Webhooks(ABC):
         return [*self._views()]
 
     def remove(self, hook_id: str | Webhook) -> bool:
-        """Removes a webhook; returns whether there was one. Deliveries that wait for it are
-        deleted; a try that is running may still arrive."""
+        """Removes a webhook; returns whether it existed. Its pending deliveries are deleted; a
+        request in progress may still arrive."""
         self._check_open()
         return self._remove(checked_webhook_id(hook_id))
 
     def enable(self, hook_id: str | Webhook) -> bool:
-        """Sends events to the webhook again, with its failures counted anew; returns whether it was
+        """Sends events to the webhook again, and resets its failure count; returns whether it was
         disabled. Raises `ValidationError` for an unknown id."""
         return self._set(hook_id, True)
 
     def disable(self, hook_id: str | Webhook) -> bool:
-        """Sends nothing more to the webhook, not even what waits; returns whether it was enabled.
-        Raises `ValidationError` for an unknown id."""
+        """Stops sending to the webhook, including pending deliveries; returns whether it was
+        enabled. Raises `ValidationError` for an unknown id."""
         return self._set(hook_id, False)
 
     def _set(self, given: str | Webhook, enabled: bool) -> bool:

@@ -281,7 +281,8 @@ def first_run(
     assert plan is not None
     if is_held(terms):
         raise ValidationError(
-            "repeat cannot go with hold='ttl': the next run would be a duplicate of the last"
+            "repeat cannot be combined with hold='ttl': the next run would be a duplicate of the "
+            "last"
         )
     now, wall = state.now(), state.wall()
     given = ONLY_NAMES if own is None else own
@@ -320,7 +321,7 @@ def next_run(
     try:
         moment = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
     except (CronError, ValidationError) as error:
-        text = f"job {record.id} repeats no more: {error}"
+        text = f"job {record.id} no longer repeats: {error}"
         later(lambda: _log.error("%s", text))
         return None
     if moment is None:

@@ -75,7 +75,7 @@ class Caller(NamedTuple):
             return None  # pulled by hand
         return (
             f"the caller is a handler in the only slot of the worker of queue {queue!r}: give "
-            "that a higher concurrency"
+            "that worker a higher concurrency"
         )
 
 

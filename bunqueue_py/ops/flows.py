@@ -518,8 +518,8 @@ def _dependency_result(state: State, job_id: str, other: str) -> Any:
 
 def expired_dependency_error(job_id: str, other: str) -> ResultExpiredError:
     return ResultExpiredError(
-        f"job {job_id} waited for job {other}, whose result was evicted (keep_results) before it "
-        "began to wait, or since it has ended itself; or which was retried, and then removed"
+        f"job {job_id} waited for job {other}, whose result was evicted (keep_results) before the "
+        "wait began or after the waiting job finished, or which was retried and then removed"
     )
 
 

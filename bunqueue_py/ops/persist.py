@@ -262,7 +262,7 @@ def restore(
         shard.call_after()
     trim_completed(state)
     if state.index:
-        _log.info("recovered %d jobs, %d runs were under way", len(state.index), len(lost))
+        _log.info("recovered %d jobs, %d runs were in progress", len(state.index), len(lost))
 
 
 def hold_keys(records: Iterable[JobRecord], now: int) -> None:
@@ -413,7 +413,7 @@ def _restore_jobs(
                 try:
                     known = RestoredQueue(_queue_of(state, row[QUEUE]))
                 except ValueError as error:
-                    _log.error("job %s is passed over: %s", row[ID], error)
+                    _log.error("job %s is skipped: %s", row[ID], error)
                     continue
                 parts[row[QUEUE]] = known
             name, found, queue = row[QUEUE], known, known.queue
@@ -476,7 +476,9 @@ def _move_moments_back(state: State, shift: int) -> None:
     """The wall clock is behind moments that were stored, and the timeline starts at the wall clock.
     Moves every stored moment back, so that ready jobs stay ready and every wait keeps its
     length."""
-    _log.warning("the clock stands %d ms before the last run's end; moments move back", shift)
+    _log.warning(
+        "the clock is %d ms earlier than at the last shutdown; timestamps are shifted back", shift
+    )
     for record in state.index.values():
         extras = record.extras
         if extras is None or not extras.anchored:
@@ -515,7 +517,7 @@ def _skip_unreadable(kind: str, key: str) -> Iterator[None]:
     try:
         yield
     except (TypeError, ValueError, LookupError, AttributeError) as error:
-        _log.error("%s of %r cannot be understood, and is passed over: %r", kind, key, error)
+        _log.error("%s of %r cannot be parsed and is skipped: %r", kind, key, error)
 
 
 def _restore_schedules(
@@ -595,12 +597,12 @@ def _keep_unreadable(state: State, broken: list[StorageError]) -> None:
         raw: tuple[Any, ...] = getattr(error, "raw", ())
         job_id, name = (raw[0], raw[1]) if len(raw) > 1 else (None, None)
         if not isinstance(job_id, str) or not isinstance(name, str) or job_id in state.index:
-            _log.error("a row of the storage was passed over: %s", error)
+            _log.error("a row of the storage was skipped: %s", error)
             continue
         try:
             queue = _queue_of(state, name)
         except ValueError as why:
-            _log.error("the row of job %s was passed over: %s; and %s", job_id, error, why)
+            _log.error("the row of job %s was skipped: %s; and %s", job_id, error, why)
             continue
         data = raw[8] if len(raw) > 8 and isinstance(raw[8], bytes) else b""
         record = JobRecord(job_id, queue, "undecodable", state.options.default, 0, data)

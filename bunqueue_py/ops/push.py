@@ -44,7 +44,7 @@ def encode(state: State, data: Any, what: str = "the result", bound: int | None 
 
 def _not_bytes_error(state: State, encoded: Any) -> SerializationError:
     name = state.config.serializer.name
-    return SerializationError(f"serializer {name!r} returned {shown(encoded)} where bytes are due")
+    return SerializationError(f"serializer {name!r} returned {shown(encoded)} instead of bytes")
 
 
 def draft_batch(
@@ -280,8 +280,8 @@ def link_dependencies(state: State, record: JobRecord, own: PerJobOptions) -> fr
     for value in own.depends_on:
         if not isinstance(value, str):
             raise ValidationError(
-                "depends_on: a JobSpec can be depended on in the call that adds it too "
-                "(add_bulk, push_batch); here give the Job that its add() returned"
+                "depends_on: a JobSpec can be a dependency only in the call that also adds it "
+                "(add_bulk, push_batch); here, pass the Job that its add() returned"
             )
     return _link_named(state, record, own, {})
 

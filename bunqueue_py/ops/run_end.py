@@ -422,8 +422,8 @@ def hand_over(state: State, queue: QueueState, views: Sequence[JobSnapshot]) -> 
                 if isinstance(error, StorageError):
                     guarded = f"for the first {CRASH_GUARD_MS // 1000} s"
                     raise StorageError(
-                        "a job that was recovered after a crash is not handed out before that is "
-                        f"on disk, {guarded}: {error.__cause__ or error}"
+                        "a job that was recovered after a crash is not started until the recovery "
+                        f"is saved to disk, {guarded}: {error.__cause__ or error}"
                     ) from error
                 raise
             return
@@ -446,8 +446,8 @@ def runs_alone(record: JobRecord, guard_until_ms: int) -> bool:
 
 CHILDLESS = Failure(
     FailureReason.UNRECOVERABLE,
-    "WaitForChildren: the job has no children and depends on nothing, so it would wait for ever "
-    "or run for ever; add_child() first",
+    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
+    "run forever; call add_child() first",
 )
 
 

@@ -301,7 +301,7 @@ def list_schedules(state: State, queue_name: str | None, with_data: bool) -> lis
             found.append(_schedule_view(state, schedule, with_data))
         except SerializationError as error:
             name = f"{schedule.queue.name}/{schedule.id}"
-            _log.warning("scheduler %s is left out: %s", name, error)
+            _log.warning("scheduler %s is skipped: %s", name, error)
     return found
 
 
@@ -438,7 +438,7 @@ def fire_due(state: State, has_worker: Callable[[str], bool], limit: int) -> int
             is_new, schedule.error = schedule.error is None, describe(error)[0]
             _postpone(state, schedule)
             if is_new:
-                text = "scheduler %r of queue %r does not run; it is tried again until it does"
+                text = "scheduler %r of queue %r does not run; it is retried until it does"
                 log(_log, logging.ERROR, text, schedule.id, schedule.queue.name, exc_info=error)
         else:
             schedule.error = None

@@ -34,7 +34,7 @@ def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
     its thread."""
     record = state.index.get(job_id)
     if record is None:
-        return "it is gone"
+        return "it no longer exists"
     queue: QueueState = record.queue
     workers = _living_workers(state, queue)
     caller = held_up_by_caller(state, queue, record, blocking=blocking)

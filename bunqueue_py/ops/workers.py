@@ -339,8 +339,8 @@ def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellatio
 
 def looked_up_error(job_id: str) -> LockError:
     return LockError(
-        f"this Job {job_id} was looked up: only one that a handler was given, or pull() "
-        "returned, has a run that can be cancelled",
+        f"this Job {job_id} was only looked up: only a Job that was passed to a handler or "
+        "returned by pull() has a run that can be cancelled",
         job_id=job_id,
     )
 

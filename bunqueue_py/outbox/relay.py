@@ -69,8 +69,8 @@ class _Watch:
             error = f"{name} cannot be emptied: {self.error}"
         if refused := list(self.refused.items()):
             rows = (
-                f"{name} has rows that cannot be taken over "
-                f"({len(refused):,}), such as {refused[0][0]}: {refused[0][1]}"
+                f"{name} has rows that cannot be enqueued ({len(refused):,}), such as "
+                f"{refused[0][0]}: {refused[0][1]}"
             )
         return {name: error, f"rows of {name}": rows}
 
@@ -150,8 +150,8 @@ class Relay:
                 self._take_now(watch, _PATIENCE_S)
             except DatabaseLocked as error:
                 raise StorageError(
-                    f"jobs may wait in the outbox in {watch.database!r}, which is locked: this has "
-                    "to wait for the commit of the transaction that holds the lock"
+                    f"jobs may wait in the outbox in {watch.database!r}, which is locked: this "
+                    "call is possible only after the transaction that holds the lock commits"
                 ) from error
 
     def catch_up(self) -> None:

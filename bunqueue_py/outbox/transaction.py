@@ -111,8 +111,8 @@ class OutboxTransaction:
             log(
                 _log,
                 logging.WARNING,
-                "the queue could not be told of jobs in the outbox in %r, and takes them after the "
-                "next add to that outbox or at its next start: %s",
+                "the queue could not be notified of jobs in the outbox in %r, and takes them "
+                "after the next add to that outbox or at its next start: %s",
                 *(self._database, error),
             )
         else:

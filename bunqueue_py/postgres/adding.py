@@ -91,7 +91,7 @@ class Units:
         if self._size > MAX_CALL_BYTES:
             raise ValidationError(
                 f"the jobs of one call may have {MAX_CALL_BYTES:,} bytes of data, not "
-                f"{self._size:,}: make several calls of it"
+                f"{self._size:,}: split them into several calls"
             )
         return b"".join(self._payloads)
 
@@ -293,7 +293,7 @@ class JoinedAdder(Adder):
             engine.server = engine.server._replace(identity=engine.db.value(IDENTITY))
             if identity != engine.server.identity:
                 raise ValidationError(
-                    "the connection is to another database or server than the queues', "
+                    "the connection is to a different database or server than that of the queues, "
                     f"{engine.db.address}"
                 )
 

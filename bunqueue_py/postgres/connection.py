@@ -80,15 +80,16 @@ class Address:
         if parts is None and (unknown := _unknown_option(url)):
             instead = _OTHER_DRIVERS.get(unknown)
             raise ValidationError(
-                f"the address is not like those of libpq, which has no option {unknown!r}: "
+                f"the address is not valid: libpq has no option {unknown!r}: "
                 + (f"write {instead}= instead" if instead else "remove it")
             )
         host, port, name = ((parts or {}).get(part, "") for part in ("host", "port", "dbname"))
         # a password with @ or / in it ends up in these
         if parts is None or "@" in host + name or port.strip("0123456789,"):
             raise ValidationError(
-                "the address is not like postgresql://user:password@host:port/database?option=value"
-                "; in a password, write @ as %40, / as %2F and % as %25"
+                "the address does not have the form "
+                "postgresql://user:password@host:port/database?option=value; in a password, write "
+                "@ as %40, / as %2F and % as %25"
             )
         self.options: dict[str, Any] = {**_DEFAULTS, **parts}
         if "connect_timeout" not in parts and os.environ.get("PGCONNECT_TIMEOUT"):

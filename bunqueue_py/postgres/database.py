@@ -159,7 +159,8 @@ class Database:
     def check_not_inherited(self) -> None:
         if self.is_inherited:
             raise ForkedManagerError(
-                "this worker or listener belongs to the parent process; make another in the child"
+                "this worker or listener belongs to the parent process; create a new one in the "
+                "child"
             )
 
     def begin_to_close(self) -> None:
@@ -427,7 +428,7 @@ class Database:
             self._has_given_up = self._closing_since < inf
             text = f"{self.address}: {self.address.explain(problem)}"
             self.trouble = (self.trouble or (self._clock.timeline_ms(),))[0], text
-        return StorageError(f"{text}. The call may have been done" if may_be_done else text)
+        return StorageError(f"{text}. The call may have taken effect" if may_be_done else text)
 
 
 BEGIN = "begin isolation level read committed; set local idle_in_transaction_session_timeout = '5s'"

@@ -197,7 +197,7 @@ class PostgresEngine(EngineBase):
                 self.feed.read()
                 self.session.end()
         except StorageError as error:
-            _log.warning("closed without a word to the server: %s", error)
+            _log.warning("closed without notifying the server: %s", error)
         finally:
             ended = self.signals.close(self._seconds_left(deadline)) and ended
             self.db.close()

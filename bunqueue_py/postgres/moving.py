@@ -99,7 +99,9 @@ def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) 
             try:
                 target.begin(state.now() if virtual else None)
                 _send_all(target, state, file)
-                outcome = f"the move to {place} may have been done, which a second run will tell"
+                outcome = (
+                    f"the move to {place} may have succeeded; run the command again to find out"
+                )
                 target.run("commit")
             except (Disconnected, ServerError) as error:
                 raise StorageError(f"{outcome}: {address.explain(error)}") from None
@@ -164,7 +166,7 @@ class _Copy:
             if job_id not in state.index and state.proofs.get(job_id) is None:
                 raise StorageError(
                     f"nothing was moved: the row of job {shown(job_id)} in {shown(path)} is "
-                    "damaged. Mend or delete it; verify() says what is wrong"
+                    "damaged. Repair or delete it; verify() says what is wrong"
                 )
         for database in filter(os.path.exists, state.outboxes.databases):
             self._take_outbox(state, database)
@@ -233,8 +235,8 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
     collision = target.call("begin_move", names, [hook.id for hook in hooks])
     if collision is not None:
         raise BunqueueError(
-            f"nothing was moved, since in that schema {collision}. To move the file all the same, "
-            "name another with ?schema=... in the address"
+            f"nothing was moved, since in that schema {collision}. To move the file anyway, name "
+            "another schema with ?schema=... in the address"
         )
     blocks = target.call(
         "take_positions", max(len(state.index), len(state.schedules)) // _BLOCK + 1

@@ -154,7 +154,7 @@ def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -
         try:
             views.append(found.view(engine, with_data))
         except SerializationError as error:
-            _log.warning("scheduler %s/%s is left out: %s", found.queue, found.id, error)
+            _log.warning("scheduler %s/%s is skipped: %s", found.queue, found.id, error)
     return views
 
 

@@ -149,8 +149,8 @@ class _Schema:
             raise emptied_error(self._place)
         if not isinstance(found.get("version"), int):
             raise StorageError(
-                f"{self._place} belongs to something else, and was not touched: name another with "
-                "?schema=... in the address"
+                f"{self._place} belongs to something else, and was not touched: name another "
+                "schema with ?schema=... in the address"
             )
         if found["version"] > VERSION:
             raise newer_schema_error(self._place, found["version"])

@@ -21,12 +21,12 @@ class PostgresStorage:
     """Keeps the jobs in a PostgreSQL database, for any number of processes and machines.
     `QueueManager("postgresql://...")` is short for this with its defaults.
 
-    `address`: a URL, as `psql` takes it. `schema`: has all tables, and is created if it is missing;
-    by default what the address has as `?schema=`, or "bunqueue".
-    `connections` (1 to 1,000): how many calls this process can make at once. `timeout` (up to
-    300 s): how long a call is tried before it raises `StorageError`. `listen_address`: behind a
-    pooler, a way to the same database on which LISTEN works. `duties=False`: leaves deadlines,
-    schedules, webhooks and clean-up to other processes.
+    `address`: a URL, as for `psql`. `schema`: contains all tables, and is created if it is missing;
+    by default the address's `?schema=`, or "bunqueue". `connections` (1 to 1,000): how many calls
+    this process can make at once. `timeout` (up to 300 s): how long a call is tried before it
+    raises `StorageError`. `listen_address`: a direct address of the same database that bypasses a
+    pooler such as PgBouncer, for LISTEN. `duties=False`: leaves deadlines, schedules, webhooks and
+    clean-up to other processes.
 
     >>> PostgresStorage("postgresql://ann:secret@db/shop", schema="jobs")
     PostgresStorage('postgresql://...', schema='jobs')
@@ -54,8 +54,8 @@ class PostgresStorage:
         )
         if not isinstance(schema, str) or not re.fullmatch("(?!pg_)[a-z_][a-z0-9_]{0,62}", schema):
             raise ValidationError(
-                "schema must have 1 to 63 of a-z 0-9 _ in it, and begin neither with a digit nor "
-                f"with pg_, not {shown(schema)}"
+                "schema must consist of 1 to 63 of the characters a-z 0-9 _, and begin neither "
+                f"with a digit nor with pg_, not {shown(schema)}"
             )
         self.schema = schema
         self._connections = checked_int(connections, "connections", 1, 1_000)

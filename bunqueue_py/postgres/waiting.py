@@ -165,7 +165,7 @@ class _OutcomeWait:
         engine = self._engine
         job = reading.get_job(engine, self._job_id)
         if job is None:
-            return explain.unfinished_error(self._job_id, "it is gone")
+            return explain.unfinished_error(self._job_id, "it no longer exists")
         now = engine.state.now()
         parts = [
             explain.describe_job(record_of(job), job.state, now, now, partial(_place_of, engine))

@@ -106,9 +106,9 @@ class Shard:
         if self.gate == INERT:
             raise ForkedManagerError(
                 'this process runs the handlers of a worker with executor="process", and the '
-                "manager that the module opens here only stands for the one in the parent. In a "
-                "handler, return the result and let the parent add jobs; at the top of a module, "
-                'put what uses the manager under `if __name__ == "__main__":`'
+                "manager that the module opens here is only a placeholder for the one in the "
+                "parent. In a handler, return the result and let the parent add jobs; at the top "
+                'of a module, put what uses the manager under `if __name__ == "__main__":`'
             )
         if self.gate == CLOSED:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")

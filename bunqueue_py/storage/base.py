@@ -188,7 +188,8 @@ class Storage(Protocol):
 
 
 class MemoryStorage:
-    """Keeps everything in memory, so that it ends with the process. The default of `QueueManager`.
+    """Keeps everything in memory, so all jobs are lost when the process exits. The default of
+    `QueueManager`.
 
     >>> MemoryStorage().persistent
     False

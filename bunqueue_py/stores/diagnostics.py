@@ -72,7 +72,7 @@ class FailureLog:
             _log,
             level,
             "queue %r: job %r (%s) failed%s%s: %s%s",
-            *(queue, name, job_id, " for good" if final else "", which, text, after),
+            *(queue, name, job_id, " permanently" if final else "", which, text, after),
             extra={"queue": queue, "job_id": job_id},
         )
 
@@ -111,7 +111,7 @@ class FailureLog:
         log(
             _log,
             logging.ERROR if final else logging.WARNING,
-            "%s more failures in the last minute, %s of them for good: %s",
+            "%s more failures in the last minute, %s of them permanent: %s",
             *(f"{number:,}", f"{final:,}" if final else "none", ", ".join(named)),
         )
         return number

@@ -1,4 +1,4 @@
-"""Queues and workers on a clock that a test moves."""
+"""Test queues and workers on a virtual clock that the test controls."""
 
 from .clock import SeededIds as SeededIds
 from .clock import VirtualClock as VirtualClock

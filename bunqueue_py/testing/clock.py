@@ -16,7 +16,7 @@ START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
 
 class VirtualClock:
-    """A clock that stands still until `advance`. The wall clock can also be set by itself.
+    """A clock that is frozen until `advance` is called. The wall clock can also be set separately.
 
     >>> clock = VirtualClock()
     >>> clock.advance(days=3)
@@ -37,7 +37,7 @@ class VirtualClock:
 
     @property
     def now(self) -> datetime:
-        """The timeline's moment."""
+        """The current virtual time."""
         return ms_to_moment(self._moments[0])
 
     def advance(self, **parts: float) -> None:
@@ -49,7 +49,7 @@ class VirtualClock:
         self._pass(ms)
 
     def set_wall_clock(self, moment: datetime) -> None:
-        """Sets the wall clock alone."""
+        """Sets only the wall clock."""
         self._moments[1] = moment_to_ms(moment, "moment")
 
     def _pass(self, ms: int) -> None:
@@ -61,21 +61,21 @@ class VirtualClock:
         return self._moments[0], 0.0
 
     def wait(self, lock: Lock, timeout_ms: int | None) -> bool:
-        """Takes the lock if it is free. Otherwise this wait could never end, since the clock stands
-        still: raises, unless `timeout_ms` is 0."""
+        """Takes the lock if it is free. Otherwise this wait could never end, since the clock is
+        frozen, so the call raises, unless `timeout_ms` is 0."""
         if lock.acquire(False):
             return True
         if timeout_ms is not None and timeout_ms <= 0:
             return False
         raise BunqueueError(
-            "this wait can never end: the virtual clock stands still and nothing is due now. "
+            "this wait can never end: the virtual clock is frozen and nothing is due now. "
             "advance() the clock and run_pending() before waiting"
         )
 
 
 class SeededIds:
-    """Job ids, tokens and random numbers that follow from the seed. On a file, they also depend on
-    how often it was opened before. Ids have the form of UUIDv7.
+    """Job ids, tokens and random numbers that are determined by the seed. On a file, they also
+    depend on how often the file was opened before. Ids have the form of UUIDv7.
 
     >>> SeededIds(0).job_id() == SeededIds(0).job_id()
     True

@@ -42,9 +42,9 @@ _WAITS = (
 
 
 def hang() -> Any:
-    """Returned by a handler, this simulates one that never ends: its job stays active and its slot
-    taken, until a timeout, `expire_lock`, `lose_worker` or `crash_and_restart` takes the job
-    away."""
+    """Return `hang()` from a handler to simulate a handler that never ends. The job stays active
+    and occupies its slot, until a timeout, `expire_lock`, `lose_worker` or `crash_and_restart`
+    takes the job away."""
     return HANG
 
 
@@ -53,12 +53,12 @@ class Harness:
     this object, one after the other, in the same order in every run.
 
     The engine is the real one: encoding, locks, retries, limits, timeouts, clean-up, and the code
-    of the workers. `storage` as for `QueueManager` (`None`: memory). `start`: the clock's moment.
-    `seed`: of ids and jitter. `immediate=True` runs each job as it is added; one that a handler
-    adds runs after that handler. For one thread; a context manager.
+    of the workers. `storage` as for `QueueManager` (`None`: memory). `start`: the initial time.
+    `seed`: the seed for ids and jitter. `immediate=True` runs each job as it is added; a job that a
+    handler adds runs after that handler. Use a harness from one thread, as a context manager.
 
-    With a `postgresql://` address it makes a schema of its own, and drops it when it closes. The
-    schema of a `PostgresStorage` is kept.
+    With a `postgresql://` address the harness creates a temporary schema, and drops it on closing.
+    The schema of a `PostgresStorage` is kept.
 
     Raises `ValidationError`, and `StorageError` if the storage cannot be opened.
 
@@ -109,17 +109,18 @@ class Harness:
 
     @property
     def manager(self) -> QueueManager:
-        """The manager, to hand to the code under test. A `Worker` made with it is stepped too."""
+        """The manager, to pass to the code under test. The harness also drives any `Worker` created
+        with this manager."""
         return self._simulation.manager
 
     @property
     def now(self) -> datetime:
-        """The timeline's moment."""
+        """The current virtual time."""
         return self._clock.now
 
     def join(self) -> QueueManager:
-        """The manager of another process that shares the file of this one, as with `share=True`, or
-        its database. Its workers are stepped, too.
+        """Returns the manager of a simulated second process that shares this harness's file, as
+        with `share=True`, or its database. The harness also drives the workers of that manager.
 
         >>> with Harness() as h:
         ...     web = h.join()
@@ -142,9 +143,10 @@ class Harness:
         handler: Callable[[Job], Any] | Mapping[str, Callable[[Job], Any]],
         **options: Any,
     ) -> Worker:
-        """A started `Worker`, with its options. It takes one job at a time, so priorities count at
-        every start, unless `prefetch` is given. Its jobs run during `run_until_idle`, `advance` and
-        `drain`. After a crash it is started again."""
+        """Returns a started `Worker` with the given options. The worker takes one job at a time, so
+        priorities apply at every start, unless `prefetch` is given. Its jobs run during
+        `run_until_idle`, `advance` and `drain`. After a simulated crash, the worker is started
+        again."""
         simulation = self._simulation
         worker = Worker(queue, handler, manager=simulation.manager, **options).start()
         name = queue if isinstance(queue, str) else queue.name
@@ -154,10 +156,10 @@ class Harness:
     # -- running -----------------------------------------------------------------------------
 
     def run_until_idle(self, raise_errors: bool = False, max_jobs: int = 10_000) -> RunReport:
-        """Runs all jobs that are ready, and those that become ready through them, while time stands
-        still.
+        """Runs all jobs that are ready, and those that become ready as a result, while time is
+        frozen.
 
-        `raise_errors`: the first job that fails for good raises its handler's own exception
+        `raise_errors`: the first job that fails permanently raises its handler's own exception
         (`JobFailedError` where no handler raised one). Raises `BunqueueError` when `max_jobs` have
         run and more are ready.
         """
@@ -169,27 +171,27 @@ class Harness:
         )
 
     def advance(self, *, to: datetime | None = None, **parts: float) -> None:
-        """Moves time on by `timedelta(**parts)`, or to a moment of the timeline. Everything that is
-        due on the way happens at its own moment, in order, and jobs that become ready run there.
-        Called in a handler, it is how long the handler takes.
+        """Advances time by `timedelta(**parts)`, or to the time `to`. Everything that becomes due
+        on the way happens at its scheduled time, in order, and jobs run as soon as they become
+        ready. Called in a handler, it simulates how long the handler takes.
 
-        Raises `ValidationError` for a moment in the past, or without a time zone, and for parts
-        that `timedelta` does not know; nothing has moved then.
+        Raises `ValidationError` for a time in the past or without a time zone, and for parts that
+        `timedelta` does not accept. In these cases, the clock does not move.
         """
         target = self._target(to, parts)
         self._check_open()
         self._simulation.advance_to(target)
 
     def drain(self, raise_errors: bool = True) -> RunReport:
-        """Moves time from one due moment to the next until no unfinished job is left, or only such
-        that time does not help: in a queue that is paused or has no worker, or in a handler that
-        never ends. Those are in the report's `waits`. `raise_errors` as in `run_until_idle`."""
+        """Advances time from one due time to the next until all jobs have finished, or until the
+        remaining jobs cannot finish: their queue is paused or has no worker, or their handler never
+        ends. The report lists those jobs in `waits`. `raise_errors` is as in `run_until_idle`."""
         checked_bool(raise_errors, "raise_errors")
         self._check_open()
         return self._reported(lambda: self._simulation.drain(raise_errors=raise_errors))
 
     def set_wall_clock(self, moment: datetime) -> None:
-        """Sets the wall clock alone, forward or back. It moves jobs with `run_at` and schedulers
+        """Sets only the wall clock, forward or back. This affects jobs with `run_at` and schedulers
         with `cron`, and nothing else. They run in the next call that runs jobs. Raises
         `ValidationError` on PostgreSQL."""
         if self.manager.backend.is_remote:
@@ -223,8 +225,8 @@ class Harness:
         self._simulation.plan_failures(name, error, times)
 
     def expire_lock(self, job: Job | str) -> None:
-        """Makes the lock of an active job expire now, even if its worker renews it: an attempt is
-        charged, and the job runs again after its back-off. Raises `JobNotFoundError`,
+        """Makes the lock of an active job expire now, even if its worker renews it: the run counts
+        as an attempt, and the job runs again after its back-off. Raises `JobNotFoundError`,
         `JobStateError`."""
         self._check_open()
         self._simulation.expire_lock(_id_of(job))
@@ -235,8 +237,8 @@ class Harness:
 
     def lose_worker(self, worker: Worker) -> None:
         """Simulates that the worker's process dies: the results of its handlers never arrive, and
-        the locks of its jobs expire in time. Raises `ValidationError` for a worker that does not
-        run here."""
+        the locks of its jobs expire as time advances. Raises `ValidationError` for a worker that
+        does not run here."""
         if not isinstance(worker, Worker) or worker not in self._simulation.workers:
             raise ValidationError(
                 f"worker must be one that runs in this harness, not {shown(worker)}"
@@ -247,21 +249,21 @@ class Harness:
         """Simulates that the process dies and is started again: drops the memory, and opens the
         storage as it was at the last commit (every call that has returned is committed).
 
-        Queues and jobs made before go on, and so do the workers of `worker()`, with their handlers
-        and listeners; subscriptions of `manager.events` do not. On memory storage everything is
-        lost: the report says so, and so do later assertions. On PostgreSQL active jobs stay so
-        until their locks expire. Not from within a handler.
+        Queues and jobs created earlier remain usable, and so do the workers of `worker()`, with
+        their handlers and listeners; subscriptions of `manager.events` do not. On memory storage
+        everything is lost: the report says so, and so do later assertions. On PostgreSQL active
+        jobs stay active until their locks expire. Must not be called from a handler.
         """
         simulation = self._simulation
         self._check_open()
         if simulation.in_handler:
             raise BunqueueError(
-                "a handler cannot play the death of its own process and go on: let it return "
+                "a handler cannot simulate a crash of its own process and continue: let it return "
                 "hang(), and call crash_and_restart() in the test, after run_until_idle()"
             )
         kept = simulation.engine.state.storage
         if kept is not None and not hasattr(kept, "_abandon"):
-            raise BunqueueError(f"{shown(kept)} cannot be played dead: use a path")
+            raise BunqueueError(f"a crash cannot be simulated on {shown(kept)}: use a path")
         before = simulation.engine.job_ids()
         simulation.crash()
         after = simulation.engine.job_ids()
@@ -272,22 +274,22 @@ class Harness:
 
     @property
     def events(self) -> list[JobEvent]:
-        """Every event so far, in order, also from before a crash."""
+        """Every event so far, in order, including those from before a crash."""
         loads = self._simulation.engine.decode
         history = self._history()
         self._events += [event_of(raw, loads) for raw in history.since(len(self._events))]
         return list(self._events)
 
     def timeline(self, job: Job | str) -> Timeline:
-        """Every event of that job; `print` it to read it."""
+        """Every event of that job; `print` the result for a readable form."""
         job_id = _id_of(job)
         loads = self._simulation.engine.decode
         return Timeline(event_of(raw, loads) for raw in self._history() if raw[2] == job_id)
 
     def added(self, queue: Queue | str, name: str | None = None, data: Any = None) -> list[Job]:
-        """The jobs that were added to that queue during this test, even if they are gone: with that
-        name and that payload, if these are given. A mapping in `data` also matches one with more
-        keys, at any depth."""
+        """The jobs that were added to that queue during this test, even if they no longer exist:
+        with that name and that payload, if these are given. A mapping in `data` also matches one
+        with more keys, at any depth."""
         queue_name = _name_of_queue(queue)
         if name is not None:
             checked_name(name, "name")
@@ -314,7 +316,7 @@ class Harness:
             raise self._wrong_outcome(job, "should have completed")
 
     def assert_failed(self, job: Job | str, reason: str | None = None) -> None:
-        """Passes if that job has failed for good, for that reason if one is given."""
+        """Passes if that job has failed permanently, for that reason if one is given."""
         __tracebackhide__ = True
         if reason is not None and reason not in tuple(FailureReason):
             raise ValidationError(
@@ -407,8 +409,8 @@ class Harness:
         if target < now:
             raise ValidationError(
                 f"the timeline never goes back: it is {self.now.isoformat()}, and "
-                f"{ms_to_moment(target).isoformat()} has passed. For a jump of the wall clock "
-                "there is set_wall_clock(); for an earlier start, Harness(start=...)"
+                f"{ms_to_moment(target).isoformat()} has passed. Use set_wall_clock() to change "
+                "the wall clock; for an earlier start, use Harness(start=...)"
             )
         if target > _LAST_MS:
             raise ValidationError("the timeline ends with the year 9000; advance() by less")
@@ -440,11 +442,11 @@ def handler_context(
     **options: Unpack[JobOptions],
 ) -> Job:
     """A job to call a handler with, in a test without queues: it is active, in its `attempt`-th
-    run, at the virtual moment `now`.
+    run, at the virtual time `now`.
 
     The payload was encoded and decoded. What the handler does with the job (progress, its lock, its
-    data) is done to an engine of its own, in memory; `refresh()` shows it. Raises what `Queue.add`
-    raises for the same arguments.
+    data) is applied to a private in-memory engine; `refresh()` shows the changes. Raises what
+    `Queue.add` raises for the same arguments.
 
     >>> def greet(job):
     ...     return f"hello {job.data['name']}, this is run {job.attempt}"
@@ -460,7 +462,9 @@ def handler_context(
         )
     for option in ("delay", "run_at"):
         if option in options:
-            raise ValidationError(f"the job runs already: {option} makes no sense here; give now")
+            raise ValidationError(
+                f"the job is already running: {option} makes no sense here; pass now="
+            )
     manager = QueueManager(
         config=ManagerConfig(shards=1),
         clock=VirtualClock(now),

@@ -58,8 +58,8 @@ def describe_queues(sim: Simulation) -> str:
     if sim.crashed_in_memory_at is not None:
         at = ms_to_moment(sim.crashed_in_memory_at).isoformat()
         lines.append(
-            f"  (crash_and_restart() at {at} dropped all there was: this harness keeps everything "
-            "in memory. Harness(path) keeps it in a file)"
+            f"  (crash_and_restart() at {at} dropped all jobs: this harness keeps everything in "
+            "memory. Harness(path) keeps it in a file)"
         )
     return "\n".join(lines)
 
@@ -77,7 +77,7 @@ def describe_state(sim: Simulation, job_id: str) -> str:
     job = sim.manager.get_job(job_id)
     if job is not None:
         return _state_text(sim, job)
-    return "is gone" if job_id in sim.jobs else "is unknown: it was never added here"
+    return "no longer exists" if job_id in sim.jobs else "is unknown: it was never added here"
 
 
 def hint_for(sim: Simulation, job_id: str) -> str:
@@ -188,7 +188,7 @@ def not_empty_error(sim: Simulation, queue: str) -> BunqueueError:
     way = next_step(sim, found[0]) if found else ""
     return _endless_wait_error(
         sim,
-        f"waiting for {queue!r} to be empty can never end while time stands still. {way}",
+        f"waiting for {queue!r} to be empty can never end while time is frozen. {way}",
     )
 
 
@@ -196,7 +196,7 @@ def _endless_wait_error(sim: Simulation, text: str) -> BunqueueError:
     if sim.handlers_running:
         text += (
             ". (The caller is a handler: while it waits, only workers with a free slot run what "
-            "is ready, and time stands still)"
+            "is ready, and time is frozen)"
         )
     return BunqueueError(f"{text}\n{describe_queues(sim)}")
 
@@ -213,8 +213,8 @@ def next_step(sim: Simulation, job: Job) -> str:
         return f"{queue!r} is paused: resume() it first"
     if not crews:
         return (
-            f"Nobody works on {queue!r}: give it a worker with worker({queue!r}, handler), and "
-            f"then {_until_due(sim, job)}"
+            f"No worker runs for {queue!r}: give it a worker with worker({queue!r}, handler), "
+            f"and then {_until_due(sim, job)}"
         )
     if job.state is JobState.DELAYED:
         return f"{_until_due(sim, job)} runs it"
@@ -243,7 +243,7 @@ def _group_hint(sim: Simulation, job: Job, now: int) -> str | None:
     if opens is not None:
         return (
             f"The limits of its group {job.group!r} hold it back: {advance_call(opens - now)} "
-            "reaches the moment at which they let one start"
+            "reaches the time at which a job may start"
         )
     return f"Its group {job.group!r} is full, with {active} active: those have to end first"
 
@@ -256,7 +256,7 @@ def _waits_for_others(sim: Simulation, job: Job) -> str:
         others = [sim.manager.get_job(other) for other in waited if other not in seen]
         other = next((found for found in others if found is not None), None)
         if other is None:
-            return "What it waits for is gone: remove_dependency() it"
+            return "Its dependency no longer exists: call remove_dependency()"
         if other.state is not JobState.WAITING_CHILDREN:
             break
         seen.add(other.id)
@@ -277,7 +277,7 @@ def _active_step(sim: Simulation, job: Job, crews: Sequence[SteppedCrew]) -> str
     if not any(held == job for crew in crews for held in crew.unfinished):
         if (job.id, job.attempts_made) in sim.orphans:
             return "Its worker has died: advance() past its lock, or expire_lock(job)"
-        return "It was pulled by hand: ack() or fail() it, or advance() past its lock"
+        return "It was pulled manually: ack() or fail() it, or advance() past its lock"
     timeout = job._options.timeout_ms
     if timeout is not None:
         wait = job._entered_ms + timeout - sim.clock.timeline_ms()
@@ -294,4 +294,4 @@ def _advance_to_next(sim: Simulation, queue: str) -> str | None:
     due = sim.engine.next_start_ms(queue, now, sim.clock.wall_ms())
     if due is None:
         return None
-    return f"{advance_call(due - now)} reaches the next moment at which one may start"
+    return f"{advance_call(due - now)} reaches the next time at which a job may start"

@@ -17,10 +17,10 @@ from ..model.rows import CUSTOM_ID, DATA, EXTRAS, NAME, OPTIONS, QUEUE, SEQ, TER
 class RunReport:
     """What one call did.
 
-    `completed` and `failed` (for good) are in the order in which they ended. `waits` are the jobs
-    that are pending or active afterwards, the first 1,000 of `waiting`. `runs` counts the calls of
-    handlers, including those that failed and are tried again. A job that has been deleted since is
-    as it was when it ran. `str(report)` says what each job in `waits` waits for.
+    `completed` and `failed` (permanently) list the jobs in the order in which they ended. `waits`
+    are the jobs that are pending or active afterwards, the first 1,000 of `waiting`. `runs` counts
+    the calls of handlers, including those that failed and are retried. A job that has been deleted
+    since is shown as it was when it ran. `str(report)` says what each job in `waits` waits for.
     """
 
     completed: list[Job]
@@ -32,7 +32,7 @@ class RunReport:
 
     def __str__(self) -> str:
         summary = (
-            f"runs: {self.runs}, completed: {len(self.completed)}, failed for good: "
+            f"runs: {self.runs}, completed: {len(self.completed)}, failed permanently: "
             f"{len(self.failed)}, waiting: {self.waiting}"
         )
         return f"{summary}\n{self.text}" if self.text else summary
@@ -40,8 +40,8 @@ class RunReport:
 
 @dataclass(frozen=True)
 class CrashReport:
-    """What is left after a crash. `kept`: ids of the jobs that the storage brought back; `lost`:
-    ids of those that were pending or active and are gone."""
+    """What is left after a crash. `kept`: ids of the jobs that were recovered from the storage;
+    `lost`: ids of those that were pending or active and are gone."""
 
     kept: list[str]
     lost: list[str]
@@ -50,10 +50,10 @@ class CrashReport:
     def __str__(self) -> str:
         if self.in_memory:
             return (
-                "this harness keeps everything in memory, so all is gone; jobs that had not ended: "
-                f"{len(self.lost)}. Harness(path) keeps them in a file"
+                "this harness keeps everything in memory, so all jobs are lost; jobs that had not "
+                f"ended: {len(self.lost)}. Harness(path) keeps them in a file"
             )
-        return f"jobs that are back: {len(self.kept)}, lost: {len(self.lost)}"
+        return f"jobs recovered: {len(self.kept)}, lost: {len(self.lost)}"
 
 
 class Timeline(list[JobEvent]):
@@ -73,7 +73,7 @@ def _event_text(event: JobEvent) -> str:
     if event.percent is not None:
         parts.append(f"{event.percent:g}%")
     if event.type == "failed":
-        parts.append("for good" if event.terminal else "")
+        parts.append("permanently" if event.terminal else "")
     text = " ".join(part for part in parts if part)
     if event.error is not None:
         text += f": {event.error}"

@@ -78,8 +78,8 @@ class Simulation:
             ) from None
         except EndlessWaitError:
             raise StorageLockedError(
-                f"{storage!r} is owned by another manager, and a Harness cannot wait for that to "
-                "end, since its clock stands still: close that one first"
+                f"{storage!r} is owned by another manager, and a Harness cannot wait for it to "
+                "close, since the virtual clock is frozen: close that manager first"
             ) from None
         #: `crash` replaces it
         self.engine: SteppedEngine = self.manager._engine
@@ -223,14 +223,15 @@ class Simulation:
             return JobFailedError(job_id, str(carried["reason"]), text, stack)
         if hasattr(error, "add_note"):
             name = self.jobs[job_id].name if job_id in self.jobs else "job"
-            error.add_note(f"{name!r} ({job_id}) failed for good: {carried['reason']}")
+            error.add_note(f"{name!r} ({job_id}) failed permanently: {carried['reason']}")
         return error
 
     def _endless(self, queue: str) -> BunqueueError:
         return BunqueueError(
-            f"drain() comes to no end: after {RUNAWAY:,} runs and moments there are jobs left in "
-            f"{queue!r}. A job with repeat, or a handler that adds or delays another job each "
-            "time, goes on for ever: advance() to a moment instead\n" + hints.describe_queues(self)
+            f"drain() does not finish: after {RUNAWAY:,} runs and time steps there are jobs left "
+            f"in {queue!r}. A job with repeat, or a handler that adds or delays another job each "
+            "time, continues forever: advance() to a specific time instead\n"
+            + hints.describe_queues(self)
         )
 
     def _runaway(self, ran: int, queue: str) -> BunqueueError:

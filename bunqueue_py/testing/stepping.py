@@ -171,7 +171,7 @@ class SteppedClock(VirtualClock):
         ):
             return True
         raise EndlessWaitError(
-            "this wait can never end: the virtual clock stands still and nobody else can act "
+            "this wait can never end: the virtual clock is frozen and no other thread can act "
             "meanwhile. advance() or run_until_idle() before waiting"
         )
 

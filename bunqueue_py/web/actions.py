@@ -42,11 +42,13 @@ class Action(NamedTuple):
 _QUEUE, _ID, _BOTH = ("queue",), ("id",), ("queue", "id")
 
 ACTIONS = {
-    "pause": Action(_QUEUE, lambda m, q: m.pause(q["queue"]), "Paused. Running jobs go on."),
-    "resume": Action(_QUEUE, lambda m, q: m.resume(q["queue"]), "The queue goes on."),
+    "pause": Action(_QUEUE, lambda m, q: m.pause(q["queue"]), "Paused. Running jobs continue."),
+    "resume": Action(_QUEUE, lambda m, q: m.resume(q["queue"]), "The queue is resumed."),
     # only while it is a dead letter: a colleague may have had it run since the page was made
-    "retry": Action(_BOTH, lambda m, q: m.dlq_retry(q["queue"], q["id"]), "The job runs again."),
-    "run-again": Action(_ID, lambda m, q: m.retry(q["id"]), "The job runs again."),
+    "retry": Action(
+        _BOTH, lambda m, q: m.dlq_retry(q["queue"], q["id"]), "The job will run again."
+    ),
+    "run-again": Action(_ID, lambda m, q: m.retry(q["id"]), "The job will run again."),
     "promote": Action(_ID, lambda m, q: m.promote(q["id"]), "The job is ready."),
     "cancel": Action(_ID, lambda m, q: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
     "remove": Action(_ID, lambda m, q: m.remove(q["id"]), "Removed {}."),
@@ -61,7 +63,7 @@ ACTIONS = {
         _BOTH, lambda m, q: m.schedulers.pause(q["queue"], q["id"]), "The schedule is paused."
     ),
     "resume-schedule": Action(
-        _BOTH, lambda m, q: m.schedulers.resume(q["queue"], q["id"]), "The schedule goes on."
+        _BOTH, lambda m, q: m.schedulers.resume(q["queue"], q["id"]), "The schedule is resumed."
     ),
 }
 
@@ -70,6 +72,6 @@ def act(manager: ManagerCalls, query: Query, back: Query) -> dict[str, Any]:
     """Does what the query asks for. Returns that of the next page, which is `back`."""
     action = ACTIONS.get(query.get("do", ""))
     if action is None or any(name not in query for name in action.needs):
-        raise ValidationError("the address does not say what is to be done")
+        raise ValidationError("the address does not name a valid action")
     result = action.run(manager, query)
     return {**back, "done": query["do"], "count": int(result) if isinstance(result, int) else None}

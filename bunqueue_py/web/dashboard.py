@@ -74,16 +74,17 @@ class Reply(NamedTuple):
 
 
 class Dashboard:
-    """Pages that show and steer the queues of a manager. Mount `asgi`, `wsgi` or `django`.
+    """A web dashboard to inspect and manage the queues of a manager. Mount `asgi`, `wsgi` or
+    `django`.
 
     `manager`: a manager or a read-only view; or a function that returns one, such as
     `lambda: tasks.manager`, if it is to be opened later. `title`: the name on the pages.
 
-    `may(request)` returns `"look"`, `"change"`, or `None` to refuse. It gets the ASGI scope, the
-    WSGI environ or Django's request. For ASGI it may be a coroutine function.
+    `may(request)` returns `"look"`, `"change"`, or `None` to refuse. The function gets the ASGI
+    scope, the WSGI environ or Django's request. For ASGI it may be a coroutine function.
 
     `hide`: keys whose values are not shown and not searched, wherever they are in data and results.
-    They may have `*` and `?`, and case does not matter.
+    Keys may contain `*` and `?`, and case does not matter.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:
@@ -173,7 +174,7 @@ class Dashboard:
             may_change = may_change and not isinstance(manager, ReadonlyManager)
             if request.method == "POST":
                 if not may_change:
-                    return _plain(403, "You may look, but not change anything.")
+                    return _plain(403, "You have read-only access.")
                 back = _parse_query(query.get("back", "").removeprefix("?"))
                 return Reply(303, {"location": link(act(manager, query, back))})
             page = query.get("page", "queues")
@@ -248,7 +249,7 @@ def _refusal(request: Request, access: Access) -> Reply | None:
     if access is Access.REFUSED:
         return _plain(403, "You may not see this page.")
     if access is Access.UNKNOWN:
-        return _plain(500, "Your rights could not be checked; the server's log says why.")
+        return _plain(500, "Your permissions could not be checked; the server's log says why.")
     if request.method not in ("GET", "HEAD", "POST"):
         return Reply(405, {"allow": "GET, HEAD, POST"})
     if len(request.query) > MAX_QUERY:

@@ -143,7 +143,7 @@ class RedactedJob:
         # a search leaves long data out
         job = self._job._manager.get_job(self.id) if self._job._row[DATA] is None else self._job
         if job is None:
-            return _Payload(problem="the job is gone")
+            return _Payload(problem="the job no longer exists")
         return self._decode("data", len(job._row[DATA] or b""), lambda: job.data)
 
     @cached_property

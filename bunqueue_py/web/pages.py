@@ -94,7 +94,7 @@ class Visit:
         job_id = self.query.get("id", "")
         job = self.find(job_id, MAX_BYTES_ON_JOB_PAGE)
         if job is None:
-            raise JobNotFoundError(f"The job {shown(job_id)} is gone.", job_id=job_id)
+            raise JobNotFoundError(f"The job {shown(job_id)} no longer exists.", job_id=job_id)
         return job
 
 
@@ -215,7 +215,7 @@ def confirm_page(visit: Visit) -> Values:
     if query.get("do") in ("cancel", "remove"):
         return {"job": visit.job(), "back": back}
     if query.get("do") not in ("retry-all", "purge"):
-        raise ValidationError("the address does not say what is to be done")
+        raise ValidationError("the address does not name a valid action")
     causes = visit.manager.dlq_causes(query.get("queue"), **letter_filters(query))
     newest = max((cause.newest for cause in causes), default=visit.manager.now)
     count = sum(cause.count for cause in causes)

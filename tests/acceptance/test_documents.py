@@ -28,4 +28,4 @@ def test_the_document_pipeline_shows_what_each_policy_does(tmp_path: Path) -> No
     assert said["remove_dependency"] == "book.txt: 240 words, 0 pages lost"
     assert said["wait"] == "book.txt: 300 words, 0 pages lost"
     assert "`-- merge (documents) failed" in done.stdout
-    assert "failed for good, attempt 1 of 1: ValueError: the page is torn" in done.stderr
+    assert "failed permanently, attempt 1 of 1: ValueError: the page is torn" in done.stderr

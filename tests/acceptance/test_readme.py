@@ -38,7 +38,7 @@ def test_the_quickstart_prints_a_table_and_runs_twice_in_one_folder(tmp_path: Pa
         )
         assert run.returncode == 0, run.stdout + run.stderr
         assert "ConnectionError: the drive did not answer; runs again in" in run.stderr
-        assert run.stderr.count("failed for good") == 1
+        assert run.stderr.count("failed permanently") == 1
         rows = [line for line in run.stdout.splitlines() if len(columns(line)) >= 2]
         assert len(rows) >= 3, f"no table of three rows or more in:\n{run.stdout}"
 

@@ -123,7 +123,7 @@ class OnTheHarness(TestCase):
         h = self.start()
         with pytest.raises(TypeError):
             echo.enqueue(h.now)
-        with pytest.raises(InvalidTask, match="is no task"):
+        with pytest.raises(InvalidTask, match="is not a task"):
             task(plain).enqueue()
         assert h.added("default") == []
 

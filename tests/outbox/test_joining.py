@@ -203,7 +203,7 @@ def test_answers_of_the_queue_wait_for_the_commit(manager, shop):
             third.remove,
             lambda: manager.wait_for(third),
         ):
-            with pytest.raises(JobStateError, match="wait for the commit"):
+            with pytest.raises(JobStateError, match="only after the commit"):
                 ask()
     assert (second.id, second.duplicate) == (first.id, True)
     assert third.refresh().depends_on == (first.id,)
@@ -403,7 +403,7 @@ def test_a_row_that_the_queue_cannot_be_told_of_is_logged(open_manager, shop, ca
     with open_manager() as manager, shop, manager.joining(shop):
         shop.set_trace_callback(lambda statement: "INSERT" in statement and manager.close())
         manager.push("q", 1)
-    assert "could not be told of jobs in the outbox" in caplog.text
+    assert "could not be notified of jobs in the outbox" in caplog.text
     with open_manager() as manager:
         assert arrived(manager) == [1]
 

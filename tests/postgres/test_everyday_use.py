@@ -50,7 +50,7 @@ def test_an_add_that_has_waited_in_vain_leaves_nothing_on_the_server(address, sc
     with QueueManager(PostgresStorage(address, schema=schema, timeout=2)) as other:
         with pytest.raises(StorageError, match="another transaction") as raised:
             other.push("q", custom_id="taken")
-        assert "may have been done" not in str(raised.value)
+        assert "may have taken effect" not in str(raised.value)
         assert not held_up_by(holder, sql)
         assert not other.health().problems
 

@@ -134,7 +134,7 @@ def test_the_commit_is_announced_to_workers(address, schema, manager, connection
 def test_a_connection_that_cannot_be_joined_is_refused(address, manager):
     for made, why in (
         (psycopg.connect(address, autocommit=True), "autocommit"),
-        (psycopg.connect(address, dbname="template1"), "another database"),
+        (psycopg.connect(address, dbname="template1"), "a different database"),
         (sqlite3.connect(":memory:"), "not sqlite3.Connection"),
     ):
         with pytest.raises(ValidationError, match=why), manager.joining(made):

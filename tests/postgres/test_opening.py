@@ -88,7 +88,7 @@ def test_the_real_mistake_in_an_address_is_named(server, refused):
     for address, text in (
         (as_ann(server) + "&pgbouncer=true", "no option 'pgbouncer': remove it"),
         (as_ann(server) + "&ssl=require", "write sslmode= instead"),
-        (f"{server.address}&password=a&{PASSWORD}=b", "is not like"),
+        (f"{server.address}&password=a&{PASSWORD}=b", "does not have the form"),
         (as_ann(server, f"a/b?{PASSWORD}=c"), "write @ as %40"),
         (f'"{as_ann(server)}"', "remove the quotes"),
         (url, "not a URL object.*render_as_string"),

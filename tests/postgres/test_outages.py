@@ -146,7 +146,7 @@ def test_a_call_that_is_never_answered_says_that_it_may_be_done(server, proxy):
     with opened(server) as direct, opened(proxy, background=False, timeout=1) as manager:
         manager.push("other")
         proxy.replies_to_lose = 1_000_000
-        with pytest.raises(StorageError, match="may have been done"):
+        with pytest.raises(StorageError, match="may have taken effect"):
             manager.push("q")
         proxy.replies_to_lose = 0
         until(lambda: direct.counts("q").waiting == 1, "it was done once")
@@ -474,7 +474,7 @@ def test_joining_tells_a_copy_of_the_server_from_the_server_after_a_restart(serv
             copy.run("pg_ctl", "promote")
             with (
                 psycopg.connect(copy.address) as connection,
-                pytest.raises(ValidationError, match="another database or server"),
+                pytest.raises(ValidationError, match="a different database or server"),
                 manager.joining(connection),
             ):
                 pass

@@ -138,7 +138,7 @@ def test_an_exception_is_logged_once(
     caplog: pytest.LogCaptureFixture, handler: Any, options: dict[str, Any]
 ) -> None:
     text = final_failure(caplog, handler, **options)
-    assert "failed for good, attempt 1 of 1: ConnectionError: no route" in text
+    assert "failed permanently, attempt 1 of 1: ConnectionError: no route" in text
     assert "Traceback (most recent call last):" in text
     assert handler is in_a_batch or f"in {handler.__name__}" in text
 

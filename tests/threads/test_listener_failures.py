@@ -146,7 +146,7 @@ def test_a_close_does_not_wait_for_a_listener_that_never_returns_and_warns(
     manager.push("q")
     assert began.wait(10)
     assert manager.close() is False
-    assert "is left in a call that has not returned" in caplog.text
+    assert "is stuck in a call that has not returned" in caplog.text
     release.set()
     until(lambda: not any("events-1" in t.name for t in threading.enumerate()), "its end")
 

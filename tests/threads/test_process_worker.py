@@ -73,7 +73,7 @@ def test_a_process_runs_several_jobs_one_after_the_other(queue: Queue) -> None:
         assert job.result(timeout=TIMEOUT) == ["about", {"a": 1}, 1, "g", ["x"], 7]
         assert queue.add("coroutine", 4).result(timeout=TIMEOUT) == 5
         said = queue.add("forbidden").result(timeout=TIMEOUT)
-        assert "only the parent has the queue" in said
+        assert "only the parent process can access the queue" in said
         queue.pause()
         broken = queue.add("double", 21)
         queue.manager._state.index[broken.id].data = b"{"  # type: ignore[attr-defined]

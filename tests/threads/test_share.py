@@ -444,7 +444,7 @@ def test_join_never_owns_the_file_and_waits_for_an_owner(path: Path) -> None:
 
 
 def test_what_cannot_be_shared_is_refused_with_the_way_out(path: Path) -> None:
-    with pytest.raises(ValidationError, match="share is about a file"):
+    with pytest.raises(ValidationError, match="share requires a file"):
         QueueManager(share=True)
     with pytest.raises(ValidationError, match="leave background=True"):
         QueueManager(path, share=True, background=False)
@@ -466,7 +466,7 @@ def test_another_serializer_or_version_is_refused(
         QueueManager(path, share=True, config=config)
     monkeypatch.setattr(sharing, "PROTOCOL", 999)
     monkeypatch.setattr(sharing, "_version", lambda: "9.9")
-    with pytest.raises(StorageLockedError, match=r"this one 9\.9: they do not understand"):
+    with pytest.raises(StorageLockedError, match=r"this one 9\.9: the versions are incompatible"):
         QueueManager(SqliteStorage(path, lock_timeout=0.05), share=True)
 
 
@@ -593,10 +593,10 @@ def test_a_message_that_is_too_long_is_refused_and_forgotten(
 ) -> None:
     monkeypatch.setattr(channel, "MAX_BYTES", 10_000)
     with QueueManager(path, share=True) as first, QueueManager(path, share=True) as joined:
-        with pytest.raises(ValidationError, match="make several calls"):
+        with pytest.raises(ValidationError, match="split it into several calls"):
             joined.push("q", "x" * 10_000)
         first.push_batch("q", [("job", "x" * 6_000)] * 2)
-        with pytest.raises(ValidationError, match="make several calls"):
+        with pytest.raises(ValidationError, match="split it into several calls"):
             joined.pull_batch("q", 2)
         first.close()
         assert joined.counts("q").waiting == 2
@@ -635,7 +635,7 @@ def test_another_user_shares_the_file_who_may_write_to_it(user: int, mode: int) 
         path.chmod(mode)
         with QueueManager(path, share=True) as manager, program(path, code) as other:
             if not may:
-                assert "does not let this one write to it" in other.read()
+                assert "the current user may not write to it" in other.read()
                 return
             assert other.read() == "1"
             manager.close()
@@ -663,11 +663,11 @@ def test_a_new_version_waits_for_the_old_owner_to_end_and_says_so(
     monkeypatch.setattr(sharing, "PROTOCOL", 999)
     with ThreadPoolExecutor() as pool:
         opens = pool.submit(QueueManager, path, share=True)
-        until(lambda: opens.done() or "This process waits" in caplog.text, "it says so")
+        until(lambda: opens.done() or "This process is waiting" in caplog.text, "it says so")
         owner.go_on()
         with opens.result() as manager:
             assert manager.health().owner == os.getpid()
-    assert caplog.text.count("This process waits") == 1
+    assert caplog.text.count("This process is waiting") == 1
 
 
 @pytest.mark.parametrize("timeout", [None, TIMEOUT])
@@ -693,7 +693,7 @@ def test_a_call_outlasts_an_owner_of_another_version(
         with monkeypatch.context() as patch:
             patch.setattr("bunqueue_py.join.server.PROTOCOL", 999)
             with QueueManager(path, share=True):
-                until(lambda: "do not understand" in caplog.text, "it is refused")
+                until(lambda: "versions are incompatible" in caplog.text, "it is refused")
         with QueueManager(path, share=True) as last:
             assert adds.result().id == last.pull("q").id
 

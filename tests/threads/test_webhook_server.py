@@ -185,7 +185,7 @@ def test_a_host_that_resolves_to_an_internal_address_later_is_not_connected_to(
         for bad in ("127.0.0.1", "127.0.0.1", "::ffff:127.0.0.1"):
             result = manager.webhooks.test(hook)
             assert not result.ok
-            assert f"resolves to {bad}, which is no public address" in str(result.error)
+            assert f"resolves to {bad}, which is not a public address" in str(result.error)
     assert server.requests == []
     assert asked == ["rebind.example"] * 4
 

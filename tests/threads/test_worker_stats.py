@@ -206,7 +206,7 @@ def test_stats_list_iterators_and_callbacks_as_listeners(
         problems = [text for text in manager.health().problems if "events behind" in text]
         assert any("iterator" in text and "25 events behind" in text for text in problems)
         assert any("events of q" in text and "29 events behind" in text for text in problems)
-        until(lambda: "iterator over events has lost" in caplog.text, "what it lost is logged")
+        until(lambda: "event iterator has lost" in caplog.text, "what it lost is logged")
         assert events.lost == 5
         assert next(reader).sequence == 6
         gate.set()

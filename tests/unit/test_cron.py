@@ -210,15 +210,18 @@ def test_an_invisible_character_is_named_with_its_position(
 @pytest.mark.parametrize(
     ("text", "advice"),
     [
-        ("* * * * FRI-MON", "ranges go upwards, as in 'FRI-SUN,MON'"),
-        ("* * * * 6-2", "ranges go upwards, as in '6-7,1-2'"),
-        ("* 22-2 * * *", "ranges go upwards, as in '22-23,0-2'"),
-        ("* 20-4/3 * * *", "ranges go upwards, as in '20,23,2'"),
-        ("* * 28-3 * *", "ranges go upwards, as in '28-31,1-3'"),
-        ("* * * 1,NOV-FEB *", "ranges go upwards, as in '1,NOV-DEC,JAN-FEB'"),
+        ("* * * * FRI-MON", "ranges must be ascending, as in 'FRI-SUN,MON'"),
+        ("* * * * 6-2", "ranges must be ascending, as in '6-7,1-2'"),
+        ("* 22-2 * * *", "ranges must be ascending, as in '22-23,0-2'"),
+        ("* 20-4/3 * * *", "ranges must be ascending, as in '20,23,2'"),
+        ("* * 28-3 * *", "ranges must be ascending, as in '28-31,1-3'"),
+        ("* * * 1,NOV-FEB *", "ranges must be ascending, as in '1,NOV-DEC,JAN-FEB'"),
         ("* * * * MONDAY", "names have three letters, as in 'MON'"),
         ("* * * JANUARY-SEPT *", "names have three letters, as in 'JAN-SEP'"),
-        ("* * * * friday-monday", "names have three letters and ranges go upwards, as in 'FRI-"),
+        (
+            "* * * * friday-monday",
+            "names have three letters and ranges must be ascending, as in 'FRI-",
+        ),
     ],
 )
 def test_the_error_suggests_what_a_field_was_probably_meant_to_be(text: str, advice: str) -> None:
@@ -264,8 +267,8 @@ def test_a_range_of_months_may_have_steps() -> None:
         ("UTC+2", "'Etc/GMT-2' is UTC+2 all year"),
         ("-03:00", "'Etc/GMT+3' is UTC-3 all year"),
         ("GMT+00", "Did you mean 'UTC'?"),
-        ("UTC+5:30", "An offset is no time zone: name a place that has it"),
-        ("Mars/Olympus", "this machine has no data of it: pip install -U tzdata"),
+        ("UTC+5:30", "An offset is not a time zone: use the name of a place"),
+        ("Mars/Olympus", "this machine lacks its time zone data: pip install -U tzdata"),
     ],
 )
 def test_the_error_suggests_the_time_zone_that_was_probably_meant(tz: str, advice: str) -> None:

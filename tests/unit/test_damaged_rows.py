@@ -94,7 +94,7 @@ def test_a_file_with_settings_out_of_bounds_can_be_opened(
         jobs = [manager.push(name, group="g" if name[0] == "g" else None) for name in names]
     damage(path, *(("INSERT OR REPLACE INTO rest VALUES (?, ?, ?)", row) for row in bad))
     with caplog.at_level(logging.ERROR), manager_of(path) as manager:
-        assert caplog.text.count("passed over") == len(bad)
+        assert caplog.text.count("skipped") == len(bad)
         check(manager)
         for name, job in zip(names, jobs, strict=True):
             assert not manager.is_paused(name)
@@ -119,7 +119,7 @@ def test_a_schedule_whose_data_cannot_be_decoded_does_not_affect_others(
     with manager_of(path) as manager:
         schedulers = Queue("q", manager).schedulers
         assert [scheduler.id for scheduler in schedulers.list()] == ["good"]
-        assert "q/other is left out" in caplog.text
+        assert "q/other is skipped" in caplog.text
         with pytest.raises(SerializationError):
             schedulers.get("other")
         assert schedulers.remove("other")
@@ -197,7 +197,7 @@ def test_a_row_with_an_invalid_queue_name_is_skipped(
     if not whole:
         damage(path, ("UPDATE jobs SET meta = 'x' WHERE id = ?", (jobs[1],)))
     with caplog.at_level(logging.ERROR), manager_of(path) as manager:
-        assert "passed over" in caplog.text
+        assert "skipped" in caplog.text
         check(manager)
         assert manager.queues() == ["q"]
         with QueueManager.open_readonly(path) as view:

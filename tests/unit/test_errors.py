@@ -26,7 +26,7 @@ BAD: dict[str, Call] = {
     "a queue of a batch": lambda manager: manager.push_batch("no queue", [("x", 1)]),
     "a queue of pull": lambda manager: manager.pull("no queue"),
     "a queue of a batch that is pulled": lambda manager: manager.pull_batch("no queue", 2),
-    "a queue that is no text": lambda manager: manager.pull([]),
+    "a queue that is not text": lambda manager: manager.pull([]),
     "a job's name": lambda manager: manager.push("q", 1, name=""),
     "a job's name that cannot be hashed": lambda manager: manager.push("q", 1, name=[]),  # type: ignore[arg-type]
     "a job's name in a batch": lambda manager: manager.push_batch("q", [("\0", 1)]),

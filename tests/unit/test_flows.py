@@ -895,7 +895,7 @@ def test_the_harness_names_the_root_cause_of_a_wait() -> None:
             tree.job.result()
         report = h.run_until_idle()
         assert report.waiting == 3
-        assert "Nobody works on 'b'" in str(report)
+        assert "No worker runs for 'b'" in str(report)
         h.manager.fail(h.manager.pull("b") or "", "x", unrecoverable=True)
         assert state(tree.job) == "failed"
 
@@ -1008,5 +1008,5 @@ def test_a_retried_and_removed_child_has_no_result_for_its_failed_parent(
     first.retry()
     assert parent.children_values() == {}
     first.remove()
-    with pytest.raises(ResultExpiredError, match="retried, and then removed"):
+    with pytest.raises(ResultExpiredError, match="retried and then removed"):
         parent.children_values()

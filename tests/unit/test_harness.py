@@ -675,7 +675,7 @@ def test_a_handler_that_waits_for_a_delayed_job_gets_an_error() -> None:
         q = h.queue("q")
         h.worker(q, lambda job: q.add("child", delay=60).result(), concurrency=2)
         q.add("parent", attempts=1)
-        with pytest.raises(BunqueueError, match=r"advance\(minutes=1\).*time stands still"):
+        with pytest.raises(BunqueueError, match=r"advance\(minutes=1\).*time is frozen"):
             h.drain()
 
 

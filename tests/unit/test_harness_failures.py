@@ -275,7 +275,7 @@ def test_a_crash_during_a_run_charges_an_attempt_and_the_job_runs_again(tmp_path
         report = h.crash_and_restart()
         assert set(report.kept) == {job.id, later.id, finished.id}
         assert report.lost == []
-        assert "jobs that are back: 3" in str(report)
+        assert "jobs recovered: 3" in str(report)
         assert job.refresh().attempts_made == job.stall_count == 1
         assert job.data == {"order": 7}
         h.drain()
@@ -380,7 +380,9 @@ def test_a_crash_in_memory_loses_all_jobs_and_warns() -> None:
         assert report == CrashReport([], [job.id], True)
         assert "keeps everything in memory" in str(report)
         assert q.counts().total == 0
-        with pytest.raises(AssertionError, match=r"is gone(.|\n)*dropped(.|\n)*Harness\(path"):
+        with pytest.raises(
+            AssertionError, match=r"no longer exists(.|\n)*dropped(.|\n)*Harness\(path"
+        ):
             h.assert_completed(job)
         h.assert_completed(done)  # it had, before
         h.advance(hours=1)

@@ -99,14 +99,17 @@ def retried(h: Harness, q: Any) -> Any:
 WAYS_OUT = [
     (ready, r"is waiting\. run_until_idle\(\) runs it"),
     (delayed, r"delayed, due in 3 days, 2:00:01\.5.*advance\(days=3, hours=2, seconds=1\.5\)"),
-    (nobody, r"Nobody works on 'mail'.*worker\('mail', handler\), and then run_until_idle\(\)"),
-    (nobody_later, r"Nobody works on 'mail'.*and then advance\(minutes=1, seconds=30\)"),
+    (
+        nobody,
+        r"No worker runs for 'mail'.*worker\('mail', handler\), and then run_until_idle\(\)",
+    ),
+    (nobody_later, r"No worker runs for 'mail'.*and then advance\(minutes=1, seconds=30\)"),
     (paused, r"'mail' is paused: resume\(\)"),
-    (by_hand, r"is active\. It was pulled by hand: ack\(\) or fail\(\)"),
+    (by_hand, r"is active\. It was pulled manually: ack\(\) or fail\(\)"),
     (hung, r"is active\. Its handler has not ended.*expire_lock\(job\), lose_worker"),
     (hung_with_timeout, r"Its handler has not ended: advance\(seconds=20\) reaches its timeout"),
     (behind_a_hung_one, r"Every slot of its workers is taken, by the handlers of 'a'"),
-    (limited, r"is waiting\. advance\(seconds=45\) reaches the next moment"),
+    (limited, r"is waiting\. advance\(seconds=45\) reaches the next time"),
     (retried, r"last error: ZeroDivisionError: division by zero\)\. advance\(seconds=30\) runs it"),
 ]
 
@@ -162,7 +165,7 @@ def test_a_blocking_pull_without_a_due_job_names_the_reason(timeout: Any, batch:
         with pytest.raises(BunqueueError, match=r"job of 'mail'.*Add a job before pulling"):
             pull()
         q.add("a", delay=4)
-        with pytest.raises(BunqueueError, match=r"advance\(seconds=4\) reaches the next moment"):
+        with pytest.raises(BunqueueError, match=r"advance\(seconds=4\) reaches the next time"):
             pull()
         h.advance(seconds=4)
         q.pause()
@@ -248,9 +251,9 @@ def test_assertions_about_the_outcome_accept_deleted_jobs() -> None:
         h.drain(raise_errors=False)
         h.assert_completed(good)
         h.assert_failed(bad, "max_attempts_exceeded")
-        with pytest.raises(AssertionError, match="is gone"):
+        with pytest.raises(AssertionError, match="no longer exists"):
             h.assert_completed(bad)
-        with pytest.raises(AssertionError, match="is gone"):
+        with pytest.raises(AssertionError, match="no longer exists"):
             h.assert_failed(good)
 
 

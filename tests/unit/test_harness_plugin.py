@@ -65,8 +65,8 @@ def test_the_payload_of_the_context_was_encoded_and_decoded() -> None:
     [
         ({"attempt": 0}, "attempt"),
         ({"attempt": 4, "attempts": 3}, "at most attempts"),
-        ({"delay": 3}, "runs already"),
-        ({"run_at": START}, "runs already"),
+        ({"delay": 3}, "is already running"),
+        ({"run_at": START}, "is already running"),
         ({"now": datetime(2030, 1, 1)}, "time zone"),
         ({"priority": "high"}, "priority"),
         ({"queue": "no good"}, "queue"),

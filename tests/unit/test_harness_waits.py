@@ -160,7 +160,7 @@ def test_the_error_of_an_endless_drain_names_the_jobs_that_continue(monkeypatch:
         q = h.queue("q")
         h.worker(q, lambda job: None)
         q.add("a", repeat=Repeat(every=60))
-        with pytest.raises(BunqueueError, match=r"drain\(\) comes to no end.*repeat.*advance\(\)"):
+        with pytest.raises(BunqueueError, match=r"drain\(\) does not finish.*repeat.*advance\(\)"):
             h.drain()
         h.queue("far").add("a", delay=86_400)
         h.worker("far", lambda job: None)
@@ -168,7 +168,7 @@ def test_the_error_of_an_endless_drain_names_the_jobs_that_continue(monkeypatch:
         # between two moments of one that ends
         h.queue("busy").schedulers.upsert("s", every=1, job=JobSpec("tick"))
         h.worker("busy", lambda job: None)
-        with pytest.raises(BunqueueError, match=r"drain\(\) comes to no end"):
+        with pytest.raises(BunqueueError, match=r"drain\(\) does not finish"):
             h.drain()
 
 

@@ -57,7 +57,7 @@ with QueueManager() as manager:
         r"ConnectionError: refused; runs again in 0\.01 s",
         first,
     )
-    assert second.endswith("failed for good, attempt 2 of 2: ConnectionError: refused")
+    assert second.endswith("failed permanently, attempt 2 of 2: ConnectionError: refused")
     assert trace[0] == "Traceback (most recent call last):"
     assert trace[-1] == "ConnectionError: refused"
     assert "in charge" in done.stderr
@@ -92,7 +92,7 @@ def test_a_failed_attempt_is_one_line_and_the_last_has_a_traceback(
     assert record.levelno == logging.ERROR
     assert (record.queue, record.job_id) == ("payments", job.id)  # type: ignore[attr-defined]
     line, header, *trace = record.getMessage().splitlines()
-    assert "failed for good, attempt 2 of 2: ConnectionError: the bank did not answer" in line
+    assert "failed permanently, attempt 2 of 2: ConnectionError: the bank did not answer" in line
     assert header == "Traceback (most recent call last):"
     assert any("in fail" in entry for entry in trace)
 
@@ -166,9 +166,9 @@ def expired(harness: Harness, queue: Queue) -> None:
         (lock_lost, "attempt 1 of 3: the lock expired: no heartbeat for 5 s; runs again in"),
         (stalled, "attempt 1 of 3: no heartbeat for "),
         (failed_by_hand, "attempt 1 of 3: no such address; runs again in"),
-        (no_result, "failed for good, attempt 1 of 3: SerializationError: Cannot store"),
-        (child_failed, "failed for good: dependency"),
-        (expired, "failed for good: not started within its ttl of 5 s"),
+        (no_result, "failed permanently, attempt 1 of 3: SerializationError: Cannot store"),
+        (child_failed, "failed permanently: dependency"),
+        (expired, "failed permanently: not started within its ttl of 5 s"),
     ],
 )
 def test_every_way_to_fail_is_logged_once(
@@ -211,7 +211,7 @@ def test_many_similar_failures_are_summarized(
     caplog.clear()
     harness.advance(seconds=55)
     assert messages(caplog) == [
-        "1,980 more failures in the last minute, 990 of them for good: 1,980 of queue 'payments'"
+        "1,980 more failures in the last minute, 990 of them permanent: 1,980 of queue 'payments'"
     ]
     caplog.clear()
     queue.add("charge", attempts=1)
@@ -256,7 +256,9 @@ def test_the_log_lines_for_failures_of_many_queues_are_bounded_together(
     caplog.clear()
     harness.advance(seconds=60)
     (text,) = messages(caplog)
-    assert text.startswith("100 more failures in the last minute, 100 of them for good: 1 of queue")
+    assert text.startswith(
+        "100 more failures in the last minute, 100 of them permanent: 1 of queue"
+    )
     assert text.endswith("the rest of 95 other queues")
 
 
@@ -288,7 +290,7 @@ def test_a_worker_logs_its_start_and_a_summary_at_its_end(caplog: pytest.LogCapt
             queue.wait_until_empty(timeout=10)
         Worker(queue, lambda job: None, name="never started").close()
     assert messages(caplog, logging.INFO) == [
-        "<Worker 'adder' of 'sums'> has started and runs up to 2 at once",
+        "<Worker 'adder' of 'sums'> has started and runs up to 2 jobs at once",
         "<Worker 'adder' of 'sums'> is closed: 2 jobs completed, 1 attempts failed",
     ]
 

@@ -222,8 +222,8 @@ def test_an_invalid_storage_is_refused_without_showing_a_password(given: Any) ->
         ("sqlite:////var/jobs.db?timeout=5", "write '/var/jobs.db'"),
         ("sqlite+pysqlite:///jobs.db", "write 'jobs.db'"),
         ("file:///var/jobs.db", "write '/var/jobs.db'"),
-        ("sqlite://", "None keeps all in memory"),
-        ("sqlite:///:memory:", "None keeps all in memory"),
+        ("sqlite://", "None keeps jobs in memory"),
+        ("sqlite:///:memory:", "None keeps jobs in memory"),
     ],
 )
 def test_the_error_for_a_file_url_names_its_path(url: str, hint: str) -> None:
@@ -273,7 +273,7 @@ def test_a_payload_too_long_for_sqlite_is_refused_and_affects_no_other_job(
             lambda n: manager.update_data(held[2], n),
             lambda n: manager.scheduler_upsert("q", "s", every=60, job=JobSpec("n", n)),
         ):
-            with pytest.raises(SerializationError, match="the bound max_data_bytes is"):
+            with pytest.raises(SerializationError, match="the limit max_data_bytes is"):
                 add(too_long)
         first, second, third = manager.pull_batch("q", 3)
         assert manager.ack(first, too_long).reason == "unserializable"
@@ -284,7 +284,7 @@ def test_a_payload_too_long_for_sqlite_is_refused_and_affects_no_other_job(
 
 def test_the_payload_of_a_schedule_has_a_lower_bound_on_a_file(path: Path) -> None:
     config = ManagerConfig(serializer=Zeros(), max_data_bytes=1_000_000_000)
-    bound = pytest.raises(SerializationError, match="the bound max_data_bytes is 700,000,000")
+    bound = pytest.raises(SerializationError, match="the limit max_data_bytes is 700,000,000")
     with QueueManager(path, config=config) as manager, bound:
         manager.scheduler_upsert("q", "s", every=60, job=JobSpec("n", 750_000_000))
 

@@ -234,7 +234,7 @@ UNFIT: dict[str, tuple[Any, str]] = {
     "infinity": ([math.inf], "$[0]"),
     "minus infinity": ({"x": {"y": -math.inf}}, "$.x.y"),
     "a lone surrogate": ({"x": ["ok", SURROGATE]}, "$.x[1]"),
-    "a key that is no text": ({"x": {1: 2}}, "$.x"),
+    "a key that is not text": ({"x": {1: 2}}, "$.x"),
     "a key of NaN": ({math.nan: 1}, "$"),
     "a surrogate in a key": ({"x": {SURROGATE: 1}}, "$.x"),
     "a cycle": (cycle(), "$[1].again"),

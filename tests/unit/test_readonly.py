@@ -612,7 +612,7 @@ def test_it_shows_the_file_of_a_running_and_of_a_killed_process(
 def test_a_foreign_or_missing_file_is_refused_and_unchanged(path: Path, tmp_path: Path) -> None:
     with pytest.raises(StorageError, match="No such file"):
         open_readonly(path)
-    with pytest.raises(StorageError, match="is no file"):
+    with pytest.raises(StorageError, match="is not a file"):
         open_readonly(tmp_path)
     foreign = tmp_path / "foreign.db"
     with closing(sqlite3.connect(foreign)) as connection:
@@ -738,8 +738,8 @@ def test_a_damaged_row_is_skipped_and_logged(
     assert sorted(job.id for job in view.iter_jobs("emails")) == [first, third]
     caught = [r.getMessage() for r in caplog.records if r.levelno == logging.WARNING]
     assert len(caught) == 2
-    assert all(f"{second}' cannot be understood" in text and "left out" in text for text in caught)
-    with pytest.raises(StorageError, match=f"job '{second}' cannot be understood"):
+    assert all(f"{second}' cannot be parsed" in text and "it is skipped" in text for text in caught)
+    with pytest.raises(StorageError, match=f"job '{second}' cannot be parsed"):
         view.get_job(second)
     assert view.get_job(first) is not None
     assert view.counts().waiting == 3
@@ -800,7 +800,7 @@ def test_a_damaged_dead_letter_is_skipped(
     assert [entry.job.id for entry in view.dlq_entries("emails")] == [ids[2], ids[0]]
     assert [entry.job.id for entry in view.dlq_entries("emails", offset=1)] == [ids[0]]
     assert view.dlq_stats("emails").total == 2
-    assert "left out" in caplog.text
+    assert "it is skipped" in caplog.text
 
 
 def test_invalid_settings_are_skipped(path: Path) -> None:

@@ -542,7 +542,7 @@ def test_invalid_settings_are_skipped_and_no_job_is_lost(
     bench.opened.append(manager)
     assert pulled(manager).id == job.id
     assert manager.is_paused("p")
-    assert caplog.text.count("passed over") == 3
+    assert caplog.text.count("skipped") == 3
 
 
 class OtherSerializer:
@@ -653,7 +653,7 @@ def test_changes_are_kept_in_memory_while_the_file_is_full(bench: Bench) -> None
     for n in range(1, 20):
         manager.push("q", n, name="x" * 100)
         manager.push("big", "y" * 20_000)
-    with pytest.raises(StorageFullError, match="make room"):
+    with pytest.raises(StorageFullError, match="free some space"):
         manager.flush()
     assert manager._state.storage is not None
     assert manager._state.storage.health().error is not None
@@ -676,7 +676,7 @@ def test_changes_that_did_not_fit_into_a_full_file_are_restored_at_the_next_open
     ids = [manager.push("q", "z" * 20_000).id for _ in range(5)]
     with pytest.raises(StorageFullError) as caught:
         manager.flush()
-    with pytest.raises(StorageError, match="come in when the database is opened") as at_close:
+    with pytest.raises(StorageError, match="are applied when the database is opened") as at_close:
         manager.close()
     assert at_close.value.accepted
     assert caught.value.accepted

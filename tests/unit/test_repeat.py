@@ -167,7 +167,7 @@ def test_the_next_run_keeps_custom_id_and_deduplication_key(queue: Queue, keep: 
         assert queue.deduplication.owner("k") == following.id
         assert first.result() == "done"
         wait(queue, seconds=60)
-    with pytest.raises(ValidationError, match="repeat cannot go with hold='ttl'"):
+    with pytest.raises(ValidationError, match="repeat cannot be combined with hold='ttl'"):
         queue.add("y", repeat=Repeat(every=5), deduplication=Deduplication("z", 5, hold="ttl"))
 
 

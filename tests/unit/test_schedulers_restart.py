@@ -369,7 +369,7 @@ def test_a_damaged_scheduler_is_skipped(
         connection.commit()
     house.open()
     assert [s.id for s in house.queue.schedulers.list()] == ["good"]
-    assert "cannot be understood" in caplog.text
+    assert "cannot be parsed" in caplog.text
     with QueueManager.open_readonly(house.path, clock=house.clock) as view:
         assert [s.id for s in view.schedulers.list()] == ["good"]
     house.queue.schedulers.upsert("bad", every=10)
@@ -524,6 +524,6 @@ def test_a_repeating_job_with_an_unreadable_expression_is_logged_and_ends(
     monkeypatch.setitem(sys.modules, "cronsim", None)
     house.open()
     assert house.finish() == 1
-    assert "repeats no more" in caplog.text
+    assert "no longer repeats" in caplog.text
     assert "pip install bunqueue-py[cron]" in caplog.text
     assert len(house.queue) == 0

@@ -120,18 +120,18 @@ def count(connection: sqlite3.Connection) -> int:
 @pytest.mark.parametrize(
     ("value", "says"),
     [
-        ("", "None keeps all in memory"),
-        (b"", "None keeps all in memory"),
-        (":memory:", "None keeps all in memory"),
-        (b":memory:", "None keeps all in memory"),
-        ("file:jobs.db", "no URI"),
-        ("file::memory:?cache=shared", "no URI"),
+        ("", "None keeps jobs in memory"),
+        (b"", "None keeps jobs in memory"),
+        (":memory:", "None keeps jobs in memory"),
+        (b":memory:", "None keeps jobs in memory"),
+        ("file:jobs.db", "rather than a URI"),
+        ("file::memory:?cache=shared", "rather than a URI"),
         ("jobs\0.db", "NUL"),
         (b"jobs\0.db", "NUL"),
         ("jobs\ud83d.db", "encoded"),
         (OddPath(3), "must be a path"),
         (OddPath("jobs\ud83d.db"), "encoded"),
-        ("data/", "no folder"),
+        ("data/", "rather than a folder"),
         (3, "must be a path"),
         (True, "must be a path"),
         (None, "must be a path"),
@@ -242,7 +242,7 @@ def test_a_file_with_a_second_hard_link_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("refused", "says"), [("data", "files cannot be made"), ("jobs.db", "open_readonly")]
+    ("refused", "says"), [("data", "files cannot be created"), ("jobs.db", "open_readonly")]
 )
 def test_a_file_or_folder_without_write_permission_is_refused_by_name(
     path: Path, monkeypatch: pytest.MonkeyPatch, refused: str, says: str
@@ -489,7 +489,7 @@ def test_a_foreign_database_is_recognized_by_its_first_page(path: Path, tmp_path
 )
 def test_a_file_that_is_no_database_is_refused_untouched(path: Path, content: bytes) -> None:
     path.write_bytes(content)
-    refuses(path, StorageCorruptError, "no SQLite database|damaged")
+    refuses(path, StorageCorruptError, "not an SQLite database|damaged")
 
 
 def test_a_database_of_a_newer_release_is_refused_untouched(path: Path) -> None:
@@ -516,7 +516,7 @@ def test_a_newer_version_that_is_only_in_the_log_is_refused_too(path: Path, tmp_
 def test_an_impossible_version_is_damage(path: Path) -> None:
     make_file(path)
     damage(path, 60, bytes(4))
-    refuses(path, StorageCorruptError, "never was")
+    refuses(path, StorageCorruptError, "never existed")
 
 
 # -- after a crash -----------------------------------------------------------------------------
@@ -544,7 +544,7 @@ def test_after_a_crash_the_file_is_checked_and_its_log_read(
         owner = open_database(str(cut))
     assert not owner.clean
     assert count(owner.connection) == 10
-    assert "not closed in good order" in caplog.text
+    assert "not closed cleanly" in caplog.text
     assert str(cut) in caplog.text
     close_database(owner.connection, str(cut))
     owner = open_database(str(cut))
@@ -605,7 +605,7 @@ def test_a_truncated_file_is_refused_untouched(path: Path, keep: float, clean: b
 def test_a_file_truncated_in_its_first_page_is_refused_untouched(path: Path) -> None:
     make_file(path, jobs=10)
     os.truncate(path, 300)
-    refuses(path, StorageCorruptError, "damaged|no SQLite database")
+    refuses(path, StorageCorruptError, "damaged|not an SQLite database")
 
 
 def test_an_empty_file_with_a_filled_log_is_refused_untouched(path: Path, tmp_path: Path) -> None:
@@ -613,7 +613,7 @@ def test_an_empty_file_with_a_filled_log_is_refused_untouched(path: Path, tmp_pa
         add_job(connection, 1)
         crash_copy(tmp_path / "source.db", path)
     os.truncate(path, 0)  # SQLite by itself would throw the log away
-    refuses(path, StorageCorruptError, "cut off or replaced")
+    refuses(path, StorageCorruptError, "truncated or replaced")
 
 
 def test_the_log_of_a_deleted_file_does_not_damage_a_new_one(path: Path, tmp_path: Path) -> None:
@@ -810,12 +810,12 @@ class Told(sqlite3.OperationalError):
 @pytest.mark.parametrize(
     ("message", "code", "kind", "says"),
     [
-        ("database or disk is full", 13, StorageFullError, "make room"),
+        ("database or disk is full", 13, StorageFullError, "free some space"),
         ("attempt to write a readonly database", 8, StorageError, "read-only"),
-        ("disk I/O error", 10, StorageError, "the system's log"),
+        ("disk I/O error", 10, StorageError, "the system log"),
         ("database disk image is malformed", 11, StorageCorruptError, "backup"),
         ("malformed database schema (jobs)", 11, StorageCorruptError, "backup"),
-        ("file is not a database", 26, StorageCorruptError, "no SQLite database"),
+        ("file is not a database", 26, StorageCorruptError, "not an SQLite database"),
         ("unable to open database file", 14, StorageError, "folder"),
         ("database is locked", 5, StorageError, "another program"),
         ("database table is locked", 6, StorageError, "another program"),
@@ -931,7 +931,7 @@ def test_creating_a_file_on_a_full_disk_raises_and_can_be_repeated_later(
                     ballast.write(bytes(4096))
             except OSError:
                 pass
-        with pytest.raises(StorageFullError, match="make room"):
+        with pytest.raises(StorageFullError, match="free some space"):
             open_database(str(disk / "jobs.db"))
         os.unlink(disk / "ballast")
         owner = open_database(str(disk / "jobs.db"))
@@ -948,7 +948,7 @@ def test_on_a_read_only_file_system_nothing_is_opened_for_writing_and_reading_wo
         remount(disk, "ro")
         with pytest.raises(StorageError, match=r"cannot be written to.*open_readonly"):
             usable_path(str(path))
-        with pytest.raises(StorageError, match="files cannot be made"):
+        with pytest.raises(StorageError, match="files cannot be created"):
             usable_path(str(disk / "new.db"))
         with pytest.raises(StorageError, match=r"cannot be opened|read-only"):
             open_database(str(path))
@@ -965,5 +965,5 @@ def test_a_crashed_file_on_a_read_only_file_system_is_a_clear_error(
         with mounted(tmp_path / "disk") as disk:
             cut = crash_copy(path, disk / "jobs.db")
             remount(disk, "ro")
-            with pytest.raises(StorageError, match="make files beside it"):
+            with pytest.raises(StorageError, match="create files beside it"):
                 read_transaction(str(cut), count)

@@ -263,8 +263,12 @@ def test_readers_see_every_commit_whole_while_owners_come_and_go(
     ("make", "kind", "says"),
     [
         (Path.touch, StorageError, "no manager has opened it yet"),
-        (Path.mkdir, StorageError, "is no file"),
-        (lambda path: path.write_text("hello " * 1000), StorageCorruptError, "no SQLite database"),
+        (Path.mkdir, StorageError, "is not a file"),
+        (
+            lambda path: path.write_text("hello " * 1000),
+            StorageCorruptError,
+            "not an SQLite database",
+        ),
     ],
 )
 def test_a_foreign_or_missing_file_is_refused_and_nothing_created(

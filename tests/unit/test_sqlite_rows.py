@@ -505,8 +505,8 @@ def with_meta(*parts: Any) -> tuple[Any, ...]:
 
 PLAIN = ["welcome", "", 1000, None, 0, -1]
 WRONG_ROWS = {
-    "id is no text": broken(id=b"\xff"),
-    "queue is no text": broken(queue=7),
+    "id is not text": broken(id=b"\xff"),
+    "queue is not text": broken(queue=7),
     "seq is text": broken(seq="many"),
     "seq is too large": broken(seq=1 << 44),
     "seq is negative": broken(seq=-1),
@@ -569,7 +569,7 @@ WRONG_ROWS = {
 def test_a_damaged_row_is_reported_and_kept_unchanged(raw: Any) -> None:
     decoder = RowDecoder(DEFAULT)
     decoder.row(broken())  # the short way is open
-    with pytest.raises(UndecodableRowError, match="cannot be understood") as caught:
+    with pytest.raises(UndecodableRowError, match="cannot be parsed") as caught:
         decoder.row(raw)
     assert caught.value.raw is raw
     assert isinstance(caught.value, StorageError)

@@ -244,7 +244,7 @@ def test_the_backup_of_a_failed_migration_is_replaced_by_the_next(path: Path) ->
 
 def test_a_version_without_a_migration_is_refused_untouched(path: Path) -> None:
     make_file(path)
-    with pytest.raises(StorageError, match=f"no way from there to version {LAST}"):
+    with pytest.raises(StorageError, match=f"cannot migrate from there to version {LAST}"):
         migrated(path, steps=((LAST, colour_by_seq),))
     assert names(path.parent) == ["jobs.db"]
     assert ask(path, "PRAGMA user_version") == database.VERSION

@@ -38,7 +38,7 @@ from tests.unit.sqlite_files import (
 BIG = "x" * 5000
 """Too long for the row of a job."""
 
-CRASHED = "was not closed in good order"
+CRASHED = "was not closed cleanly"
 """The log line about a file whose owner crashed."""
 
 
@@ -216,7 +216,7 @@ def test_an_invalid_folder_is_named_before_anything_is_created(path: Path) -> No
         with pytest.raises((StorageError, ValidationError), match="folder"):
             managed(refused)
     for folder in (path.parent / "missing", Path(__file__)):
-        with pytest.raises(StorageError, match=r"unflushed_dir .* is no folder"):
+        with pytest.raises(StorageError, match=r"unflushed_dir .* is not a folder"):
             managed(SqliteStorage(path, unflushed_dir=folder))
     assert names(path.parent) == []
 
@@ -274,7 +274,7 @@ def test_a_damaged_setting_is_skipped_and_logged(
         assert [manager.is_paused(queue) for queue in "abc"] == [False, False, True]
     reported = [r.getMessage() for r in caplog.records if r.levelno == logging.ERROR]
     assert len(reported) == 2
-    assert "'queue' of 'a' cannot be understood" in reported[0]
+    assert "'queue' of 'a' cannot be parsed" in reported[0]
 
 
 def test_reading_many_jobs_logs_its_progress(
@@ -336,7 +336,7 @@ def test_a_deleted_write_ahead_log_is_reported_and_closing_loses_nothing(
     ids.append(caught.value.job_id)
     with pytest.raises(StorageError, match="a durable job cannot be accepted"):
         manager.push("emails", durable=True)
-    with pytest.raises(StorageError, match="come in when the database is opened"):
+    with pytest.raises(StorageError, match="are applied when the database is opened"):
         manager.close()
     assert waiting_in(path) == ids
 
@@ -430,7 +430,7 @@ def test_an_unclean_close_loses_nothing(path: Path, caplog: pytest.LogCaptureFix
             "CREATE TRIGGER never BEFORE UPDATE ON meta WHEN NEW.key = 'clean' AND NEW.value = 1 "
             "BEGIN SELECT RAISE(ABORT, 'no'); END",
         )
-    assert "could not be marked as closed in good order" in caplog.text
+    assert "could not be marked as closed cleanly" in caplog.text
     change(path, "DROP TRIGGER never")
     caplog.set_level(logging.INFO, "bunqueue_py.storage")
     assert waiting_in(path) == [job.id]

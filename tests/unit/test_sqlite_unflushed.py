@@ -215,7 +215,7 @@ def test_damaged_saved_changes_are_refused_and_change_nothing(
     left(path, disk, jobs=2)
     text = damage(beside(path).read_text())
     beside(path).write_text(text)
-    with pytest.raises(StorageCorruptError, match="move it away to go on without them"):
+    with pytest.raises(StorageCorruptError, match="move it away to continue without them"):
         managed(path)
     assert look(path, "SELECT id FROM jobs") == []
     assert beside(path).read_text() == text
@@ -353,7 +353,7 @@ def test_saved_changes_of_another_user_are_ignored(
 
     monkeypatch.setattr(os, "open", open_as_user)  # root may read it
     assert waiting_in(path) == []
-    assert "no file of this user's" in caplog.text
+    assert "not a file owned by this user" in caplog.text
 
 
 @posix

@@ -191,7 +191,7 @@ def test_a_file_that_is_not_ours_is_never_replaced(
     filled(path)
     make(target)
     before = folder(target.parent)
-    with pytest.raises(kind, match="target is there already and is not replaced") as caught:
+    with pytest.raises(kind, match="target already exists and is not replaced") as caught:
         backup(path, target)
     assert type(caught.value) is kind
     assert folder(target.parent) == before
@@ -434,7 +434,7 @@ def test_verify_returns_damage_and_does_not_raise_it(path: Path) -> None:
     assert report.schema_version is None
     assert "damaged" in report.problems[0]
     make_text(path)
-    assert "no SQLite database" in verify(path).problems[0]
+    assert "not an SQLite database" in verify(path).problems[0]
 
 
 def test_verify_finds_an_index_that_does_not_fit_its_table(path: Path) -> None:

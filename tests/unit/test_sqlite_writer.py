@@ -543,7 +543,9 @@ def test_beyond_max_unflushed_every_job_is_refused(make: Callable[..., Bench]) -
 def test_waiting_for_a_failed_commit_raises_that_the_job_was_accepted(bench: Bench) -> None:
     bench.connection.fault = sqlite3.OperationalError("database or disk is full")
     cut = bench.add("a")
-    with pytest.raises(StorageFullError, match="done in memory, and is not on disk") as caught:
+    with pytest.raises(
+        StorageFullError, match="took effect in memory, but is not on disk"
+    ) as caught:
         bench.writer.wait_committed(cut, "a")
     assert (caught.value.accepted, caught.value.job_id) == (True, "a")
     bench.connection.fault = None

@@ -205,7 +205,7 @@ def test_a_call_that_counts_what_there_is_is_not_repeated(sharers: Sharers) -> N
         raise Disconnected
 
     link.peer.answer = dies_before_the_reply
-    with pytest.raises(StorageError, match="may have been done"):
+    with pytest.raises(StorageError, match="may have taken effect"):
         manager.drain("q")
 
 

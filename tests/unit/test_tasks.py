@@ -195,10 +195,10 @@ def positional(a, /):
         (Mailer.send, "a method"),
         (Mailer().send, "a method"),
         (generator, "Return a list"),
-        (star, "by their names"),
-        (positional, "by their names"),
-        (partial(greet, "a"), "no Python function"),
-        ("emails", "no Python function"),
+        (star, "arguments by name"),
+        (positional, "arguments by name"),
+        (partial(greet, "a"), "not a Python function"),
+        ("emails", "not a Python function"),
     ],
 )
 def test_what_cannot_be_a_task_is_refused(tasks, fn, why):

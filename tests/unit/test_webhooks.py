@@ -81,7 +81,7 @@ def test_public_addresses_are_accepted(address: str) -> None:
     10.0.0.8 169.254.169.254 [fd00::1] 192.168.1.1""".split(),
 )
 def test_internal_hosts_are_refused_in_every_spelling(manager: QueueManager, host: str) -> None:
-    with pytest.raises(ValidationError, match="no public address"):
+    with pytest.raises(ValidationError, match="not a public address"):
         manager.webhooks.add(f"http://{host}/", "job.completed")
     assert manager.webhooks.list() == []
 

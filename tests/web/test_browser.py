@@ -68,7 +68,7 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
     press("Try one")
     manager.ack(manager.pull("payouts"))
     page.reload()
-    assert "It works now" in page.inner_text("#tried")
+    assert "The retry succeeded" in page.inner_text("#tried")
     press("Retry all")
     assert page.inner_text("h1") == "Retry 35 jobs?"
     press("Spread over ten minutes")
@@ -77,7 +77,7 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
 
     press("Workers", "nav")
     press("Cancel")
-    press("Cancel for good")
+    press("Cancel permanently")
     assert manager.dlq_stats("documents").by_reason["cancelled"] == 1
 
     press("Jobs", "nav")

@@ -176,7 +176,7 @@ def test_a_large_flow_has_pages_and_names_the_job_that_failed(h):
     assert ">bad<" in web.get(f"?page=flows&id={job.id}").text
     for address in ("?page=dead-letters", f"?page=job&id={job.parent_id}"):
         (flow,) = addresses(web.get(address).text, "href", "See the flow")
-        assert re.search(rf"because of .*{job.id}.*\s+Retry that first", web.get(flow).text)
+        assert re.search(rf"because of .*{job.id}.*\s+Retry that job first", web.get(flow).text)
     (second,) = addresses(web.get("?page=flows").text, "href", "Next")
     FlowProducer(h.manager).chain([FlowNode("q", "a"), FlowNode("q", "b")])
     assert re.findall("level 2.*?<bdi>(.*?)<", web.get(second).text) == ["fine", "bad"]
@@ -245,7 +245,7 @@ def test_buttons_of_schedules_and_jobs(h):
     for label in ("Run now", "Run again"):
         press(web, address, label)
         h.manager.ack(h.manager.pull("q"))
-    assert "Removed 1 job." in press(web, address, "Remove", "Remove for good")
+    assert "Removed 1 job." in press(web, address, "Remove", "Remove permanently")
     assert web.get(address).status_code == 404
 
 

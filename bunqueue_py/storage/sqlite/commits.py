@@ -220,8 +220,8 @@ class Committer:
         if size >= max(LOG_BOUND_BYTES, 2 * self._warned_at):
             self._warned_at = size
             _log.warning(
-                "the write-ahead log has grown to %.0f MiB, because all along another program has "
-                "been reading the database; it shrinks when its long transactions end",
+                "the write-ahead log has grown to %.0f MiB, because another program has been "
+                "reading the database continuously; it shrinks when its long transactions end",
                 size / _MIB,
             )
 

@@ -67,17 +67,17 @@ _MESSAGES = {
     "locking protocol": _PROTOCOL,
 }
 _TEXTS = {
-    _FULL: "the disk is full, or the file has reached a bound that was set for it: make room. "
-    "Nothing that was written before is lost",
+    _FULL: "the disk is full, or the file has reached its size limit: free some space. Nothing "
+    "that was written before is lost",
     READONLY: "it cannot be written to: the file system is mounted read-only, or this process "
-    "has lost the right to write the file, or files beside it",
-    _IOERR: "the disk or the file system reported a failure: look into the system's log",
+    "has lost permission to write the file, or files beside it",
+    _IOERR: "the disk or the file system reported a failure: check the system log",
     CORRUPT: "it is damaged: open a backup of it, or save what can be read with the command "
     "`.recover` of the sqlite3 shell",
-    _NOTADB: "it is no SQLite database, or its first page is damaged: name another file, or open "
-    "a backup",
-    _CANTOPEN: "it cannot be opened: look whether the folder is there, whether this process may "
-    "read the file and make files beside it, and how many files it has open",
+    _NOTADB: "it is not an SQLite database, or its first page is damaged: name another file, or "
+    "open a backup",
+    _CANTOPEN: "it cannot be opened: check whether the folder exists, whether this process may "
+    "read the file and create files beside it, and how many files it has open",
     _PERM: "access is denied",
     _AUTH: "access is denied",
     BUSY: "another program holds it locked: end the transaction that it left open (a database "
@@ -192,8 +192,8 @@ def enable_wal(connection: Connection, path: str) -> None:
     mode = connection.execute("PRAGMA journal_mode = WAL").fetchone()[0]
     if mode != "wal":
         raise StorageError(
-            f"{shown(path)}: the file system does not take SQLite's write-ahead log (SQLite stays "
-            f"with {mode!r}), as some network file systems do not: choose a local folder"
+            f"{shown(path)}: the file system does not support SQLite's write-ahead log (SQLite "
+            f"stays with {mode!r}), like some network file systems: choose a local folder"
         )
 
 
@@ -284,7 +284,7 @@ def _unopened_state(path: str) -> tuple[int, int, int, int] | None:
     except OSError as error:
         raise explained(error, path) from error
     if not stat.S_ISREG(found.st_mode):
-        raise StorageError(f"{shown(path)} is no file")
+        raise StorageError(f"{shown(path)} is not a file")
     if has_log(path):
         return None
     return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns

@@ -156,7 +156,7 @@ def check_header(found: Header, path: str, newest: int = VERSION) -> None:
     if found.version < 1:
         raise StorageCorruptError(
             f"{shown(path)} says that it is a bunqueue_py database of schema version "
-            f"{found.version}, which never was: the header is damaged. The file has not been "
+            f"{found.version}, which never existed: the header is damaged. The file has not been "
             "touched"
         )
 
@@ -281,11 +281,11 @@ def _check_file(path: str, newest: int) -> bool | None:
         return None
     log, size = path + "-wal", os.path.getsize(path)
     if size == 1:  # SQLite treats it as an empty file
-        raise StorageCorruptError(f"{shown(path)} is no SQLite database: name another file")
+        raise StorageCorruptError(f"{shown(path)} is not an SQLite database: name another file")
     if size == 0 and os.path.exists(log) and os.path.getsize(log) > 0:
         raise StorageCorruptError(
-            f"{shown(path)} is empty and its log {shown(log)} is not: the file was cut off or "
-            "replaced. Put the right file back; or, to begin anew, remove the log"
+            f"{shown(path)} is empty and its log {shown(log)} is not: the file was truncated or "
+            "replaced. Put the right file back; or, to start over, remove the log"
         )
     logged = has_log(path)
     try:
@@ -323,9 +323,7 @@ def _check_content(connection: Connection, found: Header, path: str, newest: int
         )
     if read_meta(connection, "clean") == 1:
         return True
-    _log.info(
-        "%s was not closed in good order; checking it (%.1f MB)", path, os.path.getsize(path) / 1e6
-    )
+    _log.info("%s was not closed cleanly; checking it (%.1f MB)", path, os.path.getsize(path) / 1e6)
     rows = connection.execute(f"PRAGMA quick_check({_SHOWN_PROBLEMS})").fetchall()
     if rows != [("ok",)]:
         problems = "; ".join(str(row[0]).replace("\n", " ") for row in rows)
@@ -350,9 +348,9 @@ def _migrate(
     missing = [(version, step) for version, step in steps if found < version <= to]
     if [version for version, _ in missing] != list(range(found + 1, to + 1)):
         raise StorageError(
-            f"{shown(path)} has schema version {found}, and this release of bunqueue_py has no way "
-            f"from there to version {to}: open it once with a release in between. "
-            "The file has not been touched"
+            f"{shown(path)} has schema version {found}, and this release of bunqueue_py cannot "
+            f"migrate from there to version {to}: open it once with an intermediate release. The "
+            "file has not been touched"
         )
     copy = f"{path}.v{found}.bak"
     _log.info("%s has an older schema; copying it to %s and migrating it", path, copy)

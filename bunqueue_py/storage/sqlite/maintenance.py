@@ -196,7 +196,7 @@ def _check_replaceable(real: str) -> None:
         what = explained(error, real) if isinstance(error, SQLITE_ERRORS) else error
         kind = StorageCorruptError if isinstance(what, StorageCorruptError) else StorageError
         raise kind(
-            f"target is there already and is not replaced: {what}. Name a new file, or remove it"
+            f"target already exists and is not replaced: {what}. Name a new file, or remove it"
         ) from error
 
 

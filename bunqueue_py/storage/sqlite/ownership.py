@@ -191,7 +191,7 @@ class Ownership:
                 return (
                     f"{shown(name)}, a part of the database, was deleted or replaced while this "
                     "manager had it open: what is written would be lost if this process died. "
-                    "Close the manager and open it again; that brings all to the database"
+                    "Close the manager and open it again; that writes all changes to the database"
                 )
         if _identity(self._lock_path) == _identity_of(self._descriptor):
             return None
@@ -207,13 +207,13 @@ class Ownership:
             return (
                 f"the lock file {shown(self._lock_path)} was deleted or replaced, and "
                 f"{read_owner(self._lock_path)} has taken it: two managers have the database "
-                "open. End one of them"
+                "open. Stop one of them"
             )
         os.close(self._descriptor)
         self._descriptor = descriptor
         _log.warning(
-            "%s was deleted while this manager had the database open; it is there again. Never "
-            "delete it: one that a dead process has left stands in nobody's way",
+            "%s was deleted while this manager had the database open; it has been created again. "
+            "Never delete it: a lock file left by a dead process does no harm",
             self._lock_path,
         )
         return None
@@ -315,8 +315,8 @@ def _locked_error(path: str, lock_path: str, timeout_ms: int) -> StorageLockedEr
     waited = f" after waiting {timeout_ms / 1000:g} s" if timeout_ms else ""
     return StorageLockedError(
         f"{shown(path)} is owned by {owner}{waited}: a file serves one manager at a time. Open it "
-        "with share=True in both, close that one, wait for it with SqliteStorage(lock_timeout=...),"
-        " or read beside it with QueueManager.open_readonly",
+        "with share=True in both, close that manager, wait for it with "
+        "SqliteStorage(lock_timeout=...), or read the file with QueueManager.open_readonly",
         pid=owner.pid,
     )
 

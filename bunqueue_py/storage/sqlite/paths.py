@@ -28,13 +28,13 @@ def absolute(path: PathInput, option: str = "storage") -> str:
     a value that cannot name a file. `option` is the name of the option in error messages."""
     text = path_text(path, option)
     if not text:
-        raise ValidationError(f"{option} must name a file, not be empty; None keeps all in memory")
+        raise ValidationError(f"{option} must name a file, not be empty; None keeps jobs in memory")
     if text == ":memory:":
-        raise ValidationError(f'{option} must not be ":memory:"; None keeps all in memory')
+        raise ValidationError(f'{option} must not be ":memory:"; None keeps jobs in memory')
     if text.startswith("file:"):
-        raise ValidationError(f"{option} must be a path and no URI, not {shown(text)}")
+        raise ValidationError(f"{option} must be a path rather than a URI, not {shown(text)}")
     if text.endswith(("/", os.sep)):
-        raise ValidationError(f"{option} must name a file and no folder, not {shown(text)}")
+        raise ValidationError(f"{option} must name a file rather than a folder, not {shown(text)}")
     text = join_current_folder(text, option)
     _check_length(text, option)
     return text
@@ -110,7 +110,7 @@ def _refuse_address(text: str, option: str) -> None:
         )
     if scheme.lower() != "file":
         place = place.removeprefix("/")  # sqlite:///jobs.db is relative, sqlite:////jobs.db is not
-    hint = "None keeps all in memory" if place in ("", ":memory:") else f"write {shown(place)}"
+    hint = "None keeps jobs in memory" if place in ("", ":memory:") else f"write {shown(place)}"
     raise ValidationError(f"{option} must be a path, not a URL ({scheme}://...): {hint}")
 
 
@@ -128,8 +128,8 @@ def join_current_folder(text: str, option: str) -> str:
         return os.path.join(os.getcwd(), text)
     except OSError as error:
         raise StorageError(
-            f"{option} {shown(text)} is relative to the current folder, which cannot be told: "
-            f"{error.strerror}"
+            f"{option} {shown(text)} is relative to the current folder, which cannot be "
+            f"determined: {error.strerror}"
         ) from error
 
 
@@ -163,9 +163,9 @@ def usable_path(path: str, option: str = "storage") -> str:
         )
     if not os.access(folder, os.W_OK | os.X_OK):
         raise StorageError(
-            f"{shown(real)} cannot be opened: files cannot be made in {shown(folder)}, and SQLite "
-            "keeps two more beside the database (-wal and -shm). Give this process the right to "
-            "write there, or choose another folder"
+            f"{shown(real)} cannot be opened: files cannot be created in {shown(folder)}, and "
+            "SQLite keeps two more beside the database (-wal and -shm). Give this process "
+            "permission to write there, or choose another folder"
         )
     return real
 
@@ -186,8 +186,8 @@ def _check_regular_file(real: str, found: os.stat_result, option: str) -> None:
         )
     if not os.access(real, os.R_OK | os.W_OK):
         raise StorageError(
-            f"{shown(real)} cannot be written to: give this process the right to, or read it with "
-            "QueueManager.open_readonly"
+            f"{shown(real)} cannot be written to: give this process write permission, or read it "
+            "with QueueManager.open_readonly"
         )
 
 

@@ -272,7 +272,7 @@ class RowDecoder:
                         checked = common
             # a value of the wrong type can cause any of these
             except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
-                why = f"the row of job {shown(job_id)} cannot be understood: {error}"
+                why = f"the row of job {shown(job_id)} cannot be parsed: {error}"
                 rows.append(UndecodableRowError(why, raw))
                 continue
             if data.__class__ is not bytes:
@@ -348,7 +348,7 @@ def _parse_json(text: str) -> Any:
     try:
         value, end = _scan(text, 0)
     except StopIteration:
-        raise ValueError("its meta is no JSON") from None
+        raise ValueError("its meta is not valid JSON") from None
     if end != len(text):
         raise ValueError("its meta has more after its end")
     return value
@@ -562,7 +562,7 @@ def stored_rest(connection: Connection, path: str) -> list[tuple[str, str, Any]]
             found.append((text_of(kind), text_of(key), json.loads(text_of(body))))
         except (ValueError, RecursionError) as error:
             _log.error(
-                "%s: %s of %s cannot be understood, and is passed over: %s",
+                "%s: %s of %s cannot be parsed and is skipped: %s",
                 path,
                 shown(kind),
                 shown(key),

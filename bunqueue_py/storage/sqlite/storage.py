@@ -53,9 +53,9 @@ class SqliteStorage:
     The file is opened when a `QueueManager` gets this storage. After that manager is closed,
     another one can use it. A relative path is resolved now.
 
-    `flush_interval`: time between two commits. A crash loses about the changes of this time.
-    `max_lag` (at least 1 ms): calls that change something wait while the oldest change that is not
-    on disk is older than this. `max_unflushed` (1 to 100,000,000): number of changes that may wait
+    `flush_interval`: time between two commits. A crash loses about the changes of one interval.
+    `max_lag` (at least 1 ms): calls that make changes wait while the oldest change that is not on
+    disk is older than this. `max_unflushed` (1 to 100,000,000): number of changes that may wait
     while the disk fails; then no more jobs are accepted. `lock_timeout`: how long to wait while
     another manager has the file (`None`: forever). `unflushed_dir`: folder for changes that could
     not be written before the close, if they cannot be saved beside the file.
@@ -118,8 +118,8 @@ class SqliteStorage:
 
     def __reduce_ex__(self, protocol: Any) -> NoReturn:
         raise TypeError(
-            f"{self!r} cannot be copied or pickled: it stands for one opening of the file. Hand "
-            "on the path, and make a SqliteStorage of it where it is to be opened"
+            f"{self!r} cannot be copied or pickled: it represents one open file. Pass the path "
+            "instead, and create a SqliteStorage where the file is opened"
         )
 
     # -- opening and closing -----------------------------------------------------------------
@@ -312,8 +312,8 @@ class SqliteStorage:
         used meanwhile. Returns when the copy is on disk.
 
         `path` is a new file, or a bunqueue_py database that no manager has open. The finished copy
-        replaces it in one step; after an error it is as it was. This also works without a manager:
-        it then copies what is in the file.
+        replaces it in one step; after an error, `path` is unchanged. This also works without a
+        manager: it then copies the current contents of the file.
         """
         session = self._session
         if session is not None:
@@ -321,16 +321,16 @@ class SqliteStorage:
                 session.writer.flush()
             except StorageError as error:
                 raise StorageError(
-                    f"{shown(self._path)} is not copied, because the copy would lack what waits "
-                    f"to be written: {error}"
+                    f"{shown(self._path)} is not copied, because the copy would lack the changes "
+                    f"that are not written yet: {error}"
                 ) from error
         maintenance.backup(self.real_path, path, SystemClock())
 
     def verify(self, path: PathInput | None = None) -> Report:
-        """Reads the whole database, or the one at `path`, and reports what is wrong with it.
+        """Reads the whole database, or the one at `path`, and reports any problems.
 
         This or another process may use the file meanwhile, but cannot shorten its log. Raises
-        `StorageError` if there is no such file, or if it is no bunqueue_py database.
+        `StorageError` if there is no such file, or if it is not a bunqueue_py database.
         """
         real = self.real_path if path is None else os.path.realpath(absolute(path, "path"))
         return maintenance.verify(real, SystemClock().timeline_ms(), RowDecoder(Options()).row)
@@ -531,10 +531,10 @@ class StorageSession:
 def _check_unflushed_folder(folder: str | None) -> None:
     if folder is None or (os.path.isdir(folder) and os.access(folder, os.W_OK | os.X_OK)):
         return
-    what = "cannot be written to" if os.path.isdir(folder) else "is no folder"
+    what = "cannot be written to" if os.path.isdir(folder) else "is not a folder"
     raise StorageError(
         f"unflushed_dir {shown(folder)} {what}, so changes that could not be written to the "
-        "database would have no place there: make it, or name another"
+        "database could not be saved there: create the folder, or name another"
     )
 
 
@@ -566,8 +566,8 @@ def _close_connection(connection: sqlite3.Connection, path: str, *, mark_clean: 
         close_database(connection, path)
     except StorageError as error:
         _log.warning(
-            "the database could not be marked as closed in good order, so it will be checked when "
-            "it is opened the next time: %s",
+            "the database could not be marked as closed cleanly, so it will be checked when it is "
+            "opened the next time: %s",
             error,
         )
 

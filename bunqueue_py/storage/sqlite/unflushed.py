@@ -72,8 +72,8 @@ def save_unflushed(marks: Marks, paths: UnflushedPaths, why: StorageError) -> St
             refusals.append(f"{path}: {error.strerror or error}")
             continue
         made = StorageError(
-            f"{head}: they are in {shown(path)}, and come in when the database is opened the next "
-            f"time. The reason: {why}",
+            f"{head}: they are in {shown(path)}, and are applied when the database is opened the "
+            f"next time. The reason: {why}",
             accepted=True,
         )
         break
@@ -127,11 +127,11 @@ def rename_files(files: Iterable[UnflushedFile]) -> None:
     for path, changes, applied in files:
         _rename(path, _APPLIED_SUFFIX if applied else _STALE_SUFFIX)
         if applied:
-            _log.warning("took in %s changes that were in %s", f"{changes:,}", path)
+            _log.warning("applied %s changes that were in %s", f"{changes:,}", path)
         else:
             _log.error(
                 "%s holds %s changes from before the last opening of the database: they are not "
-                "taken in, because what came after them is in the file already; set aside",
+                "applied, because the database already has later changes; the file was set aside",
                 path,
                 f"{changes:,}",
             )
@@ -208,7 +208,7 @@ def _open_file(path: str, database_path: str) -> IO[str] | None:
         _log.warning("%s is a symbolic link; it is left alone", path)
         return None
     if not _is_trusted(found, database_path):
-        _log.warning("%s is no file of this user's; it is left alone", path)
+        _log.warning("%s is not a file owned by this user; it is left alone", path)
         return None
     try:
         descriptor = os.open(path, flags)
@@ -243,7 +243,7 @@ def _read_file(path: str, database_path: str) -> tuple[dict[str, Any], list[list
         with file:
             head, *lines = (json.loads(line, object_hook=_bytes) for line in file)
         if head["bunqueue_py"] != "unflushed" or head["changes"] != len(lines):
-            raise ValueError("it is cut off")
+            raise ValueError("it is truncated")
         is_other, version, _ = head["database"] != database_path, head["schema"], head["opening"]
     except (OSError, *_MALFORMED) as error:
         raise _damaged_error(path, database_path, error) from error
@@ -271,8 +271,8 @@ _UNBINDABLE = (
 def _damaged_error(path: str, database_path: str, error: Exception) -> StorageCorruptError:
     return StorageCorruptError(
         f"{shown(path)} should hold changes that could not be written to {shown(database_path)}, "
-        f"and is damaged ({type(error).__name__}: {error}). Mend it, or move it away to go on "
-        "without them. Nothing has been changed"
+        f"and is damaged ({type(error).__name__}: {error}). Repair it, or move it away to "
+        "continue without them. Nothing has been changed"
     )
 
 

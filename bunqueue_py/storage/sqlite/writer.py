@@ -475,8 +475,8 @@ class Writer:
         if error is not None:
             raise _with_message(
                 error,
-                f"what was asked for is done in memory, and is not on disk: {error}. "
-                "It is written as soon as that is possible again",
+                f"the change took effect in memory, but is not on disk: {error}. It is written as "
+                "soon as that is possible again",
                 accepted=True,
                 job_id=job_id,
             )
@@ -634,7 +634,7 @@ class Writer:
                 exc_info=problem.__cause__,
             )
         if problem is None and before is not None:
-            _log.warning("%s is written to again", self._unflushed_paths.path)
+            _log.warning("%s is writable again", self._unflushed_paths.path)
         if self._changed is not None and (problem is None) is not (before is None):
             _call(partial(self._changed, problem))
 
@@ -755,4 +755,4 @@ def _call(callback: Callable[[], object]) -> None:
     try:
         callback()
     except Exception:  # not ours, such as a closed event loop; the other callbacks must still run
-        _log.exception("whoever was to be told how writing goes did not take it")
+        _log.exception("the callback that reports the write status failed")
