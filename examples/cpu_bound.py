@@ -1,9 +1,9 @@
-"""A worker whose handlers compute, each in a process of its own, so that they use all cores.
+"""A worker that runs CPU-bound handlers in separate processes, so that they use several cores.
 
     python examples/cpu_bound.py
 
-A process imports this file too, to find `count_primes`: what is to happen once stands under the
-last line's condition.
+Each worker process imports this file to find `count_primes`, so code that must run only once
+belongs under `if __name__ == "__main__":`.
 """
 
 from time import perf_counter
@@ -15,11 +15,11 @@ SIZE = 20_000
 
 
 def count_primes(job: Job) -> int:
-    """How many primes there are from `start` to `stop`, the slow way."""
+    """Counts the primes from `start` to `stop`, deliberately slowly."""
     start, stop = job.data["start"], job.data["stop"]
     found = 0
     for n in range(max(2, start), stop):
-        job.cancelled.raise_if_set()  # a worker that closes waits for no more than one number
+        job.cancelled.raise_if_set()  # stop promptly when the worker shuts down
         if all(n % d for d in range(2, int(n**0.5) + 1)):
             found += 1
     return found

@@ -1,8 +1,8 @@
-"""A crawler on asyncio: each page is a job, fifty are fetched at once, none of them twice.
+"""A crawler on asyncio: one job per page, fifty at a time, without duplicates.
 
     python examples/crawler.py
 
-It serves a small site on this machine and crawls that.
+The script serves a small site on this machine and crawls it.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ PAGES = 40
 
 
 async def site(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Page n links to 2n+1 and 2n+2; page 7 is not there at first."""
+    """Page n links to 2n+1 and 2n+2; page 7 answers 503 to the first request."""
     line = await reader.readline()
     path = line.split()[1].decode()
     number = int(path[1:] or 0)
@@ -46,10 +46,10 @@ async def main() -> None:
         async def crawl(job: Job) -> int:
             status, body = await fetch(port, job.data)
             if status == 503:
-                raise DelayJob(0.05)  # come back later; that costs no attempt
+                raise DelayJob(0.05)  # run again later; does not count as an attempt
             links = LINK.findall(body)
             for link in links:
-                # the path is the job's id, so a page that is known is not added again
+                # the path is the custom id, so a page that is already queued is not added again
                 pages.add("page", link, custom_id=link)
             return len(links)
 

@@ -1,9 +1,9 @@
-"""Counts the words of documents, a page a job: python examples/documents.py [FILE ...]
+"""Counts the words of documents, one job per page: python examples/documents.py [FILE ...]
 
-split -> its pages, side by side -> merge -> notify. `split` reads a file and adds a job for each
+split -> its pages, in parallel -> merge -> notify. `split` reads a file and adds a job for each
 page while it runs; `merge` waits for the split, and the split for its pages. One page of each
-document cannot be read, and what that does to the document is shown for each policy. Where the
-policy is to wait, the page is mended in the end, and retried.
+document cannot be read, and the output shows the effect of each `on_failure` policy. With the
+policy "wait", the page is repaired and retried at the end.
 """
 
 import sys
@@ -27,7 +27,7 @@ ROOT = Path(__file__).resolve().parents[1]
 
 
 def split(job: Job) -> dict[str, object]:
-    """Called twice: to add the pages, and when they are done."""
+    """Called twice: first to add the page jobs, and again when they have finished."""
     if not job.children_ids:
         lines = Path(job.data["path"]).read_text(encoding="utf-8").splitlines()
         for number, start in enumerate(range(0, len(lines), LINES)):
@@ -42,35 +42,35 @@ def split(job: Job) -> dict[str, object]:
 
 
 def count(job: Job) -> int:
-    """The words of a page; that of number 1 is torn."""
+    """Counts the words of a page. Page 1 fails until it is repaired."""
     if job.data["number"] == 1 and not job.data.get("mended"):
         raise ValueError("the page is torn")
     return sum(len(line.split()) for line in job.data["lines"])
 
 
 def merge(job: Job) -> dict[str, object]:
-    """Has the result of the split among the values of its children."""
+    """Reads the result of `split`, which is this job's only child."""
     (found,) = job.children_values().values()
     return {"path": job.data["path"], **found}
 
 
 def notify(job: Job) -> str:
-    """The last link: says what came of the document."""
+    """The last step: reports the outcome for the document."""
     (found,) = job.children_values().values()
     return f"{Path(found['path']).name}: {found['words']} words, {found['lost']} pages lost"
 
 
 def document(path: Path, policy: str) -> FlowNode:
-    """The flow of one document, from its end."""
+    """Builds the flow of one document. The root is the job that runs last."""
     data = {"path": str(path), "policy": policy}
     merging = FlowNode("documents", "merge", data, [FlowNode("documents", "split", data)])
     return FlowNode("documents", "notify", data, [merging])
 
 
 def mend_and_wait(manager: QueueManager, flows: FlowProducer, path: Path) -> FlowResult:
-    """Adds the flow of a document that waits for its torn page, and mends that."""
+    """Adds a flow with the policy "wait", then repairs and retries its failed page."""
     with QueueEvents("pages", manager) as events:
-        heard = iter(events)  # from here on, so that no event is missed
+        heard = iter(events)  # subscribe before adding, so that no event is missed
         tree = flows.add(document(path, "wait"))
         torn = next(event.job_id for event in heard if event.type == "failed")
     page = manager.get_job(torn)

@@ -3,8 +3,8 @@
     pip install flask gunicorn
     gunicorn --workers 4 examples.flask_app:app
 
-Each process adds jobs and runs them. The first one owns the file, and the others join it; if it
-ends, another one takes over. Ask any of them for a result, whichever did the work.
+Each process adds jobs and runs them. The first one owns the file, and the others connect to the
+owner. If the owner exits, another process takes over. Any process can return any job's result.
 """
 
 import os
@@ -19,7 +19,7 @@ texts = Queue("texts", manager)
 
 
 def count_words(job: Job) -> dict[str, object]:
-    """The three words that are in the text most often, and the process that has counted."""
+    """Returns the three most frequent words, and the id of the process that counted them."""
     words = Counter(job.data["text"].lower().split())
     return {"words": words.most_common(3), "process": os.getpid()}
 
@@ -31,7 +31,7 @@ app = Flask(__name__)
 
 @app.post("/texts")
 def add() -> dict[str, object]:
-    """Adds a job, and answers at once."""
+    """Adds a job and responds immediately."""
     job = texts.add("count", {"text": request.get_data(as_text=True)})
     return {"id": job.id, "process": os.getpid()}
 

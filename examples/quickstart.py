@@ -1,7 +1,7 @@
 """Counts words and links in a folder of text files: python examples/quickstart.py [FOLDER]
 
-One job a file, four at once. Every fifth file fails at first and is tried again; a file that is no
-UTF-8 can never succeed and ends among the dead letters.
+One job per file, four at a time. Every fifth file fails once and is retried. A file that is not
+valid UTF-8 can never succeed, so its job becomes a dead letter.
 """
 
 import re
@@ -23,19 +23,19 @@ def text_files(folders: list[Path]) -> list[Path]:
 
 
 def read(job: Job) -> dict[str, int]:
-    """The handler: what it returns is the job's result, what it raises fails this attempt."""
+    """The handler. Its return value is the job's result; an exception fails the attempt."""
     if job.data["number"] % 5 == 0 and job.attempt == 1:
-        raise ConnectionError("the drive did not answer")  # tried again after the back-off
+        raise ConnectionError("the drive did not answer")  # retried after the back-off
     try:
         text = Path(job.data["path"]).read_text(encoding="utf-8")
     except UnicodeDecodeError as error:
-        # another attempt would read the same bytes: give up at once
-        raise bq.UnrecoverableError(f"no UTF-8, {error.reason} at byte {error.start}") from error
+        # another attempt would read the same bytes: fail permanently
+        raise bq.UnrecoverableError(f"not UTF-8, {error.reason} at byte {error.start}") from error
     return {"words": len(text.split()), "links": len(set(LINK.findall(text)))}
 
 
 def show_progress(files: Queue, total: int) -> None:
-    """Waits until the queue is empty, and says four times a second how far it is."""
+    """Waits until the queue is empty, and prints the progress four times per second."""
     empty = False
     while not empty:
         try:
@@ -45,7 +45,7 @@ def show_progress(files: Queue, total: int) -> None:
             pass
         now = files.counts()
         ended = now.completed + now.failed
-        line = f"{ended} of {total} files done, {now.delayed} to be tried again"
+        line = f"{ended} of {total} files done, {now.delayed} waiting for a retry"
         print(f"\r{line:<60}" if TERMINAL else line, end="" if TERMINAL else "\n", flush=True)
     print()
 
@@ -54,7 +54,7 @@ def main(folders: list[Path]) -> None:
     paths = text_files(folders)
     if not paths:
         sys.exit(f"no {' '.join(sorted(SUFFIXES))} files in {', '.join(map(str, folders))}")
-    # every result is wanted, also where there are more than the 10,000 kept by default
+    # keep every result, even beyond the default limit of 10,000
     config = bq.ManagerConfig(keep_results=1_000_000, keep_completed=None)
     with tempfile.TemporaryDirectory() as scratch, QueueManager(config=config) as manager:
         broken = Path(scratch, "broken.txt")
@@ -71,7 +71,7 @@ def main(folders: list[Path]) -> None:
         for job in done[:12]:
             name, found = "/".join(Path(job.data["path"]).parts[-2:]), job.return_value
             print(f"{name:<40}  {found['words']:>7}  {found['links']:>5}  {job.attempt:>8}")
-        print(f"... {len(done)} files in all; dead letters: {len(files.dlq)}")
+        print(f"... {len(done)} files in total; dead letters: {len(files.dlq)}")
         for entry in files.dlq.entries():
             print(f"{Path(entry.job.data['path']).name:<40}  {entry.reason}  {entry.error}")
 

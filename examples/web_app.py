@@ -3,9 +3,9 @@
     pip install starlette uvicorn
     uvicorn examples.web_app:app
 
-The worker starts and ends with the app (its lifespan), in the process that serves: so it runs under
-`--reload` too, and with several processes of the server each has its own queue in memory. With a
-file, one process alone may open it: then run one.
+The worker starts and stops in the app's lifespan, inside the server process, so it also works with
+`--reload`. With several server processes, each has its own in-memory queue. To give them one queue,
+use `QueueManager("jobs.db", share=True)`.
 """
 
 from collections.abc import AsyncIterator
@@ -20,7 +20,7 @@ from bunqueue_py import Job, Queue, QueueManager, Worker
 
 
 async def thumbnail(job: Job) -> dict[str, object]:
-    """What takes long; here it only pretends to."""
+    """Stands in for slow work."""
     job.update_progress(50, "scaled")
     return {"image": job.data["image"], "width": 80}
 
@@ -34,7 +34,7 @@ async def lifespan(app: Starlette) -> AsyncIterator[None]:
 
 
 async def add(request: Request) -> JSONResponse:
-    """POST /images: adds a job, and answers at once."""
+    """POST /images: adds a job and responds immediately."""
     data = await request.json()
     images: Queue = request.app.state.images
     job = await images.manager.aio.push(images.name, data, name="thumbnail")
