@@ -99,7 +99,10 @@ def test_the_links_of_a_page_lead_somewhere(page: Path) -> None:
 
 
 def test_the_index_lists_every_page_of_the_manual() -> None:
-    linked = ["index.md", *re.findall(r"\((?!internals/)([\w/]+\.md)\)", text_of(DOCS / "index.md"))]
+    linked = [
+        "index.md",
+        *re.findall(r"\((?!internals/)([\w/]+\.md)\)", text_of(DOCS / "index.md")),
+    ]
     pages = {*MANUAL, *DOCS.glob("with/*.md"), *DOCS.glob("coming_from/*.md")}
     assert {DOCS / link for link in linked} == pages
 
