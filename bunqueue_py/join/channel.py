@@ -88,7 +88,7 @@ class Connection:
         if len(text) + size > MAX_BYTES:
             raise ValidationError(
                 f"a message between processes may have {MAX_BYTES:,} bytes, not "
-                f"{len(text) + size:,}: make several calls of it"
+                f"{len(text) + size:,}: split it into several calls"
             )
         message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
         sent = self._transfer(self._stream.send, message)

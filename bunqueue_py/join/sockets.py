@@ -136,7 +136,7 @@ class Listener:
         except OSError as error:
             made.close()
             raise StorageError(
-                f"{shown(path)}: no socket can be made there ({error.strerror or error}), and "
+                f"{shown(path)}: a socket cannot be created ({error.strerror or error}), and "
                 "share needs one beside the file. Put the file on a local disk, or open it without "
                 "share"
             ) from error
@@ -163,7 +163,7 @@ class Listener:
             pass
         except Disconnected:
             return True
-        raise StorageError(f"another process listens at {shown(self.path)}: end one of the two")
+        raise StorageError(f"another process listens at {shown(self.path)}: stop one of the two")
 
     def close(self) -> None:
         if self._is_in_place():
@@ -185,7 +185,7 @@ def connect(database: str) -> SocketStream:
     except PermissionError as error:
         made.close()
         raise StorageError(
-            f"{shown(database)} is shared by another user, who does not let this one write to it: "
+            f"{shown(database)} is shared by another user, and this user may not write to it: "
             "give both users write permission for the file and its folder, then restart the owner"
         ) from error
     except FileNotFoundError as error:
