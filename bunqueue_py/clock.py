@@ -6,11 +6,13 @@ from __future__ import annotations
 import os
 import random
 import secrets
+import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from importlib.util import module_from_spec
 from itertools import count
-from threading import Lock
+from threading import Lock, current_thread, main_thread
 from typing import TYPE_CHECKING, Any, Protocol
 
 import uuid_utils
@@ -27,6 +29,8 @@ MAX_WAIT_MS = 60_000
 SUSPENSION_CHECK_NS = 10_000_000
 """How often the timeline checks whether the machine was suspended."""
 
+_STEP_S = 0.5
+
 
 def _unpatched_time() -> Any:
     """A second copy of the module `time`. Tests that freeze time (freezegun, `mock.patch`) replace
@@ -39,6 +43,21 @@ def _unpatched_time() -> Any:
 
 
 elapsed: Any = _unpatched_time()
+
+
+def wait_in_steps(wait: Callable[[float], bool], timeout_s: float | None) -> bool:
+    """Calls `wait` with short timeouts, until it returns True or `timeout_s` has passed.
+
+    Ctrl-C may take effect only when a wait for a lock, event or thread ends: always on Windows,
+    and elsewhere if the signal comes just before the wait begins.
+    """
+    deadline = None if timeout_s is None else elapsed.monotonic() + timeout_s
+    while timeout_s is None or timeout_s > _STEP_S:
+        if wait(_STEP_S):
+            return True
+        if deadline is not None:
+            timeout_s = deadline - elapsed.monotonic()
+    return wait(max(0, timeout_s))
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
@@ -76,12 +95,14 @@ class Clock(Protocol):
 
 class SystemClock:
     """Real time. The timeline is the wall clock at construction plus elapsed time, including time
-    in suspension where the system has `CLOCK_BOOTTIME`."""
+    in suspension."""
 
     def __init__(self) -> None:
         # from the first copy of `time`: a test that sets the date means this one too
         wall_ns = time.time_ns
-        boot = getattr(elapsed, "CLOCK_BOOTTIME", None)
+        # `monotonic` stops during a suspension on Linux and macOS, but not on Windows
+        name = "CLOCK_MONOTONIC_RAW" if sys.platform == "darwin" else "CLOCK_BOOTTIME"
+        boot = getattr(elapsed, name, None)
         if boot is None:
             elapsed_ns: Callable[[], int] = elapsed.monotonic_ns
             offset_ns = wall_ns() - elapsed_ns()
@@ -104,7 +125,7 @@ class SystemClock:
                 return moment if now_ns < until_ns else next_ms(now_ns)
 
             def next_ms(now_ns: int) -> int:
-                # CLOCK_BOOTTIME is slower to read than the clock of awake time, so it is read only
+                # The boot clock is slower to read than the clock of awake time, so it is read only
                 # now and then. It is read first: a thread that is held up between the two readings
                 # then computes too short a suspension, never too long a one
                 nonlocal offset_ns, next_check_ns, current
@@ -131,6 +152,8 @@ class SystemClock:
             timeout_ms = MAX_WAIT_MS
         if timeout_ms <= 0:
             return lock.acquire(False)
+        if sys.platform == "win32" and current_thread() is main_thread():
+            return wait_in_steps(partial(lock.acquire, True), timeout_ms / 1000)
         return lock.acquire(True, timeout_ms / 1000)
 
 

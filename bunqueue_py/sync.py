@@ -35,6 +35,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from . import forks
+from .clock import wait_in_steps
 
 if TYPE_CHECKING:
     import asyncio
@@ -248,18 +249,19 @@ class ExitForkedChild:
         os._exit(status & 0xFF)
 
 
-_STEP_S = 0.5
-
-
 def wait_for_event(event: threading.Event, timeout_s: float | None) -> bool:
-    """Like `event.wait`, in short steps. If a signal comes just before a wait begins, Python
-    handles it only when the wait ends, so Ctrl-C would have no effect during a long wait."""
-    while timeout_s is None or timeout_s > _STEP_S:
-        if event.wait(_STEP_S):
-            return True
-        if timeout_s is not None:
-            timeout_s -= _STEP_S
-    return event.wait(timeout_s)
+    """Like `event.wait`, but Ctrl-C always interrupts it."""
+    return wait_in_steps(event.wait, timeout_s)
+
+
+def join_thread(thread: threading.Thread, timeout_s: float | None) -> bool:
+    """Like `thread.join`, but Ctrl-C always interrupts it. Returns whether the thread has ended."""
+
+    def join(seconds: float) -> bool:
+        thread.join(seconds)
+        return not thread.is_alive()
+
+    return wait_in_steps(join, timeout_s)
 
 
 def on_main_thread() -> bool:
@@ -375,7 +377,7 @@ class ThreadPool:
         me = threading.current_thread()
         for thread in self._threads:
             if thread is not me:
-                thread.join(timeout)
+                join_thread(thread, timeout)
         return not any(t.is_alive() and t is not me for t in self._threads)
 
     def _serve(self) -> None:

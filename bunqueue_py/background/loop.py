@@ -14,7 +14,7 @@ from ..errors import ManagerClosedError
 from ..model.events import log
 from ..model.failure import bounded
 from ..stores.tasks import NEVER, Alarm, DueTime, TaskRegistry
-from ..sync import LEAF, make_lock, spawn
+from ..sync import LEAF, join_thread, make_lock, spawn
 
 MIN_WORK_NS = 1_000_000
 """A pass works at least this long before it pauses."""
@@ -358,8 +358,7 @@ class TaskLoop:
         thread = self._runner or self._thread
         if thread is None or thread is threading.current_thread():
             return True
-        thread.join(timeout)
-        return not thread.is_alive()
+        return join_thread(thread, timeout)
 
     def turn(self) -> None:
         """What the thread does each time it wakes: runs a pass if one is due."""

@@ -29,6 +29,7 @@ from ..model.figures import QueueOverview
 from ..model.search import SearchTerms
 from ..model.tracebacks import as_text, has_details
 from ..postgres.storage import is_postgres_address
+from ..sync import wait_for_event
 from .output import (
     DONE,
     NO,
@@ -64,7 +65,7 @@ def show_status(given: Namespace) -> int:
     with suppress(KeyboardInterrupt):
         while _print_queues(given, place, queues := _read_queues(given, place)):
             _check_bounds(given, queues)
-            threading.Event().wait(WATCH_SECONDS)
+            wait_for_event(threading.Event(), WATCH_SECONDS)
     return DONE
 
 

@@ -19,7 +19,7 @@ from ..model.events import LogThrottle
 from ..model.hurry import hurried
 from ..model.rows import CURRENT_JOB
 from ..ops import workers
-from ..sync import ExitForkedChild, ThreadPool, spawn
+from ..sync import ExitForkedChild, ThreadPool, join_thread, spawn
 from .crew_base import AsyncCrewStatus, CrewBase, CrewSetup, Finished, next_pause
 from .engine import Engine, WaitHandle
 from .job import Job
@@ -213,8 +213,7 @@ class AsyncCrew(CrewBase):
         now = self._engine.clock.timeline_ms
         seconds = None if deadline is None else max(0, deadline - now()) / 1000
         if self._thread is not None:
-            self._thread.join(seconds)
-            return not self._thread.is_alive()
+            return join_thread(self._thread, seconds)
         while not self._over.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
             # a closed loop does not report its end
             if self._loop_is_stuck:

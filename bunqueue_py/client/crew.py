@@ -22,7 +22,7 @@ from ..model.hurry import hurried
 from ..model.limits import RateWindow
 from ..model.rows import OPTIONS
 from ..ops import workers
-from ..sync import LEAF, make_lock, spawn
+from ..sync import LEAF, join_thread, make_lock, spawn
 from .crew_base import FIRST_PAUSE_MS, CrewBase, CrewSetup, CrewStatus, Finished, Slot, next_pause
 from .engine import Engine
 from .job import Job
@@ -275,8 +275,8 @@ class Crew(CrewBase):
             thread = slot.thread
             if thread is None or thread is me:
                 continue
-            thread.join(None if deadline is None else max(0, deadline - now()) / 1000)
-            if thread.is_alive():
+            seconds = None if deadline is None else max(0, deadline - now()) / 1000
+            if not join_thread(thread, seconds):
                 late.append(slot)
         return late
 

@@ -16,7 +16,7 @@ from typing import Any, Literal, Protocol, get_args
 from cachetools import TTLCache
 
 from ..durations import ms_to_moment, optional_moment
-from ..sync import LEAF, ExitForkedChild, check_no_lock_held, make_lock, spawn
+from ..sync import LEAF, ExitForkedChild, check_no_lock_held, join_thread, make_lock, spawn
 
 EventType = Literal[
     "pushed",
@@ -434,8 +434,7 @@ class Mailbox:
             return True
         while True:
             before = self._rounds, len(self.items)
-            thread.join(PATIENCE if timeout is None else timeout)
-            if not thread.is_alive():
+            if join_thread(thread, PATIENCE if timeout is None else timeout):
                 return True
             if timeout is not None or (self._rounds, len(self.items)) == before:
                 # with timeout=0, a thread that is just ending looks the same

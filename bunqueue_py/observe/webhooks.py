@@ -36,7 +36,7 @@ from ..model.webhooks import (
 from ..ops.sections import changing, check_open, wait_for_writer
 from ..state import State
 from ..stores.subscriptions import WEBHOOK_KIND
-from ..sync import LEAF, MANAGER, check_no_lock_held, make_lock, spawn
+from ..sync import LEAF, MANAGER, check_no_lock_held, join_thread, make_lock, spawn
 
 MAX_DELIVERIES = 1_000
 SENDERS = 4
@@ -233,8 +233,8 @@ class DeliveryQueue:
         for thread in threads:
             if thread is threading.current_thread():
                 continue
-            thread.join(max(0, until - self._clock.timeline_ms()) / 1000)
-            ended = ended and not thread.is_alive()
+            seconds = max(0, until - self._clock.timeline_ms()) / 1000
+            ended = join_thread(thread, seconds) and ended
         with self._lock:
             given_up += len(self)
             self._due.clear()

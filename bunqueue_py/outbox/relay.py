@@ -19,7 +19,7 @@ from ..errors import BunqueueError, ManagerClosedError, StorageError
 from ..ops.outbox import drop_receipts, take_row
 from ..state import State
 from ..storage.sqlite.storage import SqliteStorage
-from ..sync import LEAF, make_lock, spawn
+from ..sync import LEAF, join_thread, make_lock, spawn
 from .table import DatabaseLocked, Row, deleted_rows, lock_and_delete, read_rows
 
 POLL_MS = 10
@@ -182,10 +182,8 @@ class Relay:
         with self._lock:
             self._threaded = False
             self._wake.set()
-        if self._thread is not None:
-            self._thread.join(timeout)
-            if self._thread.is_alive():
-                return False
+        if self._thread is not None and not join_thread(self._thread, timeout):
+            return False
         if timeout == 0:
             return True
         for watch in list(self._watches.values()):

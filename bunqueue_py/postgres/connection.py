@@ -7,13 +7,15 @@ import json
 import os
 import re
 import select
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cached_property
 from queue import Empty, SimpleQueue
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakSet
 
+from ..clock import wait_in_steps
 from ..errors import StorageError, ValidationError
 from ..sync import spawn
 
@@ -29,6 +31,8 @@ __all__ = ["ConnectionPool", "PoolTimeout", "psycopg"]
 
 RESOLVE_S = 8.0
 """How long the name server may take for each host. `connect_timeout` does not cover that."""
+_T = TypeVar("_T")
+
 LOOK_S = 0.1
 """How often a wait asks whether it should go on."""
 
@@ -123,13 +127,27 @@ class Address:
         seconds = RESOLVE_S * (options.get("host", os.environ.get("PGHOST", "")).count(",") + 1)
         spawn("postgres-connect", attempt)
         try:
-            while isinstance(outcome := found.get(timeout=seconds), int):
+            while isinstance(outcome := _next_item(found, seconds), int):
                 seconds += outcome
         except Empty:
             outcome = f"no answer for {seconds:g} s"
         if isinstance(outcome, str):
             raise StorageError(f"{self} cannot be opened: {outcome}")
         return outcome
+
+
+def _next_item(queue: SimpleQueue[_T], seconds: float) -> _T:
+    """Like `queue.get`, but Ctrl-C always interrupts it."""
+    items: list[_T] = []
+
+    def get(step_s: float) -> bool:
+        with suppress(Empty):
+            items.append(queue.get(timeout=step_s))
+        return bool(items)
+
+    if not wait_in_steps(get, seconds):
+        raise Empty
+    return items[0]
 
 
 def _unknown_option(url: str) -> str | None:
@@ -247,7 +265,8 @@ def drop_inherited_connections() -> None:
 
 def is_ready(sockets: list[int], seconds: float, *, writing: bool = False) -> bool:
     """Waits until one of the sockets can be read, or with `writing` also written."""
-    if not hasattr(select, "poll"):  # elsewhere, `select` fails on sockets with high numbers
+    # where there is `poll`, `select` fails on sockets with high numbers
+    if sys.platform == "win32" or not hasattr(select, "poll"):
         return any(select.select(sockets, sockets if writing else [], sockets, seconds))
     poll = select.poll()
     for socket in sockets:

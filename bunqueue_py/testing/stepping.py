@@ -22,7 +22,7 @@ from ..manager import QueueManager
 from ..model.events import Inbox, Mailbox, RawEvent
 from ..model.rows import CURRENT_JOB
 from ..stores.workers import WorkerEntry, WorkerStatus
-from ..sync import spawn
+from ..sync import join_thread, spawn
 from .clock import VirtualClock
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def run_coroutine(coroutine: Coroutine[Any, Any, Any]) -> Any:
         except BaseException as error:  # a handler may raise anything
             outcome.extend((False, error))
 
-    spawn("harness-loop", run).join()
+    join_thread(spawn("harness-loop", run), None)
     returned, value = outcome
     if not returned:
         raise value
@@ -121,7 +121,10 @@ def _is_idle(loop: Any) -> bool:
     that does not show this counts as busy."""
     try:
         pending = (*loop._ready, *loop._scheduled)
-        if loop._default_executor is not None or len(loop._selector.get_map()) > 1:
+        selector = loop._selector
+        # Windows' default loop has a proactor instead. Both always watch the loop's own socket
+        watched = selector.get_map() if hasattr(selector, "get_map") else selector._cache
+        if loop._default_executor is not None or len(watched) > 1:
             return False
     except AttributeError:
         return False

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 import threading
 import time
 import uuid
@@ -28,15 +29,16 @@ class Machine:
         self.suspended = 0
         monkeypatch.setattr("time.time_ns", lambda: self.wall)
         monkeypatch.setattr("bunqueue_py.clock.elapsed.monotonic_ns", lambda: self.awake)
+        boot = "CLOCK_MONOTONIC_RAW" if sys.platform == "darwin" else "CLOCK_BOOTTIME"
         if has_boottime:
-            monkeypatch.setattr("bunqueue_py.clock.elapsed.CLOCK_BOOTTIME", 7, raising=False)
+            monkeypatch.setattr(f"bunqueue_py.clock.elapsed.{boot}", 7, raising=False)
             monkeypatch.setattr(
                 "bunqueue_py.clock.elapsed.clock_gettime_ns",
                 lambda which: self.awake + self.suspended,
                 raising=False,
             )
         else:
-            monkeypatch.delattr("bunqueue_py.clock.elapsed.CLOCK_BOOTTIME", raising=False)
+            monkeypatch.delattr(f"bunqueue_py.clock.elapsed.{boot}", raising=False)
 
     def pass_time(self, ms: int) -> None:
         self.wall += ms * MS
