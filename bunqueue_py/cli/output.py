@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import shutil
@@ -10,6 +11,7 @@ from collections.abc import Container, Sequence
 from typing import Any, TextIO
 from unicodedata import combining, east_asian_width
 
+from .. import windows
 from ..display import as_json_value, visible
 from ..errors import BunqueueError, ValidationError
 
@@ -36,7 +38,8 @@ def _print_to(stream: TextIO | None, text: str) -> bool:
     except OSError as error:
         # or Python would fail once more, when it flushes at its exit
         os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
-        if not isinstance(error, BrokenPipeError):
+        is_closed_pipe = sys.platform == "win32" and error.errno == errno.EINVAL
+        if not isinstance(error, BrokenPipeError) and not is_closed_pipe:
             raise BunqueueError(f"the output cannot be written: {error}") from None
         return False
     return True
@@ -105,23 +108,35 @@ def _cut(text: str, width: int) -> str:
     return text + "..."
 
 
+def _is_terminal(stream: TextIO | None) -> bool:
+    if stream is None or not stream.isatty():
+        return False
+    return sys.platform != "win32" or windows.is_console(stream)
+
+
 def _is_screen() -> bool:
-    return sys.stdout is not None and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+    return _is_terminal(sys.stdout) and os.environ.get("TERM") != "dumb"
+
+
+def _takes_escapes() -> bool:
+    return _is_screen() and (sys.platform != "win32" or windows.enable_escape_sequences(sys.stdout))
 
 
 def _coloured(text: str, code: int) -> str:
-    return f"\x1b[{code}m{text}\x1b[0m" if _is_screen() and not os.environ.get("NO_COLOR") else text
+    if os.environ.get("NO_COLOR") or not _takes_escapes():
+        return text
+    return f"\x1b[{code}m{text}\x1b[0m"
 
 
 def clear_screen() -> None:
     """Clears the terminal, if there is one."""
-    if _is_screen():
+    if _takes_escapes():
         _print_to(sys.stdout, "\x1b[H\x1b[2J")
 
 
 def confirm(question: str) -> bool:
     """Asks on the terminal. Raises `ValidationError` if there is none."""
-    if sys.stdin is None or not sys.stdin.isatty():
+    if not _is_terminal(sys.stdin):
         raise ValidationError(
             "nothing was changed: there is no terminal to ask for confirmation, so add --yes"
         )

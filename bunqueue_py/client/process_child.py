@@ -17,15 +17,15 @@ import multiprocessing.util
 import os
 import select
 import signal
+import sys
 from collections.abc import Callable, Coroutine, Sequence
 from contextvars import Context
 from datetime import datetime
 from inspect import iscoroutine
-from multiprocessing.connection import Connection
 from queue import SimpleQueue
 from typing import Any, NamedTuple, NoReturn
 
-from .. import errors
+from .. import errors, windows
 from ..clock import Clock, SystemClock
 from ..default_manager import files_of_parent
 from ..durations import ms_to_moment, shown, to_ms
@@ -67,6 +67,11 @@ from ..types import Duration, JobState
 from .job import Job
 from .worker_options import check_no_generator, checked_handler, coroutine_error, results_of
 
+if sys.platform == "win32":
+    from multiprocessing.connection import PipeConnection as Connection
+else:
+    from multiprocessing.connection import Connection
+
 NO_BLOB = b""
 
 
@@ -92,8 +97,8 @@ def receive(pipe: Connection) -> Message:
 def await_end(pid: int) -> None:
     """Waits until that process has ended. Returns at once if the system has no such call."""
     pidfd_open = getattr(os, "pidfd_open", None)
-    if pidfd_open is None:  # not Linux: the end of the pipe is noticed instead
-        return
+    if sys.platform != "linux" or pidfd_open is None:
+        return  # the end of the pipe is noticed instead
     poll = select.poll()
     try:
         poll.register(pidfd_open(pid), select.POLLIN)
@@ -104,7 +109,7 @@ def await_end(pid: int) -> None:
 
 def has_room(pipe: Connection) -> bool:
     """Whether a short message can be sent without waiting for the other process to read."""
-    if not hasattr(select, "poll"):
+    if sys.platform == "win32" or not hasattr(select, "poll"):
         return True
     poll = select.poll()
     poll.register(pipe.fileno(), select.POLLOUT)
@@ -349,6 +354,8 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     """The main function of a worker's process."""
     # Ctrl-C in a terminal reaches all its processes. The parent decides when this one ends
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    if sys.platform == "win32":
+        signal.signal(signal.SIGBREAK, signal.SIG_IGN)
     files_of_parent.update(settings.declared_files)
     try:
         serializer = unpack_serializer(settings.serializer)
@@ -628,17 +635,14 @@ class ChildManager:
 
 def resident_mib() -> int | None:
     """The memory of this process in MiB; `None` if the system does not tell."""
+    if sys.platform == "win32":
+        size = windows.working_set_bytes()
+        return None if size is None else size >> 20
     try:
         with open("/proc/self/statm", encoding="ascii") as statm:
             return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
-    except (OSError, ValueError, AttributeError):
-        return _peak_mib()
-
-
-def _peak_mib() -> int | None:
-    try:
+    except (OSError, ValueError):
         import resource
-    except ImportError:  # Windows
-        return None
-    # the unit is bytes on macOS, the only system here: others with `resource` have /proc
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 20
+
+        # the peak. The unit is bytes on macOS, the only system here: others have /proc
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 20

@@ -9,10 +9,10 @@ import contextlib
 import multiprocessing
 import os
 import socket
+import sys
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from multiprocessing.connection import Connection
 from typing import Any
 
 from ..default_manager import declared_files
@@ -58,7 +58,6 @@ class ChildProcess:
 
     def __init__(self, name: str, settings: ProcessSettings) -> None:
         context = multiprocessing.get_context("spawn")
-        self._pipe: Connection
         self._pipe, theirs = context.Pipe()
         self._lock = make_lock("pipe to a child", CONNECTION)
         self.killed_for: str | None = None
@@ -132,6 +131,8 @@ class ChildProcess:
     def shut_pipe(self) -> None:
         """Ends the pipe of a process that has died. Otherwise a thread could wait for the rest of a
         message, if a process that it has forked keeps the other end open."""
+        if sys.platform == "win32":
+            return  # nothing forks there, and the pipe is no socket
         try:
             with socket.socket(fileno=os.dup(self._pipe.fileno())) as end:
                 end.shutdown(socket.SHUT_RDWR)

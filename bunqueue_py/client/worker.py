@@ -6,6 +6,7 @@ import contextlib
 import logging
 import signal
 import socket
+import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import FrameType
@@ -338,9 +339,10 @@ class Worker(Emitter[WorkerEvent]):
 
     def run(self) -> None:
         """Starts the worker and blocks until it is closed. On the main thread, SIGINT and SIGTERM
-        start a graceful shutdown: the first signal waits for handlers, up to `close_timeout`, a
-        second one does not. Earlier signal handlers are restored at the end. Raises the error that
-        stopped the worker, if any, such as a process that cannot import the handler."""
+        (on Windows also Ctrl-Break) start a graceful shutdown: the first signal waits for handlers,
+        up to `close_timeout`, a second one does not. Earlier signal handlers are restored at the
+        end. Raises the error that stopped the worker, if any, such as a process that cannot import
+        the handler."""
         run_until_closed([self])
 
     def _never_ends(self, call: str) -> str:
@@ -585,7 +587,9 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
 
 # -- Worker.run ------------------------------------------------------------------------------------
 
-SIGNALS = (signal.SIGINT, signal.SIGTERM)
+SIGNALS = [signal.SIGINT, signal.SIGTERM]
+if sys.platform == "win32":
+    SIGNALS.append(signal.SIGBREAK)  # Ctrl-Break: the only one that can be sent to one program
 _ENDED, _ONE_ENDED = 0, 255
 """The bytes that report the end of all workers, and of one. A signal is reported by its number."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from hmac import compare_digest
@@ -31,6 +32,8 @@ class LocalServer(ThreadingMixIn, WSGIServer):
     """Serves at `url`. Calls `connect` for each request, so the file's owner may come and go."""
 
     daemon_threads = True
+    # on Windows, this option would let a second server bind a port that is in use
+    allow_reuse_address = sys.platform != "win32"
 
     def __init__(
         self,

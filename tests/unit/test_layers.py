@@ -30,7 +30,7 @@ PACKAGE = "bunqueue_py"
 # front (calls, engine, job, listeners, schedulers) is what managers are made of and runs the verbs;
 # the other modules use the engine only through that one.
 FOUNDATION = frozenset(
-    "errors types display durations serializers _json_tags clock forks sync".split()
+    "errors types display durations serializers _json_tags clock forks sync windows".split()
 )
 # with the package's __init__, which runs before either of the two rooms
 CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "part_calls", "schedulers"})
