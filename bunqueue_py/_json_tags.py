@@ -24,6 +24,7 @@ from typing import Any, NoReturn
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+from .durations import find_zone
 from .errors import SerializationError, ValidationError
 
 MAX_DEPTH = 500
@@ -354,7 +355,7 @@ def _datetime_or_time(kind: Any, text: str, fold: int, *zone: Any) -> Any:
     info: tzinfo | None = None
     if zone:
         named = type(zone[0]) is str
-        info = ZoneInfo(zone[0]) if named else timezone(zone[0] * _MICROSECOND, *zone[1:])
+        info = find_zone(zone[0]) if named else timezone(zone[0] * _MICROSECOND, *zone[1:])
     return kind.fromisoformat(text).replace(fold=fold, tzinfo=info)
 
 

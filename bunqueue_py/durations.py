@@ -4,7 +4,10 @@ integer milliseconds used inside."""
 from __future__ import annotations
 
 import math
+import os
 from datetime import datetime, timedelta, timezone
+from functools import cache
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
 from .errors import ValidationError
 from .types import Duration
@@ -15,11 +18,13 @@ MAX_DURATION_MS = 36_500 * 86_400_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MICROSECOND = timedelta(microseconds=1)
 _MAX_SECONDS = MAX_DURATION_MS / 1000
+_MAX_PATH = 512
+"""The longest path that SQLite opens."""
 
 
 def shown(value: object) -> str:
     """A `repr` for error messages: never raises, is cut at 120 characters, and leaves out the
-    password of a URL."""
+    password of a URL. An absolute path is not cut, since the file's name is at its end."""
     try:
         text = repr(value)
     except Exception as error:  # foreign __repr__: an error text must not raise another error
@@ -27,7 +32,8 @@ def shown(value: object) -> str:
     before, mark, address = text.partition("://")
     if "@" in address:
         text = f"{before}{mark}...{address[address.rfind('@') :]}"
-    if len(text) > 120:
+    is_path = type(value) is str and len(value) <= _MAX_PATH and os.path.isabs(value)
+    if len(text) > 120 and not is_path:
         text = text[:117] + "..."
     return text.encode("utf-8", "backslashreplace").decode()
 
@@ -84,6 +90,20 @@ def moment_to_ms(value: datetime, option: str) -> int:
             "use datetime.now(timezone.utc) or value.astimezone()"
         )
     return -(-((value - _EPOCH) // _MICROSECOND) // 1000)
+
+
+def find_zone(name: str) -> ZoneInfo:
+    """Like `ZoneInfo(name)`, but ignores case on every system. `ZoneInfo` does so only where the
+    file system does, as on Windows and macOS, and names are stored and read on other machines."""
+    try:
+        return ZoneInfo(name)
+    except ZoneInfoNotFoundError:
+        return ZoneInfo(_zone_names().get(name.lower(), name))
+
+
+@cache  # because it reads the names of all zones from the disk
+def _zone_names() -> dict[str, str]:
+    return {name.lower(): name for name in available_timezones()}
 
 
 def ms_to_moment(ms: int) -> datetime:

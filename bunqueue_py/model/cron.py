@@ -13,9 +13,9 @@ from datetime import date, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
-from zoneinfo import ZoneInfo, available_timezones
+from zoneinfo import available_timezones
 
-from ..durations import shown
+from ..durations import find_zone, shown
 from ..errors import CronError, CronExtraError, ValidationError
 
 if TYPE_CHECKING:
@@ -53,10 +53,10 @@ def zone_named(tz: Any) -> tzinfo:
     """Returns the IANA time zone of that name. Raises `ValidationError` if there is none."""
     if not isinstance(tz, str) or not 0 < len(tz) <= _MAX_NAME:
         raise ValidationError(f"tz must be the name of a time zone, not {shown(tz)}")
-    if tz == "UTC":
+    if tz.upper() == "UTC":
         return timezone.utc
     try:
-        return ZoneInfo(tz)
+        return find_zone(tz)
     except (LookupError, ValueError, OSError) as error:  # OSError: the name of a folder of zones
         raise ValidationError(
             "tz must be the name of an IANA time zone such as 'Europe/Rome', not "

@@ -258,11 +258,11 @@ def test_a_range_of_months_may_have_steps() -> None:
 @pytest.mark.parametrize(
     ("tz", "advice"),
     [
-        ("europe/rome", "Did you mean 'Europe/Rome'?"),
+        ("europe/roma", "Did you mean 'Europe/Rome'?"),
         ("America/New York", "Did you mean 'America/New_York'?"),
         ("Europe/Roma", "Did you mean 'Europe/Rome'?"),
         ("Rome", "Did you mean 'Europe/Rome'?"),
-        ("utc", "Did you mean 'UTC'?"),
+        ("utc ", "Did you mean 'UTC'?"),
         ("PST", "PST is an abbreviation: did you mean 'America/Los_Angeles'?"),
         ("UTC+2", "'Etc/GMT-2' is UTC+2 all year"),
         ("-03:00", "'Etc/GMT+3' is UTC-3 all year"),

@@ -10,12 +10,14 @@ from __future__ import annotations
 import errno
 import os
 import stat
+import sys
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 
 from ...durations import shown
 from ...errors import StorageCorruptError, StorageError, StorageFullError
+from .paths import may_be_in_use
 
 try:
     import sqlite3 as sqlite3
@@ -114,6 +116,11 @@ def explained(error: sqlite3.Error | UnicodeDecodeError | OSError, path: str) ->
                 f"{where}: {error.strerror}. The file system lacks locks or another feature that "
                 "SQLite needs: keep the file on a local disk, or use PostgreSQL"
             )
+        if may_be_in_use(error):
+            return StorageError(
+                f"{where}: {error.strerror}. If another program has the file open, such as a "
+                "database viewer or a virus scanner, close that program and try again"
+            )
         return StorageError(f"{where}: {error.strerror or error}")
     if isinstance(error, UnicodeDecodeError):
         return StorageCorruptError(f"{where}: {_TEXTS[CORRUPT]}")
@@ -131,9 +138,11 @@ def explained(error: sqlite3.Error | UnicodeDecodeError | OSError, path: str) ->
 
 def _no_room(path: str) -> bool:
     # On a full disk, SQLite reports an I/O error when it cannot extend the index of its log.
+    if sys.platform == "win32":  # which has no statvfs
+        return False
     try:
         free = os.statvfs(os.path.dirname(path))
-    except (OSError, AttributeError):  # there is no statvfs on Windows
+    except OSError:
         return False
     return free.f_bavail * free.f_frsize < 65_536
 
@@ -162,9 +171,9 @@ def open_connection(path: str, query: str, busy_seconds: float = BUSY_SECONDS) -
 
 
 def _uri(path: str, query: str) -> str:
-    if os.name == "nt":
-        return "file:///" + quote(path.replace("\\", "/"), safe="/:") + "?" + query
-    return "file://" + quote(os.fsencode(path)) + "?" + query
+    # Windows paths keep their backslashes: the prefix of a long path is not valid with slashes.
+    scheme = "file:" if sys.platform == "win32" else "file://"
+    return scheme + quote(os.fsencode(path)) + "?" + query
 
 
 def connect_writable(path: str, *, create: bool = False) -> Connection:

@@ -33,7 +33,7 @@ from .connection import (
     read_transaction,
     sqlite3,
 )
-from .paths import sync_file, sync_folder
+from .paths import remove_file, replace_file, sync_file, sync_folder
 
 _log = logging.getLogger("bunqueue_py.storage")
 
@@ -380,16 +380,17 @@ def copy_database(path: str, target: str) -> None:
     """Copies the database at `path`, and puts the finished copy at `target` in one step. The caller
     has checked that `target` may be replaced and has no log."""
     partial = target + _PARTIAL
-    _remove_partial(partial)
     try:
+        _remove_partial(partial)
         read_transaction(path, lambda source: _copy(source, path, partial))
         sync_file(partial)
-        os.replace(partial, target)
+        replace_file(partial, target)
         sync_folder(os.path.dirname(target))
     except OSError as error:
         raise explained(error, target) from error
     finally:
-        _remove_partial(partial)
+        with suppress(OSError):  # it would hide the first error; the next copy deletes the file
+            _remove_partial(partial)
 
 
 def _copy(source: Connection, path: str, partial: str) -> None:
@@ -413,5 +414,4 @@ def _copy(source: Connection, path: str, partial: str) -> None:
 
 def _remove_partial(partial: str) -> None:
     for name in (partial, partial + "-journal", partial + "-wal", partial + "-shm"):
-        with suppress(FileNotFoundError):
-            os.unlink(name)
+        remove_file(name)

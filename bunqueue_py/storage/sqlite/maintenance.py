@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 
 from ...clock import Clock
 from ...durations import shown
@@ -25,7 +25,7 @@ from .connection import (
     sqlite3,
 )
 from .ownership import Ownership
-from .paths import PathInput, absolute, usable_path
+from .paths import PathInput, absolute, remove_file, usable_path
 from .reader import StoredRow, check_database, count_jobs, iterate_rows
 
 MAX_PROBLEMS = 100
@@ -213,5 +213,4 @@ def _remove_log(real: str) -> None:
             raise StorageError("another program has it open") from error
     # Apple's SQLite keeps the emptied files.
     for ending in ("-wal", "-shm"):
-        with suppress(FileNotFoundError):
-            os.unlink(real + ending)
+        remove_file(real + ending)

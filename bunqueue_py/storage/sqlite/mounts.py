@@ -35,33 +35,31 @@ class FileLock:
 
     def take(self) -> bool:
         """Locks the file, if there is one. Returns `False` if another manager has locked it."""
-        if sys.platform != "linux" or self._descriptor is not None:
-            return True
-        try:
-            self._descriptor = _open(self._path)
-            _control(self._descriptor, fcntl.F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
-        except OSError as error:
-            # SQLite reports a file that cannot be opened, and the lock file needs no such lock
-            return error.errno != errno.EAGAIN
+        if sys.platform == "linux" and self._descriptor is None:
+            try:
+                self._descriptor = _open(self._path)
+                _control(self._descriptor, fcntl.F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
+            except OSError as error:
+                # SQLite reports a file that cannot be opened; the lock file needs no such lock
+                return error.errno != errno.EAGAIN
         return True
 
     def release(self) -> None:
         """Ends the lock. A second call does nothing."""
         descriptor, self._descriptor = self._descriptor, None
-        if sys.platform != "linux" or descriptor is None:
-            return
-        with suppress(OSError):
-            _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
-        found = os.fstat(descriptor)
-        _unclosed[descriptor] = found.st_dev, found.st_ino
-        # Closing a descriptor ends all of SQLite's locks on that file in this process. So it stays
-        # open while any connection, such as a read-only view, has one.
-        for unused in list(_unclosed):
-            if (identity := _unclosed.pop(unused, None)) is not None:
-                if _is_in_use(unused):
-                    _unclosed[unused] = identity
-                else:
-                    os.close(unused)
+        if sys.platform == "linux" and descriptor is not None:
+            with suppress(OSError):
+                _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
+            found = os.fstat(descriptor)
+            _unclosed[descriptor] = found.st_dev, found.st_ino
+            # Closing a descriptor ends all of SQLite's locks on that file in this process. So it
+            # stays open while any connection, such as a read-only view, has one.
+            for unused in list(_unclosed):
+                if (identity := _unclosed.pop(unused, None)) is not None:
+                    if _is_in_use(unused):
+                        _unclosed[unused] = identity
+                    else:
+                        os.close(unused)
 
     def disown(self) -> None:
         """In a forked child: closes its copy of the descriptor. The parent keeps the lock."""

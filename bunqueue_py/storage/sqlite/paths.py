@@ -1,25 +1,31 @@
-"""Checks the paths of database files, and syncs files that SQLite does not write."""
+"""Checks the paths of database files, and syncs, renames and deletes the files beside them."""
 
 from __future__ import annotations
 
 import os
 import re
 import stat
+import sys
+import threading
+from collections.abc import Callable
 from contextlib import suppress
 from os import PathLike
+from typing import TypeVar
 
 from ...durations import shown
 from ...errors import StorageError, ValidationError
 
-try:
+if sys.platform != "win32":
     import fcntl
-except ImportError:  # on Windows
-    fcntl = None  # type: ignore[assignment]
 
 MAX_PATH_BYTES = 480
 MAX_NAME_BYTES = 230
 """SQLite allows 512 and file systems 255. The difference is for endings such as `-wal`."""
 
+_IN_USE_PAUSES_S = (0.01, 0.02, 0.05, 0.1, 0.2, *[0.25] * 10)
+"""About 3 s in all."""
+
+_T = TypeVar("_T")
 PathInput = str | bytes | PathLike[str] | PathLike[bytes]
 
 
@@ -61,8 +67,8 @@ def path_text(path: object, option: str) -> str:
     return text
 
 
-# `Path` turns "//" into "/". A "scheme" of one letter is a drive on Windows.
-_ADDRESS = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(?:/(.*)|.*@)", re.S)
+# `Path` turns "//" into one separator. A "scheme" of one letter is a drive on Windows.
+_ADDRESS = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(?:/(.*)|.*@|.*[?&]password=)", re.S)
 _KEYWORDS = re.compile(
     r"""[\s"']* (?: data\ source \s*=
         | (?: host | hostaddr | port | dbname | user | password | passfile | service | options
@@ -95,7 +101,7 @@ def _refuse_setting(text: str, option: str) -> None:
 def _refuse_address(text: str, option: str) -> None:
     """Raises `ValidationError` for the address of a server, and for a path written as a URL. The
     message leaves out whatever may contain a password."""
-    found = _ADDRESS.search(text)
+    found = _ADDRESS.search(text.replace(os.sep, "/"))
     if found is None:
         return
     scheme, rest = found.groups(default="")
@@ -191,6 +197,35 @@ def _check_regular_file(real: str, found: os.stat_result, option: str) -> None:
         )
 
 
+def may_be_in_use(error: OSError) -> bool:
+    """Whether the reason may be that another process has the file open. Windows then refuses to
+    rename or delete it, with the same error as for missing rights."""
+    return sys.platform == "win32" and isinstance(error, PermissionError)
+
+
+def _retry_while_in_use(action: Callable[[], _T]) -> _T:
+    """Virus scanners and search indexers open every new file for a moment."""
+    for pause_s in _IN_USE_PAUSES_S:
+        try:
+            return action()
+        except OSError as error:
+            if not may_be_in_use(error):
+                raise
+        threading.Event().wait(pause_s)
+    return action()
+
+
+def replace_file(source: str, target: str) -> None:
+    """Like `os.replace`, but waits a while for another process to close either file."""
+    _retry_while_in_use(lambda: os.replace(source, target))
+
+
+def remove_file(path: str) -> None:
+    """Deletes the file if it exists. Waits a while for another process to close it."""
+    with suppress(FileNotFoundError):
+        _retry_while_in_use(lambda: os.unlink(path))
+
+
 def sync_file(path: str) -> None:
     """Waits until the file's content is on disk."""
     _sync(path, os.O_RDWR)
@@ -203,10 +238,10 @@ def sync_folder(path: str) -> None:
 
 
 def _sync(path: str, flags: int) -> None:
-    descriptor = os.open(path, flags)
+    descriptor = _retry_while_in_use(lambda: os.open(path, flags))
     try:
         os.fsync(descriptor)
-        if full := getattr(fcntl, "F_FULLFSYNC", None):
+        if sys.platform != "win32" and (full := getattr(fcntl, "F_FULLFSYNC", None)):
             # On macOS, fsync leaves data in the drive's cache. Some file systems lack F_FULLFSYNC.
             with suppress(OSError):
                 fcntl.fcntl(descriptor, full)

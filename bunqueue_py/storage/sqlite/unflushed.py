@@ -11,6 +11,7 @@ import json
 import logging
 import os
 import stat
+import sys
 import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator
@@ -22,7 +23,7 @@ from ...errors import StorageCorruptError, StorageError
 from ...model.rows import Marks
 from . import database
 from .connection import Connection, sqlite3
-from .paths import sync_file, sync_folder
+from .paths import remove_file, replace_file, sync_file, sync_folder
 from .rows import RowEncoder, Statements, bindable, to_json, variable_limit
 
 _log = logging.getLogger("bunqueue_py.storage")
@@ -164,8 +165,7 @@ def _lines(marks: Marks, paths: UnflushedPaths) -> Iterator[list[Any] | dict[str
 
 def _write_file(path: str, lines: Iterable[Any]) -> None:
     partial = path + ".partial"
-    with suppress(FileNotFoundError):
-        os.unlink(partial)
+    remove_file(partial)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | getattr(os, "O_CLOEXEC", 0)
     try:
         with open(os.open(partial, flags, 0o600), "w", encoding="ascii") as file:
@@ -176,11 +176,11 @@ def _write_file(path: str, lines: Iterable[Any]) -> None:
             # It was not applied when the database was opened, so it never will be. But it is not
             # for us to delete.
             _rename(path, _STALE_SUFFIX)
-        os.replace(partial, path)
+        replace_file(partial, path)
         sync_folder(os.path.dirname(path))
     except BaseException:
         with suppress(OSError):
-            os.unlink(partial)
+            remove_file(partial)
         raise
 
 
@@ -223,7 +223,9 @@ def _open_file(path: str, database_path: str) -> IO[str] | None:
 def _is_trusted(found: os.stat_result, database_path: str) -> bool:
     if not stat.S_ISREG(found.st_mode):
         return False
-    return os.name == "nt" or found.st_uid in (os.geteuid(), os.stat(database_path).st_uid)
+    if sys.platform == "win32":
+        return True
+    return found.st_uid in (os.geteuid(), os.stat(database_path).st_uid)
 
 
 def _unreadable_error(path: str, error: OSError) -> StorageError:
@@ -306,4 +308,4 @@ def _rename(path: str, suffix: str) -> None:
     while os.path.lexists(target):
         number += 1
         target = f"{path}{suffix}.{number}"
-    os.rename(path, target)
+    replace_file(path, target)
