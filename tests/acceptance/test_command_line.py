@@ -19,7 +19,6 @@ from tests.acceptance.test_docs import ROOT, blocks_of
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
-fcntl, termios = pytest.importorskip("fcntl"), pytest.importorskip("termios")
 COMMAND = [sys.executable, "-m", "bunqueue_py"]
 
 
@@ -55,6 +54,7 @@ def lasting_lines(text):
     return sorted(" ".join(line.split()) for line in text.splitlines())
 
 
+@pytest.mark.posix
 def test_the_transcripts_of_the_page_hold_beside_a_running_program():
     program, *transcripts = blocks_of((ROOT / "docs/command_line.md").read_text(encoding="utf-8"))
     Path("shop.py").write_text(program.code)
@@ -74,13 +74,16 @@ def test_the_program_of_the_page_runs_and_status_keeps_its_keys(manual):
     with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
         with QueueManager("jobs.db", share="join") as manager:
             until(lambda: manager.counts().failed == 3, "the payouts have failed")
-        (status,) = json.loads(subprocess.getoutput("bunqueue-py status --json payouts"))
+        (status,) = json.loads(subprocess.check_output([*COMMAND, "status", "--json", "payouts"]))
     released = {"queue": "payouts", "waiting": 0, "oldest_s": None, "running": 0, "later": 0}
     released |= {"concurrency": 1, "dead": 3, "completed_last_hour": 0, "failed_last_hour": 3}
     assert status.items() >= (released | {"paused": False, "paused_since": None}).items()
 
 
 def on_terminal(*arguments, columns=120, typed=b""):
+    import fcntl
+    import termios
+
     ours, theirs = os.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", 24, columns, 0, 0))
     with running(*COMMAND, *arguments, stdin=theirs, stdout=theirs) as process:
@@ -93,6 +96,7 @@ def on_terminal(*arguments, columns=120, typed=b""):
         return process.wait(TIMEOUT), shown.decode()
 
 
+@pytest.mark.posix
 def test_a_terminal_gets_colour_and_lines_that_fit(dead_letter, monkeypatch):
     assert "\x1b[31m" in on_terminal("status")[1]
     monkeypatch.setenv("NO_COLOR", "1")
@@ -103,13 +107,14 @@ def test_a_terminal_gets_colour_and_lines_that_fit(dead_letter, monkeypatch):
         assert max(map(len, shown.replace("請求書", "......").splitlines())) <= columns
 
 
+@pytest.mark.posix
 def test_a_terminal_is_asked(dead_letter):
     for typed, code, dead in [(b"\n", 1, 1), (b"y\n", 0, 0)]:
         assert on_terminal("retry", "--all", "q", typed=typed)[0] == code
         assert QueueManager.open_readonly("jobs.db").counts().failed == dead
 
 
-@pytest.mark.parametrize("end", ["Ctrl-C", "closed pipe"])
+@pytest.mark.parametrize("end", [pytest.param("Ctrl-C", marks=pytest.mark.posix), "closed pipe"])
 def test_watching_ends_quietly(dead_letter, end):
     # a shell has programs in the background ignore Ctrl-C, and children inherit that
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -158,6 +163,7 @@ def test_the_dashboard_is_served_to_those_who_have_its_link(dead_letter):
 
 
 @pytest.mark.parametrize("arguments", [["run", "shop:tasks"], ["web", "--serializer", "shop:json"]])
+@pytest.mark.posix
 def test_sigterm_ends_process_1_during_the_import(arguments):
     as_process_1 = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if subprocess.getstatusoutput(" ".join([*as_process_1, "true"]))[0]:

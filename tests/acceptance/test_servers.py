@@ -28,7 +28,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT = 60
 UWSGI = shutil.which("uwsgi", path=os.path.dirname(sys.executable))
 
-pytestmark = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
+pytestmark = pytest.mark.posix  # the servers inherit their sockets, and end on SIGTERM
 
 
 @pytest.fixture
@@ -54,7 +54,11 @@ class Server:
             self.process = subprocess.Popen(
                 command if command[0] == UWSGI else [sys.executable, "-m", *command],
                 cwd=folder,
-                env={**os.environ, "PYTHONPATH": f"{folder}:{ROOT}", "PYTHONUNBUFFERED": "1"},
+                env={
+                    **os.environ,
+                    "PYTHONPATH": f"{folder}{os.pathsep}{ROOT}",
+                    "PYTHONUNBUFFERED": "1",
+                },
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -200,7 +204,7 @@ def test_a_command_of_django_runs_what_a_cron_script_has_added(program: Path) ->
     made = subprocess.run(
         [sys.executable, "-m", "myapp.nightly"],
         cwd=program,
-        env={**os.environ, "PYTHONPATH": f"{program}:{ROOT}"},
+        env={**os.environ, "PYTHONPATH": f"{program}{os.pathsep}{ROOT}"},
         timeout=TIMEOUT,
     )
     assert made.returncode == 0

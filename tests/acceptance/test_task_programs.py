@@ -46,9 +46,10 @@ if __name__ == "__main__":
     with tasks.workers("default", "cpu", recycle=Recycle(5)):
         pid, *rest = compute.delay().result()
         assert pid != os.getpid() and rest == ["compute", [2, "plain"]]
-        if os.fork() == 0:
-            os._exit(shop.plain.delay(0).result()[0])
-        assert os.wait()[1] == 0
+        if hasattr(os, "fork"):
+            if os.fork() == 0:
+                os._exit(shop.plain.delay(0).result()[0])
+            assert os.wait()[1] == 0
     asyncio.run(main())
 """
 
@@ -75,6 +76,7 @@ def test_a_main_module_runs_tasks_of_modules_that_import_it_again(shop):
     subprocess.run([sys.executable, "app.py"], timeout=TIMEOUT, check=True)
 
 
+@pytest.mark.posix
 def test_the_command_runs_all_workers_until_sigterm(shop):
     with running(*COMMAND, "run", "shop:tasks", "--concurrency", "2") as process:
         with QueueManager("jobs.db", share="join") as manager:

@@ -7,7 +7,6 @@ import itertools
 import json
 import os
 import random
-import signal
 import sqlite3
 import sys
 import threading
@@ -30,6 +29,7 @@ from bunqueue_py.shard import tally
 from bunqueue_py.shard.dirty import Dirty
 from bunqueue_py.storage.sqlite.commits import Committer
 from tests.crash.books import ACTIVE, COMPLETED, FAILED, PENDING, Ledger, Op, line_of, payload
+from tests.processes import SIGKILL
 
 DURABLE = "durable" in JobOptions.__annotations__
 SIZES = (0, 0, 0, 0, 40, 5_000, 20_000)
@@ -62,7 +62,7 @@ class Killer:
 
     def kill(self) -> None:
         self._journal.write("kill", point=f"{self._when} {self._point} {self._match}".strip())
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.kill(os.getpid(), SIGKILL)
         time.sleep(60)
 
     def _lurk(self) -> None:
@@ -439,7 +439,7 @@ def main(plan: dict[str, Any]) -> None:
         manager._state.cleanup_due.arm(manager._state.now())
         time.sleep(0.002)
     journal.write("kill", point="in the end")
-    os.kill(os.getpid(), signal.SIGKILL)
+    os.kill(os.getpid(), SIGKILL)
 
 
 def _run(actor: Actor, journal: Journal) -> None:

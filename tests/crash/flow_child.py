@@ -12,7 +12,6 @@ import itertools
 import json
 import os
 import random
-import signal
 import sys
 import threading
 import time
@@ -20,6 +19,7 @@ from typing import Any
 
 from bunqueue_py import BunqueueError, FlowNode, FlowProducer, ManagerConfig, QueueManager
 from tests.crash.child import Journal, Killer, inject
+from tests.processes import SIGKILL
 
 POLICIES = ("fail_parent", "continue_parent", "ignore_dependency", "remove_dependency", "wait")
 MOST = 12
@@ -142,13 +142,13 @@ def main(plan: dict[str, Any]) -> None:
         journal.write("added")
         manager.flush()
         journal.write("flushed")
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.kill(os.getpid(), SIGKILL)
     for t in range(plan["threads"]):
         actor = Actor(manager, journal, t, plan)
         threading.Thread(target=_run, args=(actor, journal), daemon=True).start()
     time.sleep(plan["seconds"])
     journal.write("kill", point="in the end")
-    os.kill(os.getpid(), signal.SIGKILL)
+    os.kill(os.getpid(), SIGKILL)
 
 
 def _run(actor: Actor, journal: Journal) -> None:

@@ -6,7 +6,6 @@ from __future__ import annotations
 import json
 import os
 import random
-import signal
 import sqlite3
 import statistics
 import struct
@@ -34,6 +33,7 @@ from tests.crash.books import (
     read_journal,
     recovered,
 )
+from tests.processes import KILLED, SIGKILL
 from tests.storage_check import check_storage
 from tests.unit.sqlite_files import crash_copy
 
@@ -120,12 +120,13 @@ def kill_one(path: Path, generation: int, plan: dict[str, Any]) -> tuple[Journal
             while not journal.exists() and child.poll() is None:
                 time.sleep(0.002)
             time.sleep(random.Random(plan["seed"]).uniform(0.0, plan.get("span", 0.35)))
-            child.kill()
+            if child.poll() is None:
+                os.kill(child.pid, SIGKILL)
         killed_at = time.monotonic_ns()
         _, errors = child.communicate(timeout=60)
     finally:
         child.kill()
-    assert child.returncode == -signal.SIGKILL, errors.decode()
+    assert child.returncode == KILLED, errors.decode()
     text = journal.read_text() if journal.exists() else ""
     assert '"broken"' not in text, text[text.index('"broken"') :]
     found = read_journal(text.splitlines())

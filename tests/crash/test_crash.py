@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import socket
 from collections.abc import Callable
 from pathlib import Path
 
@@ -12,8 +10,6 @@ import pytest
 from tests.crash.flow_rounds import Found, play_big_flow, play_flows
 from tests.crash.rounds import Losses, play, play_one
 from tests.crash.share_rounds import play as play_shared
-
-pytestmark = pytest.mark.skipif(os.name == "nt", reason="kills with SIGKILL")
 
 
 @pytest.mark.parametrize("when", ["before", "during", "after"])
@@ -74,7 +70,6 @@ def test_a_kill_leaves_a_flow_of_10_000_complete_or_absent(
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 @pytest.mark.parametrize("part", range(5))
 def test_when_a_process_that_shares_the_file_ends_nothing_is_lost_or_runs_twice(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], part: int

@@ -3,7 +3,6 @@ processes."""
 
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from importlib import import_module
@@ -55,7 +54,7 @@ until_closing.enqueue()
 
 
 @needs_django_6
-@pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
+@pytest.mark.posix
 def test_the_command_runs_tasks_of_other_processes_until_sigterm(project: Path) -> None:
     python(project, "manage.py", "migrate")
     with serve(project, "manage", "bunqueue") as command:
@@ -70,6 +69,7 @@ def test_the_command_runs_tasks_of_other_processes_until_sigterm(project: Path) 
 
 
 @needs_django_6
+@pytest.mark.posix
 def test_sigterm_ends_the_command_as_process_1_before_its_workers_start(project: Path) -> None:
     as_process_1 = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if subprocess.getstatusoutput(" ".join([*as_process_1, "true"]))[0]:

@@ -17,7 +17,6 @@ from tests.frameworks.programs import needs, python, write_page
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
-needs_sockets = pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 
 
 def status_of(port: int, path: str, cookie: str = "") -> int:
@@ -39,7 +38,7 @@ def check_shop(port: int, admin_cookie: str) -> None:
     assert status_of(port, "/admin/jobs/", admin_cookie) == 200
 
 
-@needs_sockets
+@pytest.mark.posix
 @needs("flask", "gunicorn")
 def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from flask import Flask
@@ -59,7 +58,7 @@ def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
             check_shop(listener.getsockname()[1], f"session={session}")
 
 
-@needs_sockets
+@pytest.mark.posix
 @needs("fastapi", "uvicorn")
 def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ADMIN_TOKEN", "for-this-test")

@@ -369,7 +369,7 @@ def test_a_refused_row_is_logged_once_whoever_meets_it_first(manager, shop, cloc
     assert errors(caplog) == list(manager.health().problems)
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="an open file cannot be renamed")
+@pytest.mark.posix
 def test_health_tells_of_a_database_that_is_gone_with_its_jobs(
     manager, shop, tmp_path, clock, caplog
 ):
@@ -388,7 +388,7 @@ def test_health_tells_of_a_database_that_is_gone_with_its_jobs(
     assert manager.health().ok
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="needs symbolic links")
+@pytest.mark.posix
 def test_an_unreachable_database_does_not_count_as_deleted(open_manager, shop, tmp_path):
     with shop, open_manager() as manager, manager.joining(shop):
         manager.push("q")

@@ -1,7 +1,5 @@
 """Jobs in a transaction, from programs of their own: one that is killed, and one with Django."""
 
-import signal
-import socket
 import sqlite3
 import subprocess
 import sys
@@ -11,17 +9,18 @@ from itertools import count
 import pytest
 
 from bunqueue_py import QueueManager
+from tests.processes import KILLED
 
 # Kills itself before the n-th SQL statement of any connection, the queue's own among them.
-KILLED = """
-import itertools, os, signal, sqlite3, sys
+DYING = """
+import itertools, os, sqlite3, sys
 from bunqueue_py import FlowNode, FlowProducer, QueueManager
 
 steps, connect = None, sqlite3.connect
 
 def step(statement):
     if steps and not statement.startswith(("PRAGMA", "SELECT")) and next(steps) == int(sys.argv[1]):
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.kill(os.getpid(), 9)
 
 def traced(*args, **options):
     connection = connect(*args, **options)
@@ -81,13 +80,12 @@ def work_off(folder):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(sys.platform == "win32", reason="needs SIGKILL")
 def test_the_books_balance_after_a_kill_at_every_step(tmp_path):
     seen = set()
     for step in count():
         folder = tmp_path / str(step)
         folder.mkdir()
-        status = run(KILLED, folder, str(step))
+        status = run(DYING, folder, str(step))
         done = work_off(folder) + work_off(folder)
         with closing(sqlite3.connect(folder / "shop.db")) as shop:
             ordered = bool(shop.execute("SELECT * FROM orders").fetchall())
@@ -95,7 +93,7 @@ def test_the_books_balance_after_a_kill_at_every_step(tmp_path):
             assert not ordered or not shop.execute("SELECT * FROM bunqueue_outbox").fetchall()
         if status == 0:
             break
-        assert status == -signal.SIGKILL
+        assert status == KILLED
         seen.add(ordered)
     assert seen == {False, True}
 
@@ -120,7 +118,6 @@ with QueueManager("jobs.db", share=True):
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sqlite3's autocommit")
-@pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets")
 def test_a_connection_without_autocommit_adds_through_an_owner_of_an_older_release(tmp_path):
     command, pipe = [sys.executable, "-c", OLDER_OWNER], subprocess.PIPE
     with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe) as owner:

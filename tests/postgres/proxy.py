@@ -5,17 +5,19 @@ import socket
 import tempfile
 import threading
 from contextlib import suppress
-from socketserver import ThreadingUnixStreamServer
+from socketserver import ThreadingTCPServer
 
 SOCKET = ".s.PGSQL.5432"
 _PREPARED_CALL = b"B"
 _COMMITTED = b"Z\0\0\0\5I"
 
 
-class Proxy(ThreadingUnixStreamServer):
+class Proxy(ThreadingTCPServer):
     request_queue_size = 128
 
     def __init__(self, server):
+        # what `ThreadingUnixStreamServer` does, which cannot be imported on Windows
+        self.address_family = socket.AF_UNIX
         self._folder = tempfile.TemporaryDirectory(prefix="bunqueue-proxy-")
         super().__init__(f"{self._folder.name}/{SOCKET}", None)
         self.address = f"postgresql://postgres@/postgres?host={self._folder.name}"

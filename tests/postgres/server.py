@@ -18,6 +18,8 @@ VARIABLE = "BUNQUEUE_TEST_POSTGRES"
 
 def find_programs():
     """The folder of `postgres`, from the path or where Debian puts it; `None` if there is none."""
+    if os.name != "posix":
+        return None  # `Server` listens on a Unix socket; there, give an address in `VARIABLE`
     found = shutil.which("postgres") or max(
         Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None
     )

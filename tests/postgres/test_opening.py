@@ -29,7 +29,7 @@ from tests.postgres.proxy import Proxy
 from tests.postgres.server import Server, needs_programs
 from tests.threads.waiting import TIMEOUT, Gate, until
 
-pytestmark = [pytest.mark.slow, needs_programs]
+pytestmark = [pytest.mark.slow, pytest.mark.posix, needs_programs]
 
 PASSWORD = "tangerine"
 

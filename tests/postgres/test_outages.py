@@ -38,7 +38,7 @@ from tests.postgres.server import Server, needs_programs
 from tests.threads.test_forks import WITHOUT_HOOKS, run
 from tests.threads.waiting import TIMEOUT, Gate, until
 
-pytestmark = [pytest.mark.slow, needs_programs]
+pytestmark = [pytest.mark.slow, pytest.mark.posix, needs_programs]
 
 NEVER = 300
 """A `timeout` that no test waits for."""

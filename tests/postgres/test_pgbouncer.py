@@ -19,6 +19,7 @@ PGBOUNCER = shutil.which("pgbouncer", path=os.pathsep.join([*os.get_exec_path(),
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.posix,
     needs_programs,
     pytest.mark.skipif(not PGBOUNCER, reason="pgbouncer is not installed"),
 ]

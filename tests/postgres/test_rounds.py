@@ -5,7 +5,7 @@ import pytest
 from tests.postgres.rounds import run_rounds
 from tests.postgres.server import needs_programs
 
-pytestmark = [pytest.mark.slow, needs_programs]
+pytestmark = [pytest.mark.slow, pytest.mark.posix, needs_programs]
 
 
 @pytest.mark.parametrize("stops_server", [False, True], ids=["processes", "server too"])

@@ -120,10 +120,15 @@ def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None
             assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="each program starts as a fork")
 @pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
 def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) -> None:
-    run("-c", RUN, *sorted(map(str, folder.glob("docs/*.py"))), cwd=tmp_path)
+    programs = sorted(folder.glob("docs/*.py"))
+    if hasattr(os, "fork"):  # which saves most of the time
+        run("-c", RUN, *map(str, programs), cwd=tmp_path)
+    else:
+        for program in programs:
+            (tmp_path / program.stem).mkdir()
+            run(str(program), cwd=tmp_path / program.stem)
 
 
 @pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)

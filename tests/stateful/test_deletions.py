@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 
@@ -49,7 +48,7 @@ def test_every_accepted_deletion_still_exists_in_the_source() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.name == "nt", reason="forks")
+@pytest.mark.posix
 @pytest.mark.parametrize(
     ("tests", "missed"), [("test_health_checks", True), ("test_errors", False)]
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import ast
 import dis
+import os
 import sys
 from collections.abc import Callable
 from functools import cache
@@ -24,7 +25,10 @@ from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.checks import check
 
 PACKAGE = str(Path(bunqueue_py.__file__).parent)
-SWEPT = tuple(f"{PACKAGE}/{part}" for part in ("ops/", "shard/", "model/", "stores/", "state.py"))
+SWEPT = tuple(
+    os.path.join(PACKAGE, *part.split("/"))
+    for part in ("ops/", "shard/", "model/", "stores/", "state.py")
+)
 ALL_STATES = (
     "waiting",
     "prioritized",
@@ -47,7 +51,7 @@ def lock_lines(path: str) -> frozenset[int]:
     function is called there at moments (before the release, and between it and the return) at
     which no real signal can land."""
     lines: set[int] = set()
-    for node in ast.walk(ast.parse(Path(path).read_text())):
+    for node in ast.walk(ast.parse(Path(path).read_text(encoding="utf-8"))):
         if isinstance(node, ast.With):
             texts = [ast.unparse(item.context_expr) for item in node.items]
             if any("lock" in text for text in texts):
@@ -95,7 +99,8 @@ class Trap:
             self.lines += 1
             if self.lines == self.at:
                 sys.settrace(None)
-                self.hit = f"{path[len(PACKAGE) + 1 :]}:{frame.f_lineno} ({frame.f_code.co_name})"
+                name = Path(path).relative_to(PACKAGE).as_posix()
+                self.hit = f"{name}:{frame.f_lineno} ({frame.f_code.co_name})"
                 raise self.error
         return self._line
 

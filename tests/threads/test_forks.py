@@ -1,6 +1,5 @@
 """Children that bypass Python's fork hooks or its exit handlers."""
 
-import os
 import subprocess
 import sys
 import textwrap
@@ -10,7 +9,7 @@ import pytest
 
 from tests.threads.waiting import TIMEOUT
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")]
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
 WITHOUT_HOOKS = """
 import asyncio, concurrent.futures.thread, logging, os, random, threading, traceback

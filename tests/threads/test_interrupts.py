@@ -605,6 +605,7 @@ def test_exceptions_thrown_into_busy_threads_lose_and_duplicate_no_job(
 
 @pytest.mark.slow
 @IGNORED
+@pytest.mark.posix
 def test_signals_in_the_main_thread_lose_and_duplicate_no_job(
     monkeypatch: pytest.MonkeyPatch, slow_rounds: Callable[[int, int], int], quiet: None
 ) -> None:
@@ -666,6 +667,7 @@ def test_signals_in_the_main_thread_lose_and_duplicate_no_job(
 
 @pytest.mark.slow
 @IGNORED
+@pytest.mark.posix
 def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
     monkeypatch: pytest.MonkeyPatch, slow_rounds: Callable[[int, int], int], quiet: None
 ) -> None:

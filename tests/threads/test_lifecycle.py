@@ -33,6 +33,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.checks import check
+from tests.processes import open_descriptors
 from tests.threads.waiting import TIMEOUT
 
 
@@ -305,11 +306,6 @@ def test_a_batch_that_races_with_close_raised_or_was_counted_whole() -> None:
         race_pushes_against_close(batch)
 
 
-def open_descriptors() -> int:
-    folder = next(p for p in ("/proc/self/fd", "/dev/fd") if os.path.isdir(p))
-    return len(os.listdir(folder))
-
-
 def use_and_close(times: int) -> None:
     gc.collect()
     threads, descriptors = threading.active_count(), open_descriptors()
@@ -517,6 +513,7 @@ def in_child(fn: Callable[[], None]) -> None:
     assert said.decode() == "fine", said.decode() or "the child hung"
 
 
+@pytest.mark.posix
 def test_in_a_forked_child_every_call_raises_and_the_parent_goes_on() -> None:
     """In memory."""
     with QueueManager() as manager:
@@ -541,6 +538,7 @@ def test_in_a_forked_child_every_call_raises_and_the_parent_goes_on() -> None:
         check(manager)
 
 
+@pytest.mark.posix
 def test_in_a_forked_child_close_raises_and_does_not_hang() -> None:
     with QueueManager() as manager:
         manager.push("q")
@@ -553,6 +551,7 @@ def test_in_a_forked_child_close_raises_and_does_not_hang() -> None:
         assert manager.counts("q").waiting == 1
 
 
+@pytest.mark.posix
 def test_a_forked_child_may_exit_from_within_the_parents_with_block() -> None:
     with QueueManager() as manager:
 
@@ -565,6 +564,7 @@ def test_a_forked_child_may_exit_from_within_the_parents_with_block() -> None:
 
 
 @pytest.mark.parametrize("kind", ["thread", "loop"])
+@pytest.mark.posix
 def test_workers_and_listeners_that_a_child_inherits_raise_whatever_locks_were_held(
     kind: str,
 ) -> None:
@@ -635,6 +635,7 @@ def aiter_of(events: QueueEvents) -> Any:
     return events.__aiter__()
 
 
+@pytest.mark.posix
 def test_a_forked_child_may_open_a_manager_of_its_own() -> None:
     with QueueManager() as manager:
         manager.push("q", "parents")
@@ -651,6 +652,7 @@ def test_a_forked_child_may_open_a_manager_of_its_own() -> None:
         assert job.data == "parents"
 
 
+@pytest.mark.posix
 def test_a_fork_while_other_threads_hold_the_locks_deadlocks_nobody() -> None:
     """Eight threads push and pull all the time, so some lock is always taken."""
     stop = threading.Event()
@@ -683,6 +685,7 @@ def test_a_fork_while_other_threads_hold_the_locks_deadlocks_nobody() -> None:
         check(manager)
 
 
+@pytest.mark.posix
 def test_a_fork_does_not_disturb_waiting_threads_of_the_parent() -> None:
     with QueueManager() as manager:
         jobs: list[Any] = []
@@ -697,6 +700,7 @@ def test_a_fork_does_not_disturb_waiting_threads_of_the_parent() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.posix
 def test_a_forked_child_of_a_program_with_a_manager_exits_with_its_own_code() -> None:
     """The inherited manager's exit hook must neither hang nor complain in the child, which is told
     at the fork alone that it has no worker."""

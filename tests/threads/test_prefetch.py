@@ -228,6 +228,7 @@ def test_jobs_returned_together_keep_their_order() -> None:
         check(manager)
 
 
+@pytest.mark.posix
 def test_a_signal_in_the_first_waiting_pull_passes_its_timer_to_the_next() -> None:
     """The next due job is delivered in time although the thread with its timer is gone."""
     with QueueManager(config=ManagerConfig(shards=1)) as manager:
@@ -261,6 +262,7 @@ def test_a_signal_in_the_first_waiting_pull_passes_its_timer_to_the_next() -> No
         thread.join(TIMEOUT)
 
 
+@pytest.mark.posix
 def test_a_signal_handler_may_close_the_manager_in_the_middle_of_a_push() -> None:
     """It closes in the background: waiting here would be waiting for the interrupted call."""
     for _ in range(5):
@@ -336,6 +338,7 @@ def test_a_worker_counts_its_running_threads() -> None:
         assert crew._live_threads == 0
 
 
+@pytest.mark.posix
 def test_the_default_manager_of_a_forked_child_is_its_own(tmp_path: Any) -> None:
     import subprocess
     import sys

@@ -24,6 +24,7 @@ from bunqueue_py import (
 )
 from tests.checks import check
 from tests.fixtures import process_handlers as handlers
+from tests.processes import SIGKILL, runs
 from tests.threads.waiting import TIMEOUT, is_in_handler, until
 
 pytestmark = pytest.mark.slow
@@ -183,14 +184,14 @@ def test_context_variables_do_not_reach_the_next_job_of_a_process(
 def test_a_process_that_dies_between_two_jobs_charges_neither_an_attempt(queue: Queue) -> None:
     with Worker(queue, handlers.process_id, executor="process"):
         pid = queue.add("n").result(timeout=TIMEOUT)
-        os.kill(pid, signal.SIGKILL)
-        until(lambda: not _runs(pid), "it is gone")
+        os.kill(pid, SIGKILL)
+        until(lambda: not runs(pid), "it is gone")
         job = queue.add("n", attempts=1)
         assert job.result(timeout=TIMEOUT) != pid
     assert job.refresh().attempts_made == 0
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 @pytest.mark.parametrize(
     ("handler", "options"),
     [
@@ -219,7 +220,7 @@ def test_process_workers_work_without_pidfd_open(
     assert capfd.readouterr().err == ""
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 def test_a_dead_process_is_noticed_even_if_its_child_is_alive(queue: Queue, tmp_path: Path) -> None:
     path = tmp_path / "pid"
     handler = handlers.die_and_leave_a_child
@@ -229,11 +230,11 @@ def test_a_dead_process_is_noticed_even_if_its_child_is_alive(queue: Queue, tmp_
         try:
             assert job.result(timeout=TIMEOUT) == "second life"
         finally:
-            os.kill(int(path.read_text()), signal.SIGKILL)
+            os.kill(int(path.read_text()), SIGKILL)
     assert job.refresh().attempts_made == 1
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs signals")
+@pytest.mark.posix
 def test_close_and_cancel_do_not_wait_for_a_process_that_does_not_read(queue: Queue) -> None:
     with Worker(queue, handlers.process_id, executor="process") as worker:
         pid = queue.add("n").result(timeout=TIMEOUT)
@@ -244,17 +245,7 @@ def test_close_and_cancel_do_not_wait_for_a_process_that_does_not_read(queue: Qu
         assert worker.cancel(first)
         assert first.refresh().failed_reason == "cancelled"
         assert not worker.close(timeout=0.3)
-    assert not _runs(pid)
-
-
-def _runs(pid: int) -> bool:
-    """Until its last thread has ended: only then is its end of the pipe closed."""
-    try:
-        with open(f"/proc/{pid}/stat", encoding="ascii") as file:
-            state = file.read().rpartition(")")[2].split()[0]
-        return state not in "ZX" or len(os.listdir(f"/proc/{pid}/task")) > 1
-    except FileNotFoundError:
-        return False
+    assert not runs(pid)
 
 
 @pytest.mark.parametrize("handler", [handlers.trace_id, handlers.trace_id_later])

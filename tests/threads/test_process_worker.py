@@ -30,6 +30,7 @@ from bunqueue_py import (
 )
 from tests.checks import check
 from tests.fixtures import process_handlers as handlers
+from tests.processes import exists
 from tests.threads.waiting import TIMEOUT, until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -154,7 +155,7 @@ def test_a_process_past_the_timeout_of_its_job_is_killed(queue: Queue) -> None:
         with pytest.raises(JobFailedError) as caught:
             queue.add("spin", timeout=0.05, attempts=1).result(timeout=TIMEOUT)
         assert caught.value.reason == "timeout"
-        until(lambda: not is_alive(pid), "the process is gone")
+        until(lambda: not exists(pid), "the process is gone")
         assert queue.add("process_id").result(timeout=TIMEOUT) != pid
 
 
@@ -181,7 +182,7 @@ def test_a_process_that_lost_its_lock_is_killed(manager: QueueManager, queue: Qu
         until(lambda: job.refresh().state == "active", "the handler begins")
         queue.pause()
         assert manager.release_owner("mine") == 1
-        until(lambda: not is_alive(pid), "the process is gone")
+        until(lambda: not exists(pid), "the process is gone")
         assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
 
 
@@ -235,14 +236,6 @@ def test_a_handler_that_cannot_be_imported_stops_the_worker_and_fails_no_job(
     assert lost.is_closed
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
     assert "AttributeError" in caplog.text
-
-
-def is_alive(pid: int) -> bool:
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return False
-    return True
 
 
 SCRIPT = """

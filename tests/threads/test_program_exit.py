@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
+from tests.processes import KILLED
 from tests.threads.waiting import TIMEOUT, until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,8 +37,9 @@ WAYS = {
     "raise": 'begin(); sys.stderr.close(); raise ValueError("unhandled")',
     "run": "worker.run(); manager.close()",
     "two signals": "worker.run(); manager.close()",
-    "killed": "begin(); manager.flush(); os.kill(os.getpid(), signal.SIGKILL)",
+    "killed": "begin(); manager.flush(); os.kill(os.getpid(), 9)",
 }
+SIGNALLED = ("run", "two signals")
 SCRIPT = """
 import asyncio, os, signal, sys, threading
 from pathlib import Path
@@ -82,7 +84,10 @@ def script(tmp_path: Path, way: str, kind: str, storage: str) -> Path:
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["sqlite", pytest.param("memory", marks=LONG)])
 @pytest.mark.parametrize("kind", list(KINDS))
-@pytest.mark.parametrize("way", list(WAYS))
+@pytest.mark.parametrize(
+    "way",
+    [pytest.param(way, marks=[pytest.mark.posix] if way in SIGNALLED else []) for way in WAYS],
+)
 def test_a_worker_closed_at_exit_releases_its_job(
     tmp_path: Path, way: str, kind: str, storage: str
 ) -> None:
@@ -95,7 +100,7 @@ def test_a_worker_closed_at_exit_releases_its_job(
     )
     # and run() has put its signal handlers in place before that
     until((tmp_path / "begun").exists, "the handler begins")
-    if way in ("run", "two signals"):
+    if way in SIGNALLED:
         process.send_signal(signal.SIGTERM)
     if way == "two signals":
         process.send_signal(signal.SIGINT)
@@ -105,7 +110,7 @@ def test_a_worker_closed_at_exit_releases_its_job(
     finally:
         process.kill()
     assert time.monotonic() - began < 30
-    assert process.returncode == {"raise": 1, "killed": -signal.SIGKILL}.get(way, 0), err
+    assert process.returncode == {"raise": 1, "killed": KILLED}.get(way, 0), err
     if way in ("close", "force", "manager"):
         assert out == "False\n"
     if way != "raise":

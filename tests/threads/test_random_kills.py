@@ -19,6 +19,7 @@ import pytest
 from bunqueue_py import Backoff, BatchOptions, Job, ManagerConfig, Queue, QueueManager, Worker
 from tests.checks import check
 from tests.fixtures import process_handlers as handlers
+from tests.processes import exists, open_descriptors
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
@@ -29,9 +30,10 @@ def own_threads() -> list[str]:
 
 
 def open_files() -> int:
-    # it keeps one pipe for as long as this process lives
-    resource_tracker.ensure_running()
-    return len(os.listdir("/proc/self/fd")) if os.path.isdir("/proc/self/fd") else 0
+    if os.name == "posix":
+        # it keeps one pipe for as long as this process lives
+        resource_tracker.ensure_running()
+    return open_descriptors()
 
 
 class Books:
@@ -54,7 +56,7 @@ def settings() -> Any:
     return {"backoff": Backoff.fixed(0), "attempts": 1000}
 
 
-@pytest.mark.skipif(not os.path.isdir("/proc/self/fd"), reason="reads /proc")
+@pytest.mark.posix
 def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
@@ -93,7 +95,7 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
                 tormentor.join(TIMEOUT)
             books.balance(queue, jobs)
     assert pids
-    until(lambda: not any(map(_exists, pids)), "no process is left")
+    until(lambda: not any(map(exists, pids)), "no process is left")
     with QueueManager(tmp_path / "jobs.db") as manager:
         assert manager.verify().ok
         assert manager.counts("q").completed == len(jobs)
@@ -108,10 +110,6 @@ def until_few(queue: Queue, left: int) -> None:
         except AssertionError:
             continue
     raise AssertionError(f"{queue.counts()} after ten minutes")
-
-
-def _exists(pid: int) -> bool:
-    return os.path.exists(f"/proc/{pid}")
 
 
 async def coroutine(job: Job) -> Any:
@@ -201,7 +199,7 @@ def test_a_manager_that_is_closed_at_any_moment_leaves_every_job_on_its_file(
     assert (own_threads(), open_files()) == before
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize("kind", ["thread", "async", "mixed", "process"])
 def test_forks_at_any_moment_disturb_no_worker(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import subprocess
 import sys
 import textwrap
@@ -75,7 +74,7 @@ def test_concurrent_upserts_leave_one_scheduler_and_one_job() -> None:
         assert len(set(done)) == len(done)
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="forks")
+@pytest.mark.posix
 @pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
 def test_schedulers_raise_in_a_forked_child_and_continue_in_the_parent() -> None:
     fired = threading.Semaphore(0)
@@ -127,7 +126,6 @@ CHILD = """
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.name == "nt", reason="kills with SIGKILL")
 def test_after_a_kill_at_any_time_each_scheduled_run_has_one_job(
     tmp_path: Path, slow_rounds: object
 ) -> None:
@@ -143,7 +141,7 @@ def test_after_a_kill_at_any_time_each_scheduled_run_has_one_job(
         assert child.stdout is not None
         assert child.stdout.readline() == b"ready\n"
         time.sleep(0.11 + 0.013 * (round % 13))
-        child.send_signal(signal.SIGKILL)
+        child.kill()
         child.wait()
         child.stdout.close()
     with QueueManager(path, background=False) as manager:

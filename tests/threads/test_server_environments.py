@@ -19,7 +19,6 @@ from tests.fixtures.process_handlers import serve_file
 from tests.threads.waiting import TIMEOUT
 
 ROOT = Path(__file__).resolve().parents[2]
-needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 
 
 def run(script: str, folder: Path, *arguments: str) -> str:
@@ -73,7 +72,7 @@ def test_a_worker_runs_jobs_under_gevent_and_eventlet(
     assert said == "42\n"
 
 
-@needs_fork
+@pytest.mark.posix
 @pytest.mark.slow
 @pytest.mark.parametrize("handler", ["plain", "later", "{'n': plain, 'other': later}"])
 def test_a_child_forked_by_a_handler_ends_and_the_worker_continues(
@@ -118,7 +117,7 @@ def test_a_child_forked_by_a_handler_ends_and_the_worker_continues(
     assert said.split() == ["0", "45"] * 3 + ["0"]
 
 
-@needs_fork
+@pytest.mark.posix
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_each_forked_child_of_a_preloading_server_can_start_its_own_worker(tmp_path: Path) -> None:
@@ -150,7 +149,7 @@ def test_each_forked_child_of_a_preloading_server_can_start_its_own_worker(tmp_p
         assert inherited.push("q").result(timeout=TIMEOUT) is None
 
 
-@needs_fork
+@pytest.mark.posix
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_forks_while_threads_push_leave_no_child_hanging_on_a_lock() -> None:
@@ -275,7 +274,7 @@ def test_a_reloader_that_starts_the_program_anew_loses_no_job(tmp_path: Path, ma
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["fork", "spawn"])
+@pytest.mark.parametrize("how", [pytest.param("fork", marks=pytest.mark.posix), "spawn"])
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_changes_of_another_process_are_in_the_file_but_send_no_events_here(
     tmp_path: Path, how: str
@@ -447,14 +446,12 @@ CHILD = """
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["fork", "spawn"])
+@pytest.mark.parametrize("how", [pytest.param("fork", marks=pytest.mark.posix), "spawn"])
 def test_changes_of_a_child_process_are_in_the_file_but_send_events_only_there(
     tmp_path: Path, how: str
 ) -> None:
     """Listeners are of one process each; what the file tells is complete, whichever process
     did the work. The file has one owner at a time, and says so to the other."""
-    if how == "fork" and not hasattr(os, "fork"):
-        pytest.skip("needs fork")
     said = run(CHILD, tmp_path, how).splitlines()
     # a fork has a copy of what the parent had received by then
     first, copy = ("forked", 6) if how == "fork" else ("no manager came along", 0)

@@ -7,7 +7,6 @@ Each test has a short form (BUNQUEUE_SLOW=short), which lasts seconds instead of
 from __future__ import annotations
 
 import ctypes
-import os
 import signal
 import subprocess
 import sys
@@ -76,7 +75,7 @@ def untouched(jobs: list[Job]) -> None:
 # -- a process that stands still -------------------------------------------------------------------
 
 
-@pytest.mark.skipif(os.name == "nt", reason="PyDLL(None) is the C library")
+@pytest.mark.posix
 def test_a_handler_that_blocks_the_interpreter_loses_no_job(
     storage: Path | None, slow_rounds: Rounds
 ) -> None:
@@ -143,7 +142,7 @@ STOPPED = r"""
 """
 
 
-@pytest.mark.skipif(not hasattr(signal, "SIGSTOP"), reason="needs SIGSTOP")
+@pytest.mark.posix
 def test_a_process_stopped_for_a_while_loses_no_job(
     storage: Path | None, slow_rounds: Rounds
 ) -> None:

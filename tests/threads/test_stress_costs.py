@@ -5,7 +5,6 @@ Each test has a short form (BUNQUEUE_SLOW=short), with fewer jobs and less time.
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
@@ -186,7 +185,7 @@ def calls_between(log: str) -> list[str]:
     return lines[begin + 1 : end]
 
 
-@pytest.mark.skipif(os.name == "nt", reason="needs getrusage")
+@pytest.mark.posix
 @pytest.mark.parametrize("kind", ["thread", "async"])
 def test_twenty_idle_workers_sleep(
     storage: Path | None, slow_rounds: Rounds, kind: str, tmp_path: Path

@@ -26,6 +26,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.checks import check, is_open
+from tests.processes import signal_self
 from tests.threads.waiting import TIMEOUT, is_in_handler, until
 
 
@@ -225,7 +226,7 @@ def test_run_closes_at_the_first_signal_and_restores_the_signal_handlers(queue: 
     before = [signal.getsignal(s) for s in (signal.SIGINT, signal.SIGTERM)]
 
     def handler(job: Job) -> str:
-        os.kill(os.getpid(), signal.SIGTERM)
+        signal_self(signal.SIGTERM)
         threading.Event().wait(0.05)
         return "finished"
 
@@ -239,9 +240,9 @@ def test_a_second_signal_closes_without_waiting(queue: Queue) -> None:
     gate = threading.Event()
 
     def handler(job: Job) -> None:
-        os.kill(os.getpid(), signal.SIGINT)
+        signal_self(signal.SIGINT)
         until(lambda: worker.is_closed, "the first signal is handled")
-        os.kill(os.getpid(), signal.SIGINT)
+        signal_self(signal.SIGINT)
         assert gate.wait(TIMEOUT)
 
     job = queue.add("n")
@@ -277,7 +278,7 @@ def test_closing_the_manager_does_not_wait_for_handlers_abandoned_by_their_worke
 # -- forks ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize("kind", ["thread", "async"])
 def test_a_forked_child_has_no_worker_and_warns_once(kind: str) -> None:
@@ -306,7 +307,7 @@ def test_a_forked_child_has_no_worker_and_warns_once(kind: str) -> None:
         queue.add("n").result(timeout=TIMEOUT)
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_the_warning_of_a_forked_child_names_its_workers(tmp_path: Path) -> None:
     log = tmp_path / "log"

@@ -25,7 +25,6 @@ STATES = PENDING, GATED, ACTIVE, COMPLETED, FAILED = range(5)
 as_root = pytest.mark.skipif(
     not hasattr(os, "geteuid") or os.geteuid() != 0, reason="mounts a file system: root only"
 )
-posix = pytest.mark.skipif(os.name == "nt", reason="of POSIX")
 
 
 def managed(storage: Any, clock: VirtualClock | None = None, **config: Any) -> QueueManager:

@@ -415,7 +415,7 @@ def test_a_manager_with_seeded_ids_gives_the_same_ids_and_tokens_in_every_run() 
     assert run() == run()
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_children_forked_from_one_parent_make_ids_of_their_own() -> None:
     """uuid-utils below 0.14 repeats the random part, so ids of one millisecond were equal."""

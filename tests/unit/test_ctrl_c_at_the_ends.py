@@ -87,7 +87,7 @@ def test_a_refused_opening_does_not_close_the_storage_of_another_manager(path: P
         assert manager.counts("q").waiting == JOBS + 1
 
 
-@pytest.mark.skipif(not hasattr(signal, "pthread_kill"), reason="of POSIX")
+@pytest.mark.posix
 @pytest.mark.parametrize("fails", [False, True])
 def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
     path: Path, disk: Disk, fails: bool

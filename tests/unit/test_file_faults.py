@@ -37,14 +37,14 @@ from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.checks import check, engine_verb
 from tests.faulty_disk import Disk
 from tests.threads.waiting import TIMEOUT, until
-from tests.unit.sqlite_files import crash_copy, neighbour, posix
+from tests.unit.sqlite_files import crash_copy, neighbour
 
 
 def stepped(path: Path, clock: VirtualClock) -> QueueManager:
     return QueueManager(path, clock=clock, background=False)
 
 
-@posix
+@pytest.mark.posix
 def test_a_job_whose_process_is_killed_runs_once_more_and_has_one_stall(tmp_path: Path) -> None:
     # a killed process, and one that lives on and loses the lease alone
     path, job_ids = tmp_path / "jobs.db", []

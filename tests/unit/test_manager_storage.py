@@ -35,7 +35,6 @@ from bunqueue_py import (
     configure,
 )
 from bunqueue_py.testing import Harness
-from tests.unit.sqlite_files import posix
 
 
 @pytest.fixture
@@ -113,7 +112,7 @@ def test_opening_files_repeatedly_leaks_no_memory(path: Path) -> None:
     raise AssertionError("the collector never had a full run")
 
 
-@posix
+@pytest.mark.posix
 def test_a_file_whose_lock_file_was_deleted_still_accepts_only_one_manager(path: Path) -> None:
     lock = path.with_name("jobs.db.lock")
     with opened(path) as first:
@@ -128,7 +127,7 @@ def test_a_file_whose_lock_file_was_deleted_still_accepts_only_one_manager(path:
     assert not lock.exists()
 
 
-@posix
+@pytest.mark.posix
 def test_an_idle_manager_notices_that_another_one_took_its_file(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -550,7 +549,7 @@ def test_files_with_such_names_open_if_they_exist_or_are_clearly_paths(
         assert os.path.exists(name)
 
 
-@posix
+@pytest.mark.posix
 def test_a_file_system_without_locks_is_named(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise OSError(errno.ENOLCK, "No locks available")

@@ -192,7 +192,7 @@ def test_the_collector_of_a_closed_manager_reports_nothing() -> None:
     assert b"bunqueue" not in text
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork")
+@pytest.mark.posix
 def test_the_collector_reports_nothing_in_a_forked_child() -> None:
     registry = CollectorRegistry()
     Counter("requests", "Requests.", registry=registry)

@@ -43,7 +43,6 @@ from tests.unit.sqlite_files import (
     managed,
     names,
     neighbour,
-    posix,
     waiting_in,
 )
 
@@ -551,7 +550,7 @@ def test_it_shows_changes_that_a_crash_left_in_the_write_ahead_log(
         assert manager.get_result(job) == BIG
 
 
-@posix
+@pytest.mark.posix
 def test_it_works_in_a_forked_child(path: Path) -> None:
     with managed(path) as manager:
         manager.push("emails")

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import logging
 import os
-import resource
 import sqlite3
 import subprocess
 import sys
@@ -39,7 +38,7 @@ from bunqueue_py.testing import VirtualClock
 from tests.checks import SystemClock, check, engine_verb
 from tests.faulty_disk import Disk
 from tests.storage_check import check_storage
-from tests.unit.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, posix, remount
+from tests.unit.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
 from tests.unit.test_webhooks import URL, to
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -596,7 +595,7 @@ def test_the_error_of_a_second_manager_names_the_owner_of_the_file(bench: Bench)
     assert caught.value.pid == os.getpid()
 
 
-@posix
+@pytest.mark.posix
 def test_the_error_names_an_owner_in_another_process_whose_death_frees_the_file(
     bench: Bench,
 ) -> None:
@@ -611,7 +610,7 @@ def test_the_error_names_an_owner_in_another_process_whose_death_frees_the_file(
         bench.open()
 
 
-@posix
+@pytest.mark.posix
 def test_a_forked_child_is_refused_and_does_not_affect_the_file_of_its_parent(bench: Bench) -> None:
     manager = bench.open()
     manager.push("q", 1)
@@ -630,7 +629,6 @@ def test_a_forked_child_is_refused_and_does_not_affect_the_file_of_its_parent(be
     assert [pulled(manager).data, pulled(manager).data] == [1, 3]
 
 
-@posix
 def test_a_subprocess_does_not_keep_the_file_locked(bench: Bench) -> None:
     manager = bench.open()
     manager.push("q", 1)
@@ -689,7 +687,7 @@ def test_changes_that_did_not_fit_into_a_full_file_are_restored_at_the_next_open
 
 
 @as_root
-@posix
+@pytest.mark.posix
 def test_a_full_disk_while_running_is_survived(tmp_path: Path, disk: Disk) -> None:
     with mounted(tmp_path / "small", "-o", "size=1m") as folder:
         bench = Bench(folder, disk)
@@ -727,7 +725,7 @@ def test_changes_are_written_when_another_program_releases_its_lock_on_the_file(
     assert [pulled(manager).data, pulled(manager).data] == [1, 2]
 
 
-@posix
+@pytest.mark.posix
 @pytest.mark.parametrize("replaced", [False, True])
 def test_a_deleted_or_replaced_file_is_reported_at_close_at_the_latest(
     bench: Bench, replaced: bool
@@ -758,13 +756,11 @@ def test_many_pending_jobs_are_recovered_in_order(
         for start in range(0, number, 10_000):
             manager.push_batch("q", (("n", n) for n in range(start, start + 10_000)))
     caplog.set_level(logging.INFO)
-    before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     clock = SystemClock()
     began = clock.timeline_ms()
     with QueueManager(path, background=False) as manager:
         took = (clock.timeline_ms() - began) / 1000
-        grown = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before
-        print(f"{number:,} jobs in {took:.2f} s; peak memory grew by {grown / 1024:.0f} MiB")
+        print(f"{number:,} jobs in {took:.2f} s")
         check(manager)
         assert manager.counts("q").waiting == number
         assert [job.data for job in manager.pull_batch("q", 1000)] == list(range(1000))

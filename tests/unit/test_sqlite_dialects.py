@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import sqlite3
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -101,23 +100,25 @@ def test_a_backup_replaces_one_whose_log_was_left_empty(path: Path, tmp_path: Pa
         assert queues.counts("q").waiting == 1
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="there is no fcntl")
+@pytest.mark.posix
 def test_a_backup_is_synced_to_the_disk_itself_on_macos(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     import fcntl
 
-    synced = []
+    synced, there = [], []
 
     def control(descriptor: int, command: int) -> None:
         assert command == 51
-        synced.append(os.readlink(f"/proc/self/fd/{descriptor}"))
+        there.append((tmp_path / "copy.db").exists())
+        synced.append(os.fstat(descriptor).st_ino)
 
     with manager(path) as queues, monkeypatch.context() as macos:
         macos.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
         macos.setattr(fcntl, "fcntl", control)
         queues.backup(tmp_path / "copy.db")
-    assert [Path(name).name for name in synced] == ["copy.db.bunqueue-partial", tmp_path.name]
+    assert synced == [(tmp_path / "copy.db").stat().st_ino, tmp_path.stat().st_ino]
+    assert there == [False, True], "the copy before it gets its name, the folder after that"
 
 
 def test_a_damaged_file_is_not_changed(path: Path) -> None:

@@ -52,7 +52,6 @@ from tests.unit.sqlite_files import (
     mounted,
     names,
     neighbour,
-    posix,
     remount,
     torn_copy,
 )
@@ -84,17 +83,20 @@ def make_unclean(path: Path, jobs: int = 0) -> Path:
 ODD_NAMES = [
     "plain.db",
     "with space.db",
-    "what?.db",
+    pytest.param("what?.db", marks=pytest.mark.posix),
     "50%.db",
     "%41%00.db",
     "a#b&c=d;e.db",
-    'quote\'d "twice".db',
-    "new\nline.db",
+    pytest.param('quote\'d "twice".db', marks=pytest.mark.posix),
+    pytest.param("new\nline.db", marks=pytest.mark.posix),
     "naïve Übung 日本.db",
-    "back\\slash.db",
-    os.fsdecode(b"not utf-8 \xff\xfe.db"),
+    pytest.param("back\\slash.db", marks=pytest.mark.posix),
+    pytest.param(
+        "not utf-8 \udcff\udcfe.db",
+        marks=pytest.mark.skipif(sys.platform != "linux", reason="only Linux takes any bytes"),
+    ),
     " .db",
-    "?mode=memory",
+    pytest.param("?mode=memory", marks=pytest.mark.posix),
     "no suffix",
 ]
 
@@ -158,7 +160,7 @@ def test_a_relative_path_is_resolved_when_it_is_given(
     assert absolute("jobs.db") != given
 
 
-@posix
+@pytest.mark.posix
 def test_a_relative_path_in_a_folder_that_is_gone_is_a_clear_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -202,7 +204,7 @@ def test_a_link_to_a_missing_file_creates_that_file(tmp_path: Path) -> None:
     assert names(tmp_path) == ["link.db", "real.db"]
 
 
-@posix
+@pytest.mark.posix
 def test_anything_but_a_regular_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValidationError, match="is a folder"):
         usable_path(str(tmp_path))
@@ -224,14 +226,13 @@ def test_a_missing_folder_is_named_and_not_created(tmp_path: Path) -> None:
     assert names(tmp_path) == []
 
 
-@posix
+@pytest.mark.posix
 def test_a_file_where_a_folder_should_be_is_a_clear_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(StorageError, match="Not a directory"):
         usable_path(str(tmp_path / "file" / "jobs.db"))
 
 
-@posix
 def test_a_file_with_a_second_hard_link_is_refused(tmp_path: Path) -> None:
     # each name would have a log of its own, and a lock
     make_file(tmp_path / "jobs.db")
@@ -257,7 +258,6 @@ def test_a_file_or_folder_without_write_permission_is_refused_by_name(
 
 
 @pytest.mark.parametrize("name", ODD_NAMES)
-@posix
 def test_file_names_may_have_any_characters(path: Path, name: str) -> None:
     odd = usable_path(absolute(path.with_name(name)))
     with opened(odd) as connection:
@@ -726,20 +726,19 @@ def test_the_serializers_name_is_kept_and_compared(path: Path) -> None:
         assert database.read_meta(connection, "serializer") == "json"
 
 
-@pytest.mark.skipif(not os.path.isdir("/proc/self/fd"), reason="reads /proc")
+@pytest.mark.posix
 def test_a_refused_file_is_not_kept_open(path: Path) -> None:
     path.write_bytes(b"hello" * 1000)
-    before = sorted(os.listdir("/proc/self/fd"))
+    before = sorted(os.listdir("/dev/fd"))
     for _ in range(3):
         with pytest.raises(StorageCorruptError):
             open_database(str(path))
-    assert sorted(os.listdir("/proc/self/fd")) == before
+    assert sorted(os.listdir("/dev/fd")) == before
 
 
 # -- locks of SQLite's own ---------------------------------------------------------------------
 
 
-@posix
 def test_reading_a_file_does_not_release_the_locks_of_its_owner_in_the_same_process(
     path: Path,
 ) -> None:
@@ -771,7 +770,7 @@ def test_a_leaked_connection_is_never_closed_by_the_garbage_collector(path: Path
     connection.close()
 
 
-@posix
+@pytest.mark.posix
 def test_a_forked_child_does_not_damage_the_log_of_a_later_owner(path: Path) -> None:
     # Closing it, without another user of the file, would remove the log of that name.
     held = [open_database(str(path)).connection]

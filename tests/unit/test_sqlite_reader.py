@@ -21,7 +21,6 @@ from tests.unit.sqlite_files import (
     mounted,
     names,
     neighbour,
-    posix,
     remount,
     waiting_in,
 )
@@ -219,7 +218,7 @@ def test_a_read_of_a_file_that_changes_at_every_attempt_raises(
         view.get_jobs("emails")
 
 
-@posix
+@pytest.mark.posix
 @pytest.mark.slow
 def test_readers_see_every_commit_whole_while_owners_come_and_go(
     path: Path, slow_rounds: Callable[[int, int], int]

@@ -20,7 +20,6 @@ from tests.unit.sqlite_files import (
     make_file,
     names,
     neighbour,
-    posix,
 )
 from tests.unit.test_sqlite_open import opened
 
@@ -197,7 +196,7 @@ def test_a_failed_migration_keeps_the_old_version_and_the_backup(
     assert migrated(path) == database.VERSION
 
 
-@posix
+@pytest.mark.posix
 def test_a_kill_during_a_migration_keeps_the_old_version(path: Path) -> None:
     make_file(path, jobs=500)
 

@@ -31,7 +31,6 @@ from tests.unit.sqlite_files import (
     managed,
     names,
     neighbour,
-    posix,
     waiting_in,
 )
 
@@ -320,7 +319,7 @@ def test_reads_do_not_keep_the_write_ahead_log_from_shrinking(path: Path) -> Non
             assert not busy
 
 
-@posix
+@pytest.mark.posix
 @pytest.mark.usefixtures("watchful")
 @pytest.mark.parametrize("suffix", ["-wal", "-shm"])
 def test_a_deleted_write_ahead_log_is_reported_and_closing_loses_nothing(
@@ -356,7 +355,7 @@ def test_a_new_connection_creates_the_log_again(path: Path, disk: Disk) -> None:
 # -- a file that goes away under it ----------------------------------------------------------------
 
 
-@posix
+@pytest.mark.posix
 def test_changes_to_a_deleted_file_are_saved_beside_it(path: Path) -> None:
     manager = managed(path)
     for suffix in ("", "-wal", "-shm"):
@@ -374,7 +373,7 @@ def test_changes_to_a_deleted_file_are_saved_beside_it(path: Path) -> None:
     assert names(path.parent) == ["jobs.db", "jobs.db.unflushed.jsonl.stale"]
 
 
-@posix
+@pytest.mark.posix
 def test_the_log_of_a_file_that_replaced_it_is_unchanged(path: Path) -> None:
     manager = managed(path)
     job = manager.push("emails")
@@ -455,7 +454,7 @@ def test_a_commit_that_hangs_keeps_the_file_locked_until_it_ends(path: Path, dis
     assert names(path.parent) == ["jobs.db", "jobs.db.unflushed.jsonl.taken"]
 
 
-@posix
+@pytest.mark.posix
 def test_a_forked_child_may_open_the_file_after_its_parent_closed_it(path: Path) -> None:
     storage = SqliteStorage(path)
     manager = managed(storage)

@@ -22,7 +22,7 @@ from bunqueue_py import (
     StorageFullError,
 )
 from tests.faulty_disk import Disk
-from tests.unit.sqlite_files import change, look, managed, names, posix, waiting_in
+from tests.unit.sqlite_files import change, look, managed, names, waiting_in
 
 BIG = "x" * 5000
 """Too long for the row of a job."""
@@ -98,7 +98,7 @@ def test_changes_that_cannot_be_written_at_close_are_saved_in_another_file(
     manager.close()  # raised once
 
 
-@posix
+@pytest.mark.posix
 def test_only_its_owner_may_read_the_saved_changes(path: Path, disk: Disk) -> None:
     left(path, disk)
     assert beside(path).stat().st_mode & 0o777 == 0o600
@@ -321,7 +321,7 @@ def test_saved_changes_of_another_database_are_ignored(
     assert found.exists()
 
 
-@posix
+@pytest.mark.posix
 def test_a_link_in_the_temporary_folder_is_not_followed(
     path: Path, disk: Disk, temporary: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -333,7 +333,7 @@ def test_a_link_in_the_temporary_folder_is_not_followed(
     assert "symbolic link; it is left alone" in caplog.text
 
 
-@posix
+@pytest.mark.posix
 @root
 def test_saved_changes_of_another_user_are_ignored(
     path: Path,
@@ -356,7 +356,6 @@ def test_saved_changes_of_another_user_are_ignored(
     assert "not a file owned by this user" in caplog.text
 
 
-@posix
 def test_saved_changes_that_cannot_be_read_are_reported(
     path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -373,7 +372,7 @@ def test_saved_changes_that_cannot_be_read_are_reported(
         managed(path)
 
 
-@posix
+@pytest.mark.posix
 @root
 def test_root_applies_changes_saved_by_the_owner_of_the_database(path: Path, disk: Disk) -> None:
     ids = left(path, disk)
@@ -382,7 +381,7 @@ def test_root_applies_changes_saved_by_the_owner_of_the_database(path: Path, dis
     assert waiting_in(path) == ids
 
 
-@posix
+@pytest.mark.posix
 @pytest.mark.parametrize("where", ["beside", "temporary"])
 def test_a_pipe_in_place_of_saved_changes_does_not_block(
     path: Path, disk: Disk, temporary: Path, where: str, caplog: pytest.LogCaptureFixture

@@ -31,7 +31,6 @@ from tests.unit.sqlite_files import (
     mounted,
     names,
     neighbour,
-    posix,
     torn_copy,
     waiting_in,
 )
@@ -155,7 +154,7 @@ def test_a_backup_can_replace_an_empty_file(path: Path, target: Path) -> None:
     assert ids_in(target) == ids
 
 
-@posix
+@pytest.mark.posix
 def test_a_backup_to_a_link_replaces_the_file_behind_it(path: Path, target: Path) -> None:
     ids = filled(path)
     os.symlink(target, target.with_name("link"))
@@ -301,7 +300,7 @@ def test_an_interrupted_backup_keeps_the_older_one(
     assert ids_in(target) == (newer if at == "sync_folder" else older)
 
 
-@posix
+@pytest.mark.posix
 def test_a_kill_during_a_backup_keeps_the_older_one_and_the_next_attempt_cleans_up(
     path: Path, target: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

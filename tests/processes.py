@@ -1,0 +1,68 @@
+"""Signalling processes and asking about them, in the same way on every system."""
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+
+SIGKILL = 9
+"""Windows has no name for it. There `os.kill` ends the process at once, with this exit code."""
+
+KILLED = SIGKILL if sys.platform == "win32" else -SIGKILL
+"""The `returncode` of a process that `os.kill(pid, SIGKILL)` has ended."""
+
+
+def signal_self(number: int) -> None:
+    """Sends this process a signal that it can handle: on Windows `os.kill` would end it."""
+    if sys.platform == "win32":
+        signal.raise_signal(number)
+    else:
+        os.kill(os.getpid(), number)
+
+
+def open_descriptors() -> int:
+    """On Windows those of files and of `os.pipe`: sockets have none there."""
+    if sys.platform != "win32":
+        return len(os.listdir("/dev/fd"))
+    found = 0
+    for number in range(8192):  # all that its C library has
+        with suppress(OSError):
+            os.get_inheritable(number)
+            found += 1
+    return found
+
+
+def exists(pid: int) -> bool:
+    """On POSIX also if it has ended and nobody has waited for it yet."""
+    if sys.platform == "win32":  # where signal 0 is Ctrl-C
+        import _winapi
+
+        try:
+            handle = _winapi.OpenProcess(_winapi.SYNCHRONIZE, False, pid)
+        except OSError:
+            return False
+        try:
+            return _winapi.WaitForSingleObject(handle, 0) == _winapi.WAIT_TIMEOUT
+        finally:
+            _winapi.CloseHandle(handle)
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True
+
+
+def runs(pid: int) -> bool:
+    """Until its last thread has ended: only then are its files and pipes closed."""
+    if sys.platform == "win32":
+        return exists(pid)
+    if sys.platform != "linux":
+        asked = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True)
+        return asked.stdout.strip()[:1] not in (b"", b"Z")
+    try:
+        with open(f"/proc/{pid}/stat", encoding="ascii") as file:
+            state = file.read().rpartition(")")[2].split()[0]
+        return state not in "ZX" or len(os.listdir(f"/proc/{pid}/task")) > 1
+    except FileNotFoundError:
+        return False
