@@ -257,6 +257,26 @@ _PROMPTS = ("<stdin>", "<python-input", "<ipython-input", "<console>", "<input>"
 """The file names of code that was typed at a prompt begin with one of these."""
 
 
+_FREEZE_SUPPORT = (
+    'A frozen program that uses executor="process" must call multiprocessing.freeze_support() '
+    'first, under `if __name__ == "__main__":`'
+)
+
+
+def _is_stray_copy() -> bool:
+    """Whether multiprocessing has started this frozen program as a child or a helper, and its main
+    code runs instead. Starting processes here would go on without end."""
+    is_started_by_multiprocessing = any(
+        argument == "--multiprocessing-fork" or "from multiprocessing." in argument
+        for argument in sys.argv[1:]
+    )
+    return (
+        getattr(sys, "frozen", False)
+        and is_started_by_multiprocessing
+        and multiprocessing.parent_process() is None
+    )
+
+
 class _EvenPace(Pace):
     """A pace at which no slot keeps the turn: processes do not compete for one GIL."""
 
@@ -302,6 +322,8 @@ class ProcessCrew(Crew):
 
     def start(self) -> None:
         """Starts a thread for each slot, which starts its process."""
+        if _is_stray_copy():
+            raise BunqueueError(f"this program has started a copy of itself. {_FREEZE_SUPPORT}")
         atexit.register(self._at_exit)
         super().start()
 
@@ -391,6 +413,7 @@ class ProcessCrew(Crew):
                     BunqueueError(
                         f"the processes of worker {self._name!r} die before they are ready "
                         f"({MAX_DEATHS} in a row): check their standard error output"
+                        + (f". {_FREEZE_SUPPORT}" if getattr(sys, "frozen", False) else "")
                     )
                 )
             else:

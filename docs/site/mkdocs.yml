@@ -72,6 +72,7 @@ nav:
   - Run in production:
       - production.md
       - where_to_start_workers.md
+      - desktop.md
       - several_processes.md
       - postgres.md
       - durability.md

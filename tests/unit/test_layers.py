@@ -82,6 +82,7 @@ MAY_IMPORT: Mapping[str, frozenset[str]] = {
     "django": BELOW_CLIENT | {"client", "tasks"},
     "cli": BELOW_CLIENT | {"client", "tasks", "web"},
     "__main__": frozenset({"cli"}),
+    "_pyinstaller": frozenset(),
     "front door": BELOW_CLIENT | {"client", "tasks"},
     "testing": BELOW_CLIENT | {"client", "front door"},  # everything; nothing imports it
 }
@@ -97,6 +98,7 @@ EXTRAS: Mapping[str, str] = {
     "psycopg_pool": "postgres.connection",
     "jinja2": "web.render",
     "cronsim": "model.cron",
+    "PyInstaller": "_pyinstaller",
     "django": "django",  # the whole room: Django wants a file for an app, and for a command
 }
 

@@ -1,0 +1,5 @@
+"""Adds what no import names: the dashboard's templates, the SQL files and the package's version."""
+
+from PyInstaller.utils.hooks import collect_data_files, copy_metadata
+
+datas = [*collect_data_files("bunqueue_py"), *copy_metadata("bunqueue-py")]
