@@ -1,14 +1,13 @@
 """A process that shares a file: adds jobs, works on them, or does nothing but own the file.
 
 `share_child.py PATH BOOKS ROLE SECONDS PATIENCE`. It writes lines to `BOOKS/<pid>`, each at once:
-`accepted ID`, `began ID`, `ended ID`, and `tick ID` for a run of the schedule. SIGTERM closes the
-manager in good order.
+`accepted ID`, `began ID`, `ended ID`, and `tick ID` for a run of the schedule. It closes its
+manager when the file `BOOKS.<pid>.close` appears: Windows has no SIGTERM that can be handled.
 """
 
 from __future__ import annotations
 
 import os
-import signal
 import sys
 import time
 from pathlib import Path
@@ -18,11 +17,6 @@ from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, Worker
 from bunqueue_py.join import takeover
 
 QUEUE = "jobs"
-
-
-def wait(signals: list[int]) -> None:
-    while not signals:
-        time.sleep(0.02)
 
 
 def main() -> None:
@@ -39,9 +33,12 @@ def main() -> None:
         note("ended", job.id)
         return "done"
 
-    # Not an `Event`: `set()` in a signal handler deadlocks if it interrupts `wait()`.
-    signals: list[int] = []
-    signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
+    must_close = Path(f"{books}.{os.getpid()}.close").exists
+
+    def wait() -> None:
+        while not must_close():
+            time.sleep(0.02)
+
     with QueueManager(path, share=True) as manager:
         jobs, flows = Queue(QUEUE, manager), FlowProducer(manager)
         jobs.schedulers.upsert("tick", every=0.25)
@@ -49,7 +46,7 @@ def main() -> None:
             note("accepted", jobs.add("job").id)
         print("ready", flush=True)
         if role in ("add", "add once"):
-            while not signals:
+            while not must_close():
                 began = time.monotonic()
                 note("accepted", jobs.add("job").id)
                 between = time.monotonic()
@@ -59,12 +56,12 @@ def main() -> None:
                     note("accepted", job.id)
                 time.sleep(0.001 if not float(seconds) else 0.1)
                 if role == "add once":
-                    wait(signals)
+                    wait()
         elif role == "work":
             with Worker(jobs, handler, concurrency=4, lock_duration=30):
-                wait(signals)
+                wait()
         else:
-            wait(signals)
+            wait()
 
 
 if __name__ == "__main__":

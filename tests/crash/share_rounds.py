@@ -1,13 +1,12 @@
 """Rounds in which processes that share a file end, while others go on; and their books.
 
-`python -m tests.crash.share_rounds FIRST_SEED ROUNDS` prints the sums.
+`python -m tests.crash.share_rounds FIRST_SEED ROUNDS [kill|close|freeze]` prints the sums.
 """
 
 from __future__ import annotations
 
 import os
 import random
-import signal
 import subprocess
 import sys
 import time
@@ -16,11 +15,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bunqueue_py import Queue, QueueManager
+from tests.threads.freezing import frozen
 from tests.threads.waiting import until
 
 CHILD = Path(__file__).with_name("share_child.py")
 TIMEOUT = 60
-HOW = ("SIGKILL", "close", "SIGSTOP")
+HOW = ("kill", "close", "freeze")
 WHO = ("owner", "successor", "adder", "worker")
 HANDLERS_S = (0.0, 0.4)
 ADDERS = ("add", "add", "add", "add once")
@@ -57,9 +57,10 @@ def await_ready(child: subprocess.Popen[str]) -> None:
     child.stdout.close()
 
 
-def play(folder: Path, seed: int, patience: float = 0) -> Books:
+def play(folder: Path, seed: int, patience: float = 0, only: str | None = None) -> Books:
     """One round: who ends, how, and what the others do then, are drawn from the seed.
-    `patience`: the seconds for which a new owner waits for reports; 0: as usual."""
+    `patience`: the seconds for which a new owner waits for reports; 0: as usual.
+    `only`: how the process ends, whatever the seed says."""
     dice = random.Random(seed)
     path, books = folder / f"{seed}.db", folder / f"books{seed}"
     books.mkdir()
@@ -72,7 +73,7 @@ def play(folder: Path, seed: int, patience: float = 0) -> Books:
             children.append(start(path, books, role, seconds, patience))
         for child in children[1:]:
             await_ready(child)
-        return end_one(path, books, dice, children, how, who)
+        return end_one(path, books, dice, children, only or how, who)
     finally:
         for child in children:
             child.kill()
@@ -92,19 +93,18 @@ def end_one(
     time.sleep(dice.uniform(0.1, 0.5))
     ended: set[int] = set()
     if who == "successor":
-        end(owner, "SIGKILL", ended)
+        end(owner, "kill", books, ended)
         time.sleep(dice.uniform(0, 0.3))
         who = "owner"
         owner = next((c for c in others if c.pid == owner_of(path)), others[0])
     owned = who == "owner"
     victim = {"owner": owner, "adder": others[1], "worker": others[0]}[who]
-    end(victim, how, ended)
+    end(victim, how, books, ended)
     time.sleep(dice.uniform(0.2, 0.5))
     living = [child for child in [owner, *others] if child.poll() is None]
     for child in living:
         if child in (others[1], others[3]):
-            child.terminate()
-            child.wait(TIMEOUT)
+            end(child, "close", books, ended)
     with QueueManager(path, share=True) as manager:
         jobs = Queue("jobs", manager)
         # no further run, so that the count is final
@@ -116,8 +116,7 @@ def end_one(
         jobs.wait_until_empty(TIMEOUT)
     for child in living:
         if child.poll() is None:
-            child.terminate()
-            child.wait(TIMEOUT)
+            end(child, "close", books, ended)
     found = balance(books, ended, {victim.pid} if owned else set())
     found.ticks = schedule.runs, found.ticks[1]
     return found
@@ -128,18 +127,17 @@ def owner_of(path: Path) -> int:
     return int(Path(f"{path}.lock").read_text().split("\n")[0])
 
 
-def end(child: subprocess.Popen[str], how: str, ended: set[int]) -> None:
+def end(child: subprocess.Popen[str], how: str, books: Path, ended: set[int]) -> None:
     """Ends the process so, or stops it for a moment."""
-    if how == "SIGSTOP":
-        child.send_signal(signal.SIGSTOP)
-        time.sleep(0.3)
-        child.send_signal(signal.SIGCONT)
+    if how == "freeze":
+        with frozen(child):
+            time.sleep(0.3)
         return
-    if how == "SIGKILL":
+    if how == "kill":
         ended.add(child.pid)
         child.kill()
     else:
-        child.terminate()
+        Path(f"{books}.{child.pid}.close").touch()
     child.wait(TIMEOUT)
 
 
@@ -178,10 +176,12 @@ if __name__ == "__main__":
     import tempfile
 
     first, rounds = int(sys.argv[1]), int(sys.argv[2])
+    only = sys.argv[3] if sys.argv[3:] else None
+    assert only in (None, *HOW)
     total = Books()
     with tempfile.TemporaryDirectory() as place:
         for number in range(first, first + rounds):
-            result = play(Path(place), number)
+            result = play(Path(place), number, only=only)
             print(f"seed {number}: {result}", flush=True)
             total.accepted += result.accepted
             total.lost += result.lost

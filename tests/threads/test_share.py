@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 import socket
 import subprocess
 import sys
@@ -13,7 +12,7 @@ import textwrap
 import threading
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -38,12 +37,10 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.join import channel, links, sharing, sockets, takeover
+from tests.threads.freezing import frozen
 from tests.threads.waiting import TIMEOUT, Gate, until
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets"),
-]
+pytestmark = pytest.mark.slow
 
 HEAD = """
 import os, sys, time
@@ -88,14 +85,8 @@ class Program:
         self.process.kill()
         self.process.wait()
 
-    @contextmanager
-    def frozen(self) -> Iterator[None]:
-        self.process.send_signal(signal.SIGSTOP)
-        os.waitpid(self.pid, os.WUNTRACED)  # it may answer until it has stopped
-        try:
-            yield
-        finally:
-            self.process.send_signal(signal.SIGCONT)
+    def frozen(self) -> AbstractContextManager[None]:
+        return frozen(self.process)
 
 
 @contextmanager
@@ -236,7 +227,7 @@ def test_a_process_that_is_killed_loses_its_runs_at_once(path: Path) -> None:
         with program(path, code) as other:
             job = manager.push("q", attempts=2, backoff=0)
             assert other.read() == "runs"
-            other.process.send_signal(signal.SIGKILL)
+            other.kill()
             until(lambda: job.refresh().state == "waiting", "the job waits again")
         assert (job.attempts_made, job.stall_count) == (1, 1)
         assert f"process {other.pid}" in str(job.error)
@@ -289,11 +280,11 @@ def test_a_process_that_stands_still_loses_its_locks(path: Path) -> None:
         with program(path, code) as other:
             job = manager.push("q", attempts=2, backoff=0)
             assert other.read() == "runs"
-            other.process.send_signal(signal.SIGSTOP)
-            until(lambda: job.refresh().stall_count, "the lock has expired")
+            with other.frozen():
+                until(lambda: job.refresh().stall_count, "the lock has expired")
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 @pytest.mark.parametrize("owns", [True, False])
 def test_a_forked_child_joins_by_itself(path: Path, owns: bool) -> None:
     code = f"""
@@ -515,6 +506,7 @@ def test_a_bad_value_in_the_environment_is_named(path: Path) -> None:
         assert "BUNQUEUE_SHARE must be 1, or \"join\", not 'yes'" in other.read()
 
 
+@pytest.mark.posix
 def test_a_socket_that_a_dead_process_has_left_is_replaced(owner: Program, path: Path) -> None:
     owner.process.kill()
     owner.process.wait()
@@ -526,6 +518,7 @@ def test_a_socket_that_a_dead_process_has_left_is_replaced(owner: Program, path:
     assert not left.exists()
 
 
+@pytest.mark.posix
 def test_a_folder_that_takes_no_sockets_is_named(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -553,6 +546,7 @@ def test_a_folder_that_takes_no_sockets_is_named(
         pytest.param(b"bunq\0\1\0\0\0\0\0\0" + b"[" * 65_536, id="nested"),
     ],
 )
+@pytest.mark.posix
 def test_what_is_no_message_of_ours_harms_nobody(
     manager: QueueManager, path: Path, sent: bytes
 ) -> None:
@@ -577,6 +571,7 @@ def test_lists_of_texts_cross_unchanged(manager: QueueManager, path: Path, odd: 
         assert joined.push("q", tags=tags).tags == manager.push("q", tags=tags).tags
 
 
+@pytest.mark.posix
 def test_a_path_may_be_longer_than_the_address_of_a_socket(tmp_path: Path) -> None:
     folder = tmp_path / ("a" * max(1, 175 - len(str(tmp_path))))
     folder.mkdir()
@@ -602,6 +597,7 @@ def test_a_message_that_is_too_long_is_refused_and_forgotten(
         assert joined.counts("q").waiting == 2
 
 
+@pytest.mark.posix
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs root")
 @pytest.mark.parametrize(("user", "mode"), [(0, 0o644), (0, 0o666), (65534, 0o600)])
 def test_another_user_shares_the_file_who_may_write_to_it(user: int, mode: int) -> None:
@@ -885,7 +881,7 @@ def test_a_parent_goes_on_whose_child_the_dead_owner_had_run(path: Path) -> None
             assert manager.ack(parent).applied
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.posix
 def test_the_death_of_an_owner_is_noticed_though_its_forked_child_lives(path: Path) -> None:
     code = """
     manager = QueueManager(path, share=True); say("open"); input()

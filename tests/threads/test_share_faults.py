@@ -37,10 +37,7 @@ from bunqueue_py.join import engine, links, server, sockets
 from tests.threads.test_share import Program, impatient, program
 from tests.threads.waiting import TIMEOUT, Gate, until
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(not hasattr(socket, "AF_UNIX"), reason="needs Unix sockets"),
-]
+pytestmark = pytest.mark.slow
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 OWNER = "manager = QueueManager(path, share=True); say('open'); input()"
@@ -76,6 +73,11 @@ def owner(path: Path) -> Iterator[QueueManager]:
 def joined(owner: QueueManager, path: Path) -> Iterator[QueueManager]:
     with QueueManager(path, share="join") as manager:
         yield manager
+
+
+def address_file(path: Path) -> Path:
+    """The file through which other processes find the owner."""
+    return Path(f"{path}.pipe/key" if sys.platform == "win32" else f"{path}.sock")
 
 
 def problems(manager: QueueManager) -> str:
@@ -131,6 +133,7 @@ def test_a_file_mounted_without_its_folder_opens_but_is_not_healthy(tmp_path: Pa
 # -- no owner --------------------------------------------------------------------------------------
 
 
+@pytest.mark.posix
 def test_a_takeover_waits_for_a_missing_file_and_creates_none(other: Program, path: Path) -> None:
     away = path.parent / "away"
     away.mkdir()
@@ -166,6 +169,7 @@ def test_a_takeover_is_tried_again_after_an_unexpected_error(
         assert manager.counts("q").waiting == 1
 
 
+@pytest.mark.posix
 def test_a_lock_file_that_is_created_again_still_counts_the_joined_processes(
     owner: QueueManager, joined: QueueManager, path: Path
 ) -> None:
@@ -205,6 +209,7 @@ def test_a_call_that_is_refused_after_its_caller_gave_up_is_logged(
         until(lambda: "no such job" in caplog.text, "the refusal is logged")
 
 
+@pytest.mark.posix
 def test_a_join_gives_up_if_the_backlog_of_a_frozen_owner_is_full(path: Path) -> None:
     with program(path, f"import socket; socket.SOMAXCONN = 1; {OWNER}") as other:
         assert other.read() == "open"
@@ -240,7 +245,7 @@ def test_a_deleted_socket_is_created_again_and_no_run_is_lost(
     with Worker(Queue("q", joined), gate):
         job = owner.push("q", 1, attempts=1)
         gate.await_begun()
-        os.unlink(f"{path}.sock")
+        until(lambda: _delete(address_file(path)), "the address is deleted")
         with ThreadPoolExecutor(4) as pool:  # needs new connections
             assert not any(pool.map(lambda _: joined.pull("empty", 0.1), range(4)))
         gate.open.set()
@@ -251,12 +256,20 @@ def test_a_deleted_socket_is_created_again_and_no_run_is_lost(
 def test_health_is_not_ok_while_no_socket_can_be_created(
     owner: QueueManager, path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    place = Path(f"{path}.sock")
+    place = address_file(path)
     until(lambda: _replace_by_folder(place), "a folder is in the way")
     until(lambda: "cannot connect" in problems(owner), "the fault is reported")
     place.rmdir()
     until(lambda: owner.health().ok, "the socket is back")
     assert [record.levelname for record in caplog.records].count("ERROR") == 1
+
+
+def _delete(place: Path) -> bool:
+    try:
+        place.unlink()
+    except PermissionError:  # on Windows, while the owner reads it
+        return False
+    return True
 
 
 def _replace_by_folder(place: Path) -> bool:

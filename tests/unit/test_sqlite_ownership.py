@@ -25,11 +25,6 @@ from tests.unit.sqlite_files import (
     as_root,
     mounted,
     neighbour,
-    posix,
-)
-
-pytestmark = pytest.mark.skipif(
-    sys.platform == "win32", reason="written for POSIX; nobody has run it on Windows yet"
 )
 
 
@@ -77,6 +72,7 @@ def test_a_second_manager_of_this_process_is_refused_at_once(path: str) -> None:
     take(path).release()
 
 
+@pytest.mark.posix
 def test_another_process_is_named_in_the_refusal(path: str) -> None:
     with held_elsewhere(path) as holder:
         with pytest.raises(StorageLockedError, match=f"process {holder.pid}:") as caught:
@@ -106,6 +102,7 @@ def test_a_lock_file_without_a_pid_still_locks(path: str) -> None:
     owned.release()
 
 
+@pytest.mark.posix
 def test_the_lock_file_of_a_killed_process_does_not_block_the_next_owner(path: str) -> None:
     with held_elsewhere(path) as holder:
         holder.kill()
@@ -125,6 +122,22 @@ def test_a_longer_text_of_an_earlier_owner_is_overwritten_completely(path: str) 
         file.seek(0)
         assert "more" not in file.read()
     owned.release()
+
+
+def test_the_lock_file_keeps_the_number_of_joined_processes(path: str) -> None:
+    owned = Ownership.take(path, 0, SystemClock(), shared=True)
+    owned.count_peers(12)
+    owned.release()
+    following = Ownership.take(path, 0, SystemClock(), shared=True)
+    following.release()
+    assert following.peers_before == 12
+
+
+def test_a_lock_file_that_is_being_read_names_no_owner_after_its_release(path: str) -> None:
+    owned = take(path)
+    with open(path + ".lock"):  # Windows cannot delete it now
+        owned.release()
+    assert module.read_owner(path + ".lock").pid is None
 
 
 # -- waiting -----------------------------------------------------------------------------------
@@ -166,6 +179,7 @@ def test_a_wait_on_the_virtual_clock_is_refused(path: str) -> None:
     owned.release()
 
 
+@pytest.mark.posix
 @needs_proc
 def test_a_refusal_leaves_no_file_open(path: str, tmp_path: Path) -> None:
     owned = take(path)
@@ -183,10 +197,11 @@ def test_a_refusal_leaves_no_file_open(path: str, tmp_path: Path) -> None:
 
 
 def test_a_missing_folder_is_an_error_that_names_the_lock_file(tmp_path: Path) -> None:
-    with pytest.raises(StorageError, match=r"nowhere/jobs\.db\.lock.*No such file"):
+    with pytest.raises(StorageError, match=r"nowhere.+jobs\.db\.lock.*No such file"):
         take(str(tmp_path / "nowhere" / "jobs.db"))
 
 
+@pytest.mark.posix
 def test_a_link_planted_in_place_of_the_lock_file_is_not_followed(
     path: str, tmp_path: Path
 ) -> None:
@@ -198,6 +213,7 @@ def test_a_link_planted_in_place_of_the_lock_file_is_not_followed(
     assert victim.read_text() == "precious"
 
 
+@pytest.mark.posix
 def test_a_lock_on_a_lock_file_deleted_meanwhile_is_tried_again(
     path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -226,6 +242,7 @@ def test_subprocesses_do_not_inherit_the_lock(path: str) -> None:
     owned.release()
 
 
+@pytest.mark.posix
 def test_the_lock_files_mode_is_left_to_the_umask(path: str) -> None:
     before = os.umask(0o027)
     try:
@@ -259,7 +276,7 @@ def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: st
     take(path).release()
 
 
-@posix
+@pytest.mark.posix
 def test_a_forked_child_that_collects_its_copy_does_not_release_the_ownership_of_its_parent(
     path: str,
 ) -> None:
@@ -279,6 +296,7 @@ def test_a_forked_child_that_collects_its_copy_does_not_release_the_ownership_of
     held[0].release()
 
 
+@pytest.mark.posix
 def test_a_forked_child_that_disowns_its_copy_does_not_release_the_ownership_of_its_parent(
     path: str,
 ) -> None:
@@ -302,6 +320,7 @@ def test_a_forked_child_that_disowns_its_copy_does_not_release_the_ownership_of_
 
 
 @pytest.mark.parametrize("removable", [True, False])
+@pytest.mark.posix
 def test_a_child_between_fork_and_exec_does_not_keep_the_lock(
     path: str, monkeypatch: pytest.MonkeyPatch, removable: bool
 ) -> None:
@@ -354,6 +373,7 @@ def test_a_database_that_does_not_exist_yet_is_no_trouble(path: str) -> None:
     owned.release()
 
 
+@pytest.mark.posix
 def test_a_deleted_lock_file_is_created_again_and_reported(
     owned: Ownership, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -366,6 +386,7 @@ def test_a_deleted_lock_file_is_created_again_and_reported(
     assert caught.value.pid == os.getpid()
 
 
+@pytest.mark.posix
 def test_a_lock_file_taken_by_another_owner_is_reported_and_unchanged(
     owned: Ownership,
 ) -> None:
@@ -479,6 +500,19 @@ def test_on_windows_the_lock_file_is_deleted(windows: Any, path: str) -> None:
     assert owned.find_problem() is None
     owned.release()
     owned.release()  # twice is once
+
+
+def test_on_windows_a_lock_file_that_is_being_deleted_is_opened_again(
+    windows: Any, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real = os.open
+
+    def refuse_once(*args: Any) -> int:
+        monkeypatch.setattr(os, "open", real)
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    monkeypatch.setattr(os, "open", refuse_once)
+    take_there(windows, path).release()
 
 
 def test_on_windows_other_errors_of_the_lock_are_not_taken_for_another_owner(
