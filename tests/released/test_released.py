@@ -33,7 +33,7 @@ import pytest
 from bunqueue_py import QueueManager
 
 HERE = Path(__file__).resolve().parent
-STORIES = {path.parent: json.loads(path.read_text()) for path in HERE.glob("*/stories.json")}
+STORIES = {path.parent: json.loads(path.read_bytes()) for path in HERE.glob("*/stories.json")}
 FILES = [(folder, name) for folder, stories in sorted(STORIES.items()) for name in stories]
 
 RUN = """
@@ -133,7 +133,9 @@ def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) ->
 
 @pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
 def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -> None:
-    pages = [str(page) for page in folder.glob("docs/*.py") if "\ndef test_" in page.read_text()]
+    pages = [
+        str(page) for page in folder.glob("docs/*.py") if "\ndef test_" in page.read_text("utf-8")
+    ]
     run("-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", os.devnull, *pages)
 
 

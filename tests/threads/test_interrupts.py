@@ -426,7 +426,7 @@ def test_no_while_condition_loop_is_directly_in_a_locked_section() -> None:
     loop, `while True` and a loop in a called function are guarded."""
     found = []
     for path in sorted(Path(PACKAGE).rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in ast.walk(ast.parse(path.read_text("utf-8"))):
             if isinstance(node, ast.With) and any(
                 "lock" in ast.unparse(item.context_expr) for item in node.items
             ):

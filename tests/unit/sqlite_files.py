@@ -21,6 +21,8 @@ from bunqueue_py.testing import VirtualClock
 from tests.checks import SystemClock
 
 STATES = PENDING, GATED, ACTIVE, COMPLETED, FAILED = range(5)
+NOT_FOUND = "No such file|cannot find the file|File not found"
+"""In the words of POSIX, Windows and Wine."""
 
 as_root = pytest.mark.skipif(
     not hasattr(os, "geteuid") or os.geteuid() != 0, reason="mounts a file system: root only"

@@ -53,7 +53,7 @@ def opened(storage: Any) -> QueueManager:
 def test_the_file_can_be_given_as_text_as_path_or_as_storage(path: Path, made: Any) -> None:
     with opened(made(str(path))) as manager:
         manager.push("q", 1)
-        assert str(path) in repr(manager)
+        assert repr(str(path)) in repr(manager)
     with opened(path) as manager:
         assert manager.pull("q").data == 1
 
@@ -195,6 +195,7 @@ def test_a_server_url_is_refused_without_showing_its_password(use: Any, given: A
     assert caught.value.__cause__ is caught.value.__context__ is None
 
 
+@pytest.mark.posix
 @pytest.mark.parametrize("folder", ["mail:/ann@example.com", "mail:", "a:b"])
 def test_a_folder_whose_name_looks_like_a_url_is_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, folder: str

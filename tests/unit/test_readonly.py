@@ -37,6 +37,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.unit.sqlite_files import (
+    NOT_FOUND,
     change,
     crash_copy,
     folder,
@@ -390,7 +391,7 @@ def test_every_method_of_a_manager_works_or_is_refused_by_name(view: Any, path: 
             getattr(view, name)("mail", name="x")
         if name != "backend":
             assert str(caught.value).startswith(f"{name} "), name
-        assert str(path) in str(caught.value)
+        assert repr(str(path)) in str(caught.value)
         assert not caught.value.accepted
 
 
@@ -609,7 +610,7 @@ def test_it_shows_the_file_of_a_running_and_of_a_killed_process(
 
 
 def test_a_foreign_or_missing_file_is_refused_and_unchanged(path: Path, tmp_path: Path) -> None:
-    with pytest.raises(StorageError, match="No such file"):
+    with pytest.raises(StorageError, match=NOT_FOUND):
         open_readonly(path)
     with pytest.raises(StorageError, match="is not a file"):
         open_readonly(tmp_path)

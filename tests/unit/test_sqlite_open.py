@@ -4,6 +4,7 @@ import errno
 import gc
 import logging
 import os
+import re
 import sqlite3
 import subprocess
 import sys
@@ -204,10 +205,13 @@ def test_a_link_to_a_missing_file_creates_that_file(tmp_path: Path) -> None:
     assert names(tmp_path) == ["link.db", "real.db"]
 
 
-@pytest.mark.posix
-def test_anything_but_a_regular_file_is_refused(tmp_path: Path) -> None:
+def test_a_folder_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValidationError, match="is a folder"):
         usable_path(str(tmp_path))
+
+
+@pytest.mark.posix
+def test_anything_but_a_regular_file_is_refused(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(ValidationError, match="device, pipe or socket"):
         usable_path(str(tmp_path / "pipe"))
@@ -219,7 +223,8 @@ def test_anything_but_a_regular_file_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_missing_folder_is_named_and_not_created(tmp_path: Path) -> None:
-    with pytest.raises(StorageError, match=r"there is no folder '.*/nowhere'"):
+    named = re.escape(f"there is no folder {str(tmp_path / 'nowhere')!r}")
+    with pytest.raises(StorageError, match=named):
         usable_path(str(tmp_path / "nowhere" / "jobs.db"))
     with pytest.raises(StorageError, match="expanduser"):
         usable_path(absolute("~/jobs.db"))

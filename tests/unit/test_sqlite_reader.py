@@ -12,6 +12,7 @@ import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageCorruptError, StorageError
 from tests.unit.sqlite_files import (
+    NOT_FOUND,
     as_root,
     change,
     crash_copy,
@@ -277,7 +278,7 @@ def test_a_foreign_or_missing_file_is_refused_and_nothing_created(
     with pytest.raises(kind, match=says) as caught:
         open_readonly(path)
     assert type(caught.value) is kind
-    assert str(path) in str(caught.value)
+    assert repr(str(path)) in str(caught.value)
     assert names(path.parent) == ["jobs.db"]
 
 
@@ -285,7 +286,7 @@ def test_a_file_deleted_after_its_opening_is_reported(path: Path) -> None:
     filled(path)
     view = open_readonly(path)
     os.unlink(path)
-    with pytest.raises(StorageError, match="No such file"):
+    with pytest.raises(StorageError, match=NOT_FOUND):
         view.counts()
     assert names(path.parent) == []
 

@@ -25,6 +25,7 @@ from bunqueue_py import (
 )
 from tests.faulty_disk import Disk
 from tests.unit.sqlite_files import (
+    NOT_FOUND,
     change,
     crash_copy,
     look,
@@ -519,7 +520,7 @@ def test_verify_checks_its_own_file_or_another(path: Path, tmp_path: Path) -> No
 
 
 def test_verify_needs_a_file(path: Path, storage: SqliteStorage) -> None:
-    with pytest.raises(StorageError, match="No such file"):
+    with pytest.raises(StorageError, match=NOT_FOUND):
         storage.verify()
     waiting_in(path)
     with pytest.raises(ValidationError, match="path"):

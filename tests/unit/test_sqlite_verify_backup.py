@@ -2,6 +2,7 @@
 
 import os
 import pkgutil
+import re
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -248,7 +249,7 @@ def test_a_missing_or_foreign_file_cannot_be_backed_up(
         backup(path, target)
     os.unlink(path)
     make_text(path)
-    with pytest.raises(StorageCorruptError, match=str(path)):
+    with pytest.raises(StorageCorruptError, match=re.escape(repr(str(path)))):
         backup(path, target)
     assert names(target.parent) == []
 
@@ -258,7 +259,7 @@ def test_damage_in_the_source_is_reported_with_the_path_of_the_source(
 ) -> None:
     filled(path, 300)
     os.truncate(path, 8 * 4096)
-    with pytest.raises(StorageCorruptError, match=str(path)):
+    with pytest.raises(StorageCorruptError, match=re.escape(repr(str(path)))):
         backup(path, target)
     assert names(target.parent) == []
 
@@ -452,7 +453,7 @@ def test_verify_finds_an_index_that_does_not_fit_its_table(path: Path) -> None:
 @pytest.mark.parametrize("make", [make_foreign, Path.touch, lambda path: None])
 def test_verify_raises_for_a_foreign_file(path: Path, make: Callable[[Path], None]) -> None:
     make(path)
-    with pytest.raises(StorageError, match=str(path)):
+    with pytest.raises(StorageError, match=re.escape(repr(str(path)))):
         verify(path)
 
 

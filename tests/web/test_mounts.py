@@ -11,7 +11,7 @@ import pytest
 from tests.acceptance.test_command_line import running
 from tests.threads.waiting import TIMEOUT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.posix]  # the server inherits its socket
 
 COMMON = """
 from bunqueue_py import QueueManager
