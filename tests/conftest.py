@@ -47,6 +47,7 @@ settings.load_profile("fixed")
 from bunqueue_py.testing.pytest_plugin import no_thread_left  # noqa: E402 - the settings come first
 from tests.faulty_disk import Disk  # noqa: E402 - the same
 from tests.postgres.server import has_driver  # noqa: E402 - the same
+from tests.wine_gaps import GAPS, IS_WINE  # noqa: E402 - the same
 
 JOIN_GRACE = 2.0
 TESTS = Path(__file__).resolve().parent
@@ -63,6 +64,8 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if os.name != "posix" and item.get_closest_marker("posix"):
         pytest.skip("needs POSIX")
+    if IS_WINE and (gap := GAPS.get(item.name) or GAPS.get(item.name.partition("[")[0])):
+        pytest.skip(f"Wine: {gap}")
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:

@@ -6,6 +6,7 @@ import shutil
 import signal
 import sqlite3
 import subprocess
+import sys
 import traceback
 import warnings
 from collections.abc import Callable, Iterator
@@ -108,6 +109,12 @@ def folder(path: Path) -> dict[str, bytes]:
     """Name and content of every file in it. To be asked only while no SQLite connection of this
     process is open: closing the files takes away SQLite's locks."""
     return {each.name: each.read_bytes() for each in sorted(path.iterdir()) if each.is_file()}
+
+
+def read_elsewhere(path: Path) -> bytes:
+    """Its content, read by another process: here, closing it would take away SQLite's locks."""
+    code = "import sys; sys.stdout.buffer.write(open(sys.argv[1], 'rb').read())"
+    return subprocess.check_output([sys.executable, "-ISc", code, path])
 
 
 def names(path: Path) -> list[str]:

@@ -53,6 +53,7 @@ from tests.unit.sqlite_files import (
     mounted,
     names,
     neighbour,
+    read_elsewhere,
     remount,
     torn_copy,
 )
@@ -131,9 +132,10 @@ def count(connection: sqlite3.Connection) -> int:
         ("file::memory:?cache=shared", "rather than a URI"),
         ("jobs\0.db", "NUL"),
         (b"jobs\0.db", "NUL"),
-        ("jobs\ud83d.db", "encoded"),
+        # Windows takes half a surrogate pair in a name
+        pytest.param("jobs\ud83d.db", "encoded", marks=pytest.mark.posix),
         (OddPath(3), "must be a path"),
-        (OddPath("jobs\ud83d.db"), "encoded"),
+        pytest.param(OddPath("jobs\ud83d.db"), "encoded", marks=pytest.mark.posix),
         ("data/", "rather than a folder"),
         (3, "must be a path"),
         (True, "must be a path"),
@@ -279,20 +281,12 @@ def test_file_names_may_have_any_characters(path: Path, name: str) -> None:
 def test_a_new_file_has_application_id_and_version_in_its_first_page(path: Path) -> None:
     owner = open_database(str(path))
     assert owner.clean
-    # a copy, since reading the file itself would take its locks away
-    content = folder_of_copy(path)
+    content = read_elsewhere(path)
     assert content[:16] == b"SQLite format 3\0"
     assert content[60:64] == database.VERSION.to_bytes(4, "big")
     assert content[68:72] == b"bqpy"
     close_database(owner.connection, str(path))
     assert names(path.parent) == ["jobs.db"]
-
-
-def folder_of_copy(path: Path) -> bytes:
-    target = path.parent.parent / "copy.db"
-    with neighbour(lambda: target.write_bytes(path.read_bytes())):
-        pass
-    return target.read_bytes()
 
 
 def test_the_owners_connection_is_set_up_for_durability(path: Path) -> None:

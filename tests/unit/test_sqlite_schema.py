@@ -20,6 +20,7 @@ from tests.unit.sqlite_files import (
     make_file,
     names,
     neighbour,
+    read_elsewhere,
 )
 from tests.unit.test_sqlite_open import opened
 
@@ -142,10 +143,7 @@ def test_an_older_file_is_migrated_step_by_step_after_a_backup(
 def test_the_new_version_is_in_the_file_itself_not_only_in_its_log(path: Path) -> None:
     make_file(path)
     owner = open_database(str(path), to=NEXT, steps=STEPS)
-    header = path.parent.parent / "header"
-    with neighbour(lambda: header.write_bytes(path.read_bytes()[:100])):
-        pass
-    assert header.read_bytes()[60:64] == NEXT.to_bytes(4, "big")
+    assert read_elsewhere(path)[60:64] == NEXT.to_bytes(4, "big")
     close_database(owner.connection, str(path))
 
 
@@ -224,7 +222,7 @@ def test_a_file_is_not_migrated_if_its_backup_fails(path: Path) -> None:
     copy = path.with_name(f"jobs.db.v{database.VERSION}.bak")
     copy.mkdir()  # in the way
     (copy / "file").touch()
-    with pytest.raises(StorageError, match=r"Is a directory|not empty"):
+    with pytest.raises(StorageError, match=r"Is a directory|not empty|Access (is )?denied"):
         migrated(path)
     assert ask(path, "PRAGMA user_version") == database.VERSION
     assert names(path.parent) == ["jobs.db", copy.name]

@@ -74,7 +74,9 @@ def watchful(monkeypatch: pytest.MonkeyPatch) -> None:
         ({"unflushed_dir": 5}, ["unflushed_dir", "5", "path"]),
         ({"unflushed_dir": ""}, ["unflushed_dir", "empty", "folder"]),
         ({"unflushed_dir": "a\0b"}, ["unflushed_dir", "NUL"]),
-        ({"unflushed_dir": "a\ud83d"}, ["unflushed_dir", "encoded"]),
+        pytest.param(
+            {"unflushed_dir": "a\ud83d"}, ["unflushed_dir", "encoded"], marks=pytest.mark.posix
+        ),
         ({"path": ""}, ["path", "empty"]),
         ({"path": ":memory:"}, ["path", ":memory:", "None"]),
         ({"path": 7}, ["path", "7"]),

@@ -91,7 +91,7 @@ def test_changes_that_cannot_be_written_at_close_are_saved_in_another_file(
     manager.push_batch("emails", [("first", 1), ("second", 2)])
     error = closed_in_vain(manager, disk)
     assert "2 changes are not in it" in str(error)
-    assert str(beside(path)) in str(error)
+    assert repr(str(beside(path))) in str(error)
     assert error.accepted
     assert isinstance(error.__cause__, StorageError)
     assert len(beside(path).read_text().splitlines()) == 3
@@ -256,7 +256,7 @@ def test_unflushed_dir_is_used_if_the_folder_of_the_file_fails(
     disk.fail()
     job = manager.push("emails")
     blocked(path)
-    assert str(folder) in str(closed_in_vain(manager, disk))
+    assert repr(str(folder))[:-1] in str(closed_in_vain(manager, disk))
     with managed(storage) as again:
         assert again.get_job(job.id) is not None
 
@@ -266,7 +266,7 @@ def test_the_temporary_folder_is_used_last(path: Path, disk: Disk, temporary: Pa
     blocked(path)
     disk.fail()
     job = manager.push("emails")
-    assert str(temporary) in str(closed_in_vain(manager, disk))
+    assert repr(str(temporary))[:-1] in str(closed_in_vain(manager, disk))
     (found,) = temporary.iterdir()
     assert found.name.startswith("jobs.db-")
     assert waiting_in(path) == [job.id]

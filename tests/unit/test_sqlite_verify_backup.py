@@ -155,7 +155,6 @@ def test_a_backup_can_replace_an_empty_file(path: Path, target: Path) -> None:
     assert ids_in(target) == ids
 
 
-@pytest.mark.posix
 def test_a_backup_to_a_link_replaces_the_file_behind_it(path: Path, target: Path) -> None:
     ids = filled(path)
     os.symlink(target, target.with_name("link"))
@@ -182,7 +181,8 @@ def make_short(path: Path) -> None:
     [
         (make_foreign, StorageError),
         (make_text, StorageCorruptError),
-        (make_short, StorageError),
+        # only on POSIX does SQLite take a file of one byte for an empty one
+        (make_short, StorageError if os.name == "posix" else StorageCorruptError),
     ],
 )
 def test_a_file_that_is_not_ours_is_never_replaced(
