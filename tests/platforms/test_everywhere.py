@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -72,9 +73,16 @@ def for_async_handler(queue: Queue, stack: ExitStack) -> Wait:
     return for_handler(queue, stack, is_async=True)
 
 
+def for_postgres(queue: Queue, stack: ExitStack) -> Wait:
+    pytest.importorskip("bunqueue_py.postgres.engine", exc_type=ImportError)
+    port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+    address = f"postgresql://127.0.0.1:{port}/silent?connect_timeout={PATIENCE}"
+    return lambda: QueueManager(address)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "prepare", [for_result, for_job, for_empty_queue, for_handler, for_async_handler]
+    "prepare", [for_result, for_job, for_empty_queue, for_handler, for_async_handler, for_postgres]
 )
 def test_ctrl_c_interrupts_a_wait(prepare: Callable[[Queue, ExitStack], Wait]) -> None:
     # Windows handles Ctrl-C on another thread, and does not wake the main thread. Elsewhere, a
