@@ -51,8 +51,10 @@ def run_one(manager: QueueManager, **options: Any) -> str:
 
 
 def test_the_events_of_a_job_are_sent_signed_and_as_json(
-    manager: QueueManager, server: HookServer
+    manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # or a slow machine would have a request sent again
+    monkeypatch.setattr("bunqueue_py.observe.webhooks.TIMEOUT", 60.0)
     events = ["job.pushed", "job.started", "job.completed", "job.failed", "job.progress"]
     hook = manager.webhooks.add(
         server.url("/ok?from=here"), events, secret=SECRET, headers={"Authorization": "Bearer t"}
@@ -277,10 +279,12 @@ def test_tls_is_checked_against_the_known_certificates(
     openssl = shutil.which("openssl")
     if openssl is None:
         pytest.skip("makes its certificate with openssl, which is not here")
-    make = f"{openssl} req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"
+    make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"
     names = ["-subj", "/CN=hook.example", "-addext", "subjectAltName=DNS:hook.example"]
-    files = ["-out", str(cert), "-keyout", str(key)]
-    subprocess.run([*make.split(), *names, *files], check=True, capture_output=True)
+    config = tmp_path / "openssl.cnf"  # on Windows it often has none of its own
+    config.write_text("[req]\ndistinguished_name = names\n[names]\n")
+    files = ["-config", str(config), "-out", str(cert), "-keyout", str(key)]
+    subprocess.run([openssl, *make.split(), *names, *files], check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(cert, key)
     with HookServer(context) as server:
@@ -301,12 +305,12 @@ def test_tls_is_checked_against_the_known_certificates(
 def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
     server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.CLOSE_MS", 50)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/ok"), "job.pushed")
         for _ in range(5):
             manager.push("q")
     assert len(server.requests) == 5
+    monkeypatch.setattr("bunqueue_py.observe.webhooks.CLOSE_MS", 50)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/hang"), "job.pushed")
         manager.push("q")

@@ -324,7 +324,7 @@ def test_the_stored_traceback_of_ten_thousand_frames_is_bounded(queue: Queue) ->
         finally:
             sys.setrecursionlimit(limit)
 
-    before = threading.stack_size(256 * 1024 * 1024)
+    before = threading.stack_size(255 * 1024 * 1024)  # Windows takes less than 256 MiB
     try:
         worker = Worker(queue, handler).start()
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import linecache
+import os
 import sys
 import threading
 from collections.abc import Callable
@@ -17,7 +18,7 @@ from bunqueue_py.storage.sqlite.writer import CommitCoordinator
 from bunqueue_py.stores.tasks import Alarm
 from bunqueue_py.sync import spawn
 
-HERE = ("stores/tasks.py", "model/events.py", "sqlite/writer.py")
+HERE = tuple(map(os.path.normpath, ("stores/tasks.py", "model/events.py", "sqlite/writer.py")))
 
 
 def broken_off_at(n: int, call: Callable[[], object]) -> bool:
