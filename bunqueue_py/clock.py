@@ -48,8 +48,8 @@ elapsed: Any = _unpatched_time()
 def wait_in_steps(wait: Callable[[float], bool], timeout_s: float | None) -> bool:
     """Calls `wait` with short timeouts, until it returns True or `timeout_s` has passed.
 
-    Ctrl-C may take effect only when a wait for a lock, event or thread ends: always on Windows,
-    and elsewhere if the signal comes just before the wait begins.
+    Ctrl-C may take effect only when a wait for a lock, event or thread ends: on Windows with
+    older versions of Python, and everywhere if the signal comes just before the wait begins.
     """
     deadline = None if timeout_s is None else elapsed.monotonic() + timeout_s
     while timeout_s is None or timeout_s > _STEP_S:
