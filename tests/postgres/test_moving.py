@@ -28,13 +28,13 @@ from bunqueue_py import (
 from bunqueue_py.postgres.moving import move
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.postgres import tools
-from tests.released.test_released import FILES, assert_same, copied, program_of
+from tests.released.test_released import FILES, STORIES, assert_same, copied, program_of
 from tests.threads.waiting import until
 from tests.unit.test_cli import files
 
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
-RELEASE = program_of(FILES[0][0])
+RELEASE = program_of(min(STORIES))
 STATES = "waiting prioritized delayed waiting-children active completed failed".split()
 
 

@@ -34,7 +34,12 @@ from bunqueue_py import QueueManager
 
 HERE = Path(__file__).resolve().parent
 STORIES = {path.parent: json.loads(path.read_bytes()) for path in HERE.glob("*/stories.json")}
-FILES = [(folder, name) for folder, stories in sorted(STORIES.items()) for name in stories]
+FILES = [
+    # an outbox and its queue name each other by the paths of the system that wrote them
+    pytest.param(folder, name, marks=[pytest.mark.posix] if name == "outbox.sqlite" else [])
+    for folder, stories in sorted(STORIES.items())
+    for name in stories
+]
 
 RUN = """
 import os, runpy, sys

@@ -6,6 +6,7 @@ import sys
 import threading
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from functools import partial
 
@@ -167,16 +168,22 @@ class RecordingLock:
         return False
 
 
+def wait_in_a_thread(lock: RecordingLock, timeout_ms: int | None) -> bool:
+    """On Windows the main thread waits in steps; `tests/platforms` has the tests of that."""
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(SystemClock().wait, lock, timeout_ms).result()
+
+
 @pytest.mark.parametrize("timeout_ms", [None, MAX_WAIT_MS, MAX_WAIT_MS + 1, 36_500 * 86_400_000])
 def test_a_real_wait_is_cut_at_sixty_seconds(timeout_ms: int | None) -> None:
     lock = RecordingLock()
-    assert SystemClock().wait(lock, timeout_ms) is False
+    assert wait_in_a_thread(lock, timeout_ms) is False
     assert lock.asked == [(True, 60.0)]
 
 
 def test_a_short_real_wait_has_the_requested_length() -> None:
     lock = RecordingLock()
-    SystemClock().wait(lock, 1500)
+    wait_in_a_thread(lock, 1500)
     assert lock.asked == [(True, 1.5)]
 
 
