@@ -21,7 +21,7 @@ from ..errors import (
     WaitTimeoutError,
 )
 from ..ops.workers import release
-from ..sync import LEAF, in_daemonic_child, make_lock, spawn
+from ..sync import LEAF, in_daemonic_child, join_thread, make_lock, spawn
 from .channel import Connection, OwnerSilent
 from .codec import Codec
 from .server import UNCHANGED, name_of
@@ -263,8 +263,7 @@ class OwnerCalls:
         finder = self._finder
         if finder is None or finder is threading.current_thread():
             return True
-        finder.join(seconds)
-        return not finder.is_alive()
+        return join_thread(finder, seconds)
 
     # -- runs --------------------------------------------------------------------------------
 

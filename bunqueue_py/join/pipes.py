@@ -117,8 +117,8 @@ class PipeStream:
     def close(self) -> None:
         with self._lock:
             handle, self._handle = self._handle, None
-            while self._pending:
-                _, operation = self._pending.popitem()
+            for kind in list(self._pending):
+                operation = self._pending.pop(kind)
                 with suppress(OSError):
                     operation.cancel()
                 with suppress(OSError):  # until then, the system may write to its buffer

@@ -75,7 +75,6 @@ def test_concurrent_upserts_leave_one_scheduler_and_one_job() -> None:
 
 
 @pytest.mark.posix
-@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
 def test_schedulers_raise_in_a_forked_child_and_continue_in_the_parent() -> None:
     fired = threading.Semaphore(0)
     with QueueManager() as manager:
