@@ -11,30 +11,33 @@ permissions:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
           # .ci/run finds all of them; the last one is `python3`.
           python-version: |
+            3.15
             3.14t
             3.14
             3.13
             3.12
             3.10
             3.11
+      - uses: mamba-org/setup-micromamba@v2 # for the Windows build of Python
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends wine wine64
       - run: bash .ci/run
 
-  # .ci/run needs bash 4 and GNU timeout, and parts of the suite need /proc, fork or Unix sockets.
+  # .ci/run needs bash 4 and GNU timeout.
   other-systems:
     strategy:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
-        python: ["3.10", "3.14"]
+        python: ["3.10", "3.15"]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 20
+    timeout-minutes: 30
     defaults:
       run:
         shell: bash
@@ -47,7 +50,5 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: pip install -e . && python examples/quickstart.py
       - run: pip install -e '.[test]' build twine
-      - run: pytest tests/acceptance/test_readme.py tests/unit/test_{push_pull,restart,retries,serializers,flows}.py
-      - if: runner.os == 'macOS'
-        run: pytest tests/threads/test_worker.py tests/released
+      - run: pytest
       - run: python tests/check_release.py
