@@ -41,6 +41,7 @@ FILES = [
     for name in stories
 ]
 
+CAN_FORK = hasattr(os, "fork")  # or each program needs a new interpreter
 RUN = """
 import os, runpy, sys
 import bunqueue_py, bunqueue_py.testing  # once for all programs
@@ -125,10 +126,14 @@ def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None
             assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
 
 
-@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
+@pytest.mark.parametrize(
+    "folder",
+    [pytest.param(one, marks=[] if CAN_FORK else [pytest.mark.slow]) for one in sorted(STORIES)],
+    ids=lambda folder: folder.name,
+)
 def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) -> None:
     programs = sorted(folder.glob("docs/*.py"))
-    if hasattr(os, "fork"):  # which saves most of the time
+    if CAN_FORK:
         run("-c", RUN, *map(str, programs), cwd=tmp_path)
     else:
         for program in programs:
@@ -147,6 +152,7 @@ def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -
 def run(*arguments: str, cwd: Path | None = None) -> None:
     environment = {key: value for key, value in os.environ.items() if "PYTEST" not in key}
     environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # which takes half of the time
+    environment["PYTHONIOENCODING"] = "utf-8"  # a pipe has another on Windows
     done = subprocess.run(
         [sys.executable, *arguments],
         cwd=cwd,

@@ -263,6 +263,8 @@ def test_a_range_of_months_may_have_steps() -> None:
         ("Europe/Roma", "Did you mean 'Europe/Rome'?"),
         ("Rome", "Did you mean 'Europe/Rome'?"),
         ("utc ", "Did you mean 'UTC'?"),
+        ("Europe/Rome.", "Did you mean 'Europe/Rome'?"),
+        ("Europe\\Rome", "Did you mean 'Europe/Rome'?"),
         ("PST", "PST is an abbreviation: did you mean 'America/Los_Angeles'?"),
         ("UTC+2", "'Etc/GMT-2' is UTC+2 all year"),
         ("-03:00", "'Etc/GMT+3' is UTC-3 all year"),
