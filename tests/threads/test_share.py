@@ -467,7 +467,7 @@ def test_a_warning_names_settings_that_differ_from_the_owners(
     with QueueManager(path, share=True, config=ManagerConfig(keep_results=5)):
         pass
     (warning,) = [text for text in caplog.messages if "ManagerConfig" in text]
-    assert f"process {owner.pid} counts" in warning
+    assert f"process {owner.pid} applies" in warning
     assert warning.endswith(": keep_results=10000, not 5")
 
 
@@ -622,7 +622,7 @@ def test_another_user_shares_the_file_who_may_write_to_it(user: int, mode: int) 
         path.chmod(mode)
         with QueueManager(path, share=True) as manager, program(path, code) as other:
             if not may:
-                assert "the current user may not write to it" in other.read()
+                assert "this user may not write to it" in other.read()
                 return
             assert other.read() == "1"
             manager.close()
