@@ -307,7 +307,7 @@ def full_backlog() -> Iterator[threading.Semaphore]:
 def test_an_owner_with_a_full_backlog_is_not_reported_as_missing(
     owner: QueueManager, path: Path
 ) -> None:
-    with full_backlog(), pytest.raises(StorageLockedError, match=r"owned by .* let nobody join"):
+    with full_backlog(), pytest.raises(StorageLockedError, match="has not accepted a connection"):
         join_briefly(path)
 
 
