@@ -15,7 +15,7 @@ from tests.acceptance.test_docs import ROOT, TIMEOUT, blocks_of
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(os.name != "posix", reason="the commands are written for a POSIX shell"),
+    pytest.mark.posix,  # the commands are written for a POSIX shell
 ]
 
 

@@ -60,8 +60,8 @@ class SqliteStorage:
     another manager has the file (`None`: forever). `unflushed_dir`: folder for changes that could
     not be written before the close, if they cannot be saved beside the file.
 
-    >>> SqliteStorage("/var/lib/shop/jobs.db", max_lag=0.5)
-    SqliteStorage('/var/lib/shop/jobs.db')
+    >>> SqliteStorage("jobs.db", max_lag=0.5)
+    SqliteStorage('...jobs.db')
     """
 
     __slots__ = (
