@@ -144,8 +144,8 @@ class Listener:
             self._next.close()
             raise StorageError(
                 f"{shown(os.path.dirname(self.path))}: this folder cannot be created or replaced "
-                f"({error.strerror or error}), and share needs it. Delete what is there, or open "
-                "the file without share"
+                f"({error.strerror or error}), and share needs it. Close any program that has "
+                "its files open, delete it, or open the file without share"
             ) from error
 
     def _new_instance(self, flags: int = 0) -> PipeStream:

@@ -149,7 +149,7 @@ class Sharing:
                     text = (
                         f"{shown(self._database)} is owned by {owner}, which has not accepted a "
                         f"connection within {limit_ms / 1000:g} s: wait longer with "
-                        "SqliteStorage(lock_timeout=...), or stop that process"
+                        "SqliteStorage(lock_timeout=...), or restart that process. It may have died"
                     )
                 else:
                     text = (

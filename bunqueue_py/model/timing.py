@@ -209,7 +209,7 @@ def checked_timing(every: Duration | None, cron: str | None, tz: str, what: str 
     if (every is None) == (cron is None):
         raise ValidationError(f"{what}give either every or cron")
     if every is not None:
-        if tz != "UTC":
+        if str(tz).upper() != "UTC":
             raise ValidationError(f"{what}tz is for cron: every follows elapsed time in any zone")
         return Timing(to_ms(every, f"{what}every", zero=False))
     assert cron is not None

@@ -138,6 +138,7 @@ def test_the_case_of_a_time_zone_is_ignored(name: str, spell: Callable[[str], st
         schedulers = h.queue("q").schedulers
         usual = schedulers.upsert("usual", cron="0 9 * * *", tz=name)
         other = schedulers.upsert("other", cron="0 9 * * *", tz=spell(name))
+        schedulers.upsert("period", every=5, tz=spell("UTC"))
         assert other.next_run_at == usual.next_run_at
 
 
