@@ -226,7 +226,8 @@ def retry_all(state: State, queue_name: str, job_state: JobState, limit: int | N
     if failed:
         records = in_retry_order(records)
     done, wanted = 0, FAILED if failed else COMPLETED
-    for i in range(0, len(records), _BATCH):
+    # at least once, so that the caller waits for a writer that is behind, as in other bulk calls
+    for i in range(0, len(records) or 1, _BATCH):
         with queue.lock, changing(state, shard):
             now = state.now()
             for record in records[i : i + _BATCH]:
