@@ -126,11 +126,8 @@ def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None
             assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
 
 
-@pytest.mark.parametrize(
-    "folder",
-    [pytest.param(one, marks=[] if CAN_FORK else [pytest.mark.slow]) for one in sorted(STORIES)],
-    ids=lambda folder: folder.name,
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
 def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) -> None:
     programs = sorted(folder.glob("docs/*.py"))
     if CAN_FORK:
@@ -141,6 +138,7 @@ def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) ->
             run(str(program), cwd=tmp_path / program.stem)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
 def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -> None:
     pages = [

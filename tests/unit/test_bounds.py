@@ -113,6 +113,7 @@ BATCH_CALLS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BATCH_CALLS)
 def test_an_endless_iterator_is_refused_at_the_limit(manager, name):
     limit, make, call = BATCH_CALLS[name]
