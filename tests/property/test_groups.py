@@ -260,7 +260,7 @@ class GroupedQueue(RuleBasedStateMachine):
         )
 
 
-TestGroupedQueue = GroupedQueue.TestCase
+TestGroupedQueue = pytest.mark.slow(GroupedQueue.TestCase)
 TestGroupedQueue.settings = settings(max_examples=15, stateful_step_count=50)
 
 

@@ -43,6 +43,7 @@ def test_each_statement_that_changes_something_is_deleted_by_itself() -> None:
     assert len({deletion.code for deletion in found}) == len(found)
 
 
+@pytest.mark.slow
 def test_every_accepted_deletion_still_exists_in_the_source() -> None:
     assert KEPT.keys() <= set(map(str, of_the_road()))
 
