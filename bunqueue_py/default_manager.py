@@ -29,7 +29,7 @@ _settings: tuple[Any, Any, ManagerConfig] | None = None
 declared_files: dict[str, str] = {}
 """The files of lazy managers: absolute path -> the relative one that the program gave."""
 files_of_parent: dict[str, str] = {}
-"""The same of the parent, in a worker's process."""
+"""In a worker process: the parent's `declared_files`."""
 
 
 def _declared(given: object) -> Storage | PostgresStorage | None:

@@ -26,7 +26,7 @@ _Class = TypeVar("_Class", bound=type)
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _SMALL: Final = 1 << 20
-"""Texts of up to this length in all are encoded without a look at the size."""
+"""A value with at most this many characters and items is encoded without `_survey`."""
 _ANY_SIZE: Final = 1 << 62
 _PICKLE_PROTOCOL: Final = 5
 _OUT_OF_STACK: Final = (
@@ -245,7 +245,8 @@ def too_large_error(
 
 
 def _is_small_and_plain(value: object) -> bool:
-    """The answer of `_survey` for most values, at half of its cost."""
+    """Whether `value` is a small container of JSON types only. Most data is, and this check is
+    cheaper than `_survey` because it does not track shared parts."""
     if type(value) is not dict and type(value) is not list:
         return False
     size = depth = 0

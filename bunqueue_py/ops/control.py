@@ -87,9 +87,9 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
 def _pending_batch(
     queue: QueueState, limit: int, *, delayed: bool, others_left: bool
 ) -> list[JobRecord]:
-    """Up to `limit` pending records, which stay in their places. Children whose loss lets their
-    parent continue come only when no other record is left;
-    without `others_left`, that is known."""
+    """Up to `limit` pending records, which stay in their places. `continue_parent` children come
+    last. `others_left` is false once an earlier batch has reached those children, so the search for
+    other records can stop early."""
     batch: list[JobRecord] = []
     last: list[JobRecord] = []
     sources = [*queue.ready_streams(True), *queue.ready_streams(False)]
