@@ -18,14 +18,14 @@ Imports go downward only:
 
 from sys import modules as _modules
 
-from .client.flow_producer import FlowProducer, FlowResult
-from .client.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult, current_job
-from .client.queue import Queue
-from .client.queue_events import QueueEvents
-from .client.worker import Worker
-from .config import ManagerConfig
-from .default_manager import configure, get_default_manager
-from .errors import (
+from bunqueue_py.client.flow_producer import FlowProducer, FlowResult
+from bunqueue_py.client.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult, current_job
+from bunqueue_py.client.queue import Queue
+from bunqueue_py.client.queue_events import QueueEvents
+from bunqueue_py.client.worker import Worker
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.default_manager import configure, get_default_manager
+from bunqueue_py.errors import (
     BulkAddError,
     BunqueueError,
     CronError,
@@ -53,9 +53,9 @@ from .errors import (
     WaitForChildren,
     WaitTimeoutError,
 )
-from .manager import QueueManager
-from .model.events import JobEvent
-from .model.figures import (
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.events import JobEvent
+from bunqueue_py.model.figures import (
     HealthReport,
     Latency,
     ListenerBuffer,
@@ -72,17 +72,17 @@ from .model.figures import (
     Totals,
     WorkerInfo,
 )
-from .model.flow_node import FlowNode
-from .model.options import JobOptions, JobSpec
-from .model.schedule import ScheduledJob, Scheduler
-from .model.timing import Backoff
-from .model.webhooks import Webhook, WebhookTest
-from .postgres.storage import PostgresStorage
-from .serializers import JsonSerializer, PickleSerializer, Serializer
-from .storage.base import MemoryStorage
-from .storage.sqlite.storage import SqliteStorage
-from .tasks import Task, Tasks, TaskWorkers
-from .types import (
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.options import JobOptions, JobSpec
+from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.model.timing import Backoff
+from bunqueue_py.model.webhooks import Webhook, WebhookTest
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
+from bunqueue_py.storage.base import MemoryStorage
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.tasks import Task, Tasks, TaskWorkers
+from bunqueue_py.types import (
     ANY,
     Attempt,
     BatchOptions,

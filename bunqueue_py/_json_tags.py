@@ -24,8 +24,8 @@ from typing import Any, NoReturn
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
-from .durations import find_zone
-from .errors import SerializationError, ValidationError
+from bunqueue_py.durations import find_zone
+from bunqueue_py.errors import SerializationError, ValidationError
 
 MAX_DEPTH = 500
 """How deeply the containers of a value may be nested."""

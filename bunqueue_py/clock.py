@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import uuid_utils
 
-from . import forks
+from bunqueue_py import forks
 
 if TYPE_CHECKING:
     import asyncio

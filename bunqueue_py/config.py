@@ -6,11 +6,11 @@ import os
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from .durations import MAX_DURATION_MS, shown, to_ms
-from .errors import ValidationError
-from .model.checks import checked_bool, checked_int
-from .serializers import JsonSerializer, Serializer
-from .types import Duration
+from bunqueue_py.durations import MAX_DURATION_MS, shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_bool, checked_int
+from bunqueue_py.serializers import JsonSerializer, Serializer
+from bunqueue_py.types import Duration
 
 MAX_SHARDS = 64
 _MIB = 1024 * 1024

@@ -7,17 +7,17 @@ import os
 import threading
 from typing import Any, Literal
 
-from . import forks
-from .config import ManagerConfig
-from .durations import shown
-from .errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
-from .manager import QueueManager, checked_storage
-from .postgres.storage import PostgresStorage
-from .storage.base import MemoryStorage, Storage
-from .storage.sqlite.paths import PathInput
-from .storage.sqlite.storage import SqliteStorage
-from .sync import child_is_ready, in_child_of_worker
-from .types import Duration
+from bunqueue_py import forks
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
+from bunqueue_py.manager import QueueManager, checked_storage
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.sync import child_is_ready, in_child_of_worker
+from bunqueue_py.types import Duration
 
 DATA_PATH = "BUNQUEUE_DATA_PATH"
 SHARE = "BUNQUEUE_SHARE"

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta, timezone
 from functools import cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
-from .errors import ValidationError
-from .types import Duration
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.types import Duration
 
 MAX_DURATION_MS = 36_500 * 86_400_000
 """36,500 days, the longest duration accepted anywhere."""

@@ -11,17 +11,17 @@ from itertools import count
 from types import MethodType
 from typing import Any, TypeVar
 
-from .background.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
-from .client.engine import ManagedWorker, WaitHandle
-from .clock import Clock
-from .model.events import Mailbox
-from .ops import push
-from .serializers import Serializer
-from .shard.waiters import LoopWaiter, Waiter
-from .state import State
-from .stores.workers import WorkerEntry, WorkerStatus
-from .sync import LEAF, ThreadPool, make_lock
-from .types import ANY, GroupChoice
+from bunqueue_py.background.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
+from bunqueue_py.client.engine import ManagedWorker, WaitHandle
+from bunqueue_py.clock import Clock
+from bunqueue_py.model.events import Mailbox
+from bunqueue_py.ops import push
+from bunqueue_py.serializers import Serializer
+from bunqueue_py.shard.waiters import LoopWaiter, Waiter
+from bunqueue_py.state import State
+from bunqueue_py.stores.workers import WorkerEntry, WorkerStatus
+from bunqueue_py.sync import LEAF, ThreadPool, make_lock
+from bunqueue_py.types import ANY, GroupChoice
 
 _T = TypeVar("_T")
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from .types import Duration
+    from bunqueue_py.types import Duration
 
 
 class BunqueueError(Exception):
@@ -232,6 +232,6 @@ class JobInterrupted(BunqueueError):
 
 
 def _delay_ms(delay: Duration, *, zero: bool) -> int:
-    from .durations import to_ms
+    from bunqueue_py.durations import to_ms
 
     return to_ms(delay, "delay", zero=zero)

@@ -11,37 +11,37 @@ from itertools import count
 from types import MethodType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from . import forks
-from .background import duties
-from .background.duties import Cleanup, LatePasses
-from .background.loop import BackgroundTask, PassResult, RetryPolicy
-from .client.engine import WaitHandle
-from .client.job import Job
-from .clock import Clock, Ids
-from .config import ManagerConfig
-from .engine_base import EngineBase
-from .errors import ManagerClosedError, StorageError, ValidationError
-from .model.cancel import Cancellation
-from .model.events import Inbox, log
-from .model.figures import HealthReport
-from .model.job import JobRecord
-from .observe.health import Checks, health_report
-from .observe.webhooks import LocalWebhooks
-from .ops import dependencies, flows, persist, pull, push, run_end, sections, workers
-from .ops.cleanup import clean_up_soon
-from .outbox.relay import Relay
-from .shard.shard import FORKED, INERT
-from .shard.waiters import LoopWaiter, Waiter
-from .state import State, build_state
-from .storage.base import Storage
-from .storage.sqlite.paths import PathInput
-from .storage.sqlite.storage import SqliteStorage
-from .stores.subscriptions import Subscription
-from .stores.tasks import DueTime
-from .stores.workers import WorkerEntry
-from .sync import contention, in_daemonic_child
-from .types import Outcome
-from .types import Report as FileReport
+from bunqueue_py import forks
+from bunqueue_py.background import duties
+from bunqueue_py.background.duties import Cleanup, LatePasses
+from bunqueue_py.background.loop import BackgroundTask, PassResult, RetryPolicy
+from bunqueue_py.client.engine import WaitHandle
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engine_base import EngineBase
+from bunqueue_py.errors import ManagerClosedError, StorageError, ValidationError
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.events import Inbox, log
+from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.observe.health import Checks, health_report
+from bunqueue_py.observe.webhooks import LocalWebhooks
+from bunqueue_py.ops import dependencies, flows, persist, pull, push, run_end, sections, workers
+from bunqueue_py.ops.cleanup import clean_up_soon
+from bunqueue_py.outbox.relay import Relay
+from bunqueue_py.shard.shard import FORKED, INERT
+from bunqueue_py.shard.waiters import LoopWaiter, Waiter
+from bunqueue_py.state import State, build_state
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.stores.subscriptions import Subscription
+from bunqueue_py.stores.tasks import DueTime
+from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.sync import contention, in_daemonic_child
+from bunqueue_py.types import Outcome
+from bunqueue_py.types import Report as FileReport
 
 _log = logging.getLogger("bunqueue_py.manager")
 

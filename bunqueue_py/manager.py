@@ -20,32 +20,32 @@ from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar,
 
 from typing_extensions import Self
 
-from . import forks
-from .background.loop import TaskLoop
-from .client.calls import ManagerCalls
-from .client.job import Job
-from .client.listeners import EventHub
-from .clock import Clock, Ids, SystemClock, SystemIds
-from .config import ManagerConfig
-from .durations import optional_moment, shown, timeout_to_ms
-from .engine_base import HOST
-from .errors import ForkedManagerError, StorageError, ValidationError
-from .local_engine import LocalEngine
-from .model.checks import check_clock
-from .model.figures import HealthReport, WorkerInfo
-from .model.options import checked_bool
-from .observe.health import worker_infos
-from .observe.metrics import Metrics
-from .observe.webhooks import Webhooks
-from .outbox.transaction import OutboxTransaction, drafting_state
-from .postgres.storage import PostgresStorage, check_no_url_object, is_postgres_address
-from .readonly import ReadonlyManager, open_readonly
-from .serializers import Serializer
-from .state import State
-from .storage.base import MemoryStorage, Storage
-from .storage.sqlite.paths import PathInput, absolute, without_address
-from .storage.sqlite.storage import SqliteStorage
-from .sync import (
+from bunqueue_py import forks
+from bunqueue_py.background.loop import TaskLoop
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.listeners import EventHub
+from bunqueue_py.clock import Clock, Ids, SystemClock, SystemIds
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import optional_moment, shown, timeout_to_ms
+from bunqueue_py.engine_base import HOST
+from bunqueue_py.errors import ForkedManagerError, StorageError, ValidationError
+from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.model.checks import check_clock
+from bunqueue_py.model.figures import HealthReport, WorkerInfo
+from bunqueue_py.model.options import checked_bool
+from bunqueue_py.observe.health import worker_infos
+from bunqueue_py.observe.metrics import Metrics
+from bunqueue_py.observe.webhooks import Webhooks
+from bunqueue_py.outbox.transaction import OutboxTransaction, drafting_state
+from bunqueue_py.postgres.storage import PostgresStorage, check_no_url_object, is_postgres_address
+from bunqueue_py.readonly import ReadonlyManager, open_readonly
+from bunqueue_py.serializers import Serializer
+from bunqueue_py.state import State
+from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute, without_address
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.sync import (
     MANAGER,
     child_is_ready,
     in_child_of_worker,
@@ -54,13 +54,13 @@ from .sync import (
     spawn,
     wait_for_event,
 )
-from .types import ANY, Duration, GroupChoice
-from .types import Report as FileReport
+from bunqueue_py.types import ANY, Duration, GroupChoice
+from bunqueue_py.types import Report as FileReport
 
 if TYPE_CHECKING:
-    from .join.engine import JoinedEngine, RemoteWebhooks
-    from .join.sharing import Sharing
-    from .postgres.engine import PostgresEngine
+    from bunqueue_py.join.engine import JoinedEngine, RemoteWebhooks
+    from bunqueue_py.join.sharing import Sharing
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 _log = logging.getLogger("bunqueue_py.manager")
 
@@ -157,7 +157,7 @@ class QueueManager(ManagerCalls):
             if inert:
                 engine.make_inert()
         else:
-            from .join.sharing import Sharing, checked_share
+            from bunqueue_py.join.sharing import Sharing, checked_share
 
             shared = checked_share(share, kept, background=background)
             self._sharing = Sharing(
@@ -171,7 +171,7 @@ class QueueManager(ManagerCalls):
         self._drafting = cache(lambda max_bytes: drafting_state(config, clock, ids(), max_bytes))
         self._events = EventHub(self)
         if config.tracing is not False:
-            from .observe import tracing
+            from bunqueue_py.observe import tracing
 
             tracing.instrument(self, config.tracing)
         self.metrics = Metrics(self._do)
@@ -211,7 +211,7 @@ class QueueManager(ManagerCalls):
         *,
         threaded: bool,
     ) -> PostgresEngine:
-        from .postgres.engine import PostgresEngine
+        from bunqueue_py.postgres.engine import PostgresEngine
 
         return PostgresEngine(self, config, clock, ids, storage, threaded=threaded)
 

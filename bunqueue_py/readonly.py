@@ -15,27 +15,45 @@ from typing import Any, NoReturn, TypeVar
 
 from typing_extensions import Self
 
-from .client.calls import ManagerCalls
-from .client.job import Job
-from .clock import Clock, SystemClock
-from .config import ManagerConfig
-from .durations import ms_to_moment, shown
-from .errors import (
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, SystemClock
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import ms_to_moment, shown
+from bunqueue_py.errors import (
     ManagerClosedError,
     ResultExpiredError,
     SerializationError,
     StorageError,
     ValidationError,
 )
-from .model.checks import check_clock
-from .model.codec import LIMIT, is_int
-from .model.failure import Failure
-from .model.figures import MinuteCount, QueueOverview, queue_overview
-from .model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, DeadLetterInfo, JobRecord
-from .model.links import put_edges, read_chunk
-from .model.options import Options, checked_queue_name
-from .model.rows import DATA, QUEUE, RESULT, RESULT_SIZE, SEQ, STATE, JobRow, record_from, row_of
-from .model.schedule import (
+from bunqueue_py.model.checks import check_clock
+from bunqueue_py.model.codec import LIMIT, is_int
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.figures import MinuteCount, QueueOverview, queue_overview
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    GATED,
+    PENDING,
+    DeadLetterInfo,
+    JobRecord,
+)
+from bunqueue_py.model.links import put_edges, read_chunk
+from bunqueue_py.model.options import Options, checked_queue_name
+from bunqueue_py.model.rows import (
+    DATA,
+    QUEUE,
+    RESULT,
+    RESULT_SIZE,
+    SEQ,
+    STATE,
+    JobRow,
+    record_from,
+    row_of,
+)
+from bunqueue_py.model.schedule import (
     HISTORY_KIND,
     PROGRESS_KIND,
     SCHEDULE_KIND,
@@ -51,23 +69,30 @@ from .model.schedule import (
     schedule_name,
     scheduler_view,
 )
-from .model.search import ALL_JOBS, SEARCHED_BYTES, CauseCount, JobFilter, count_causes, flow_roots
-from .model.settings import DeadLetterFilter
-from .observe import metrics
-from .ops import dead_letters, query, schedule, search, workers
-from .ops.dead_letters import LetterStats
-from .ops.dependents import EDGES_KIND, links_of
-from .ops.effects import LOG_KIND, read_log_line
-from .ops.tally import MINUTES_KIND, read_hour
-from .postgres.storage import PostgresStorage, is_postgres_address
-from .serializers import JsonSerializer, Serializer
-from .shard.dirty import minutes_name
-from .shard.finished import dead_letter_info
-from .shard.tally import last_hour, last_two_hours, unpacked
-from .storage.sqlite.connection import Connection
-from .storage.sqlite.database import read_meta
-from .storage.sqlite.paths import PathInput, absolute
-from .storage.sqlite.reader import (
+from bunqueue_py.model.search import (
+    ALL_JOBS,
+    SEARCHED_BYTES,
+    CauseCount,
+    JobFilter,
+    count_causes,
+    flow_roots,
+)
+from bunqueue_py.model.settings import DeadLetterFilter
+from bunqueue_py.observe import metrics
+from bunqueue_py.ops import dead_letters, query, schedule, search, workers
+from bunqueue_py.ops.dead_letters import LetterStats
+from bunqueue_py.ops.dependents import EDGES_KIND, links_of
+from bunqueue_py.ops.effects import LOG_KIND, read_log_line
+from bunqueue_py.ops.tally import MINUTES_KIND, read_hour
+from bunqueue_py.postgres.storage import PostgresStorage, is_postgres_address
+from bunqueue_py.serializers import JsonSerializer, Serializer
+from bunqueue_py.shard.dirty import minutes_name
+from bunqueue_py.shard.finished import dead_letter_info
+from bunqueue_py.shard.tally import last_hour, last_two_hours, unpacked
+from bunqueue_py.storage.sqlite.connection import Connection
+from bunqueue_py.storage.sqlite.database import read_meta
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.storage.sqlite.reader import (
     Reader,
     StoredRow,
     count_jobs,
@@ -84,9 +109,9 @@ from .storage.sqlite.reader import (
     oldest_ready,
     start_of_payload,
 )
-from .storage.sqlite.rows import RowDecoder, UndecodableRowError, text_of
-from .stores.results import LogLine
-from .types import Duration, FailureReason, JobCounts, JobState
+from bunqueue_py.storage.sqlite.rows import RowDecoder, UndecodableRowError, text_of
+from bunqueue_py.stores.results import LogLine
+from bunqueue_py.types import Duration, FailureReason, JobCounts, JobState
 
 T = TypeVar("T")
 

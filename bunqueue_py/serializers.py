@@ -16,9 +16,9 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
-from ._json_tags import MAX_DEPTH, Tags, brief, type_text
-from .durations import shown
-from .errors import SerializationError, ValidationError
+from bunqueue_py._json_tags import MAX_DEPTH, Tags, brief, type_text
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import SerializationError, ValidationError
 
 __all__ = ["MAX_DEPTH", "JsonSerializer", "PickleSerializer", "Serializer"]
 

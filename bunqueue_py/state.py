@@ -6,27 +6,27 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from .clock import Clock, Ids
-from .config import ManagerConfig, Periods
-from .model.events import LogThrottle
-from .model.job import REMOVED, JobRecord
-from .model.options import OptionsCache
-from .model.rows import UNREAD, JobSnapshot, row_of
-from .serializers import bounded_dumps
-from .shard.queue_state import QueueState
-from .shard.shard import ShardMap
-from .storage.base import Storage, longest_value
-from .stores.dependencies import Dependencies
-from .stores.diagnostics import FailureLog, Timings
-from .stores.faults import Faults
-from .stores.outboxes import Outboxes
-from .stores.results import LogStore, ProofStore, ResultStore
-from .stores.schedules import Schedules
-from .stores.subscriptions import Subscriptions, WebhookRegistry
-from .stores.tasks import Alarm, DueTime, TaskRegistry
-from .stores.workers import WorkerRegistry
-from .sync import RECALL, AnyLock, make_lock
-from .types import JobState
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig, Periods
+from bunqueue_py.model.events import LogThrottle
+from bunqueue_py.model.job import REMOVED, JobRecord
+from bunqueue_py.model.options import OptionsCache
+from bunqueue_py.model.rows import UNREAD, JobSnapshot, row_of
+from bunqueue_py.serializers import bounded_dumps
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import ShardMap
+from bunqueue_py.storage.base import Storage, longest_value
+from bunqueue_py.stores.dependencies import Dependencies
+from bunqueue_py.stores.diagnostics import FailureLog, Timings
+from bunqueue_py.stores.faults import Faults
+from bunqueue_py.stores.outboxes import Outboxes
+from bunqueue_py.stores.results import LogStore, ProofStore, ResultStore
+from bunqueue_py.stores.schedules import Schedules
+from bunqueue_py.stores.subscriptions import Subscriptions, WebhookRegistry
+from bunqueue_py.stores.tasks import Alarm, DueTime, TaskRegistry
+from bunqueue_py.stores.workers import WorkerRegistry
+from bunqueue_py.sync import RECALL, AnyLock, make_lock
+from bunqueue_py.types import JobState
 
 
 class _WeaklyReferable:

@@ -34,8 +34,8 @@ from queue import SimpleQueue
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from . import forks
-from .clock import wait_in_steps
+from bunqueue_py import forks
+from bunqueue_py.clock import wait_in_steps
 
 if TYPE_CHECKING:
     import asyncio

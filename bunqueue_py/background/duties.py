@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from itertools import islice
 
-from ..ops import cleanup, workers
-from ..ops.archive import file_keeps_completed
-from ..ops.dependencies import apply_effects
-from ..ops.expiry import (
+from bunqueue_py.background.loop import PassResult, never_give_way
+from bunqueue_py.ops import cleanup, workers
+from bunqueue_py.ops.archive import file_keeps_completed
+from bunqueue_py.ops.dependencies import apply_effects
+from bunqueue_py.ops.expiry import (
     MAX_EXTENSIONS,
     MIN_LEFT_MS,
     STALL_CHECK_MS,
@@ -20,14 +21,13 @@ from ..ops.expiry import (
     apply_due_deadlines,
     extend_after_delay,
 )
-from ..ops.schedule import check_clocks, fire_due, publish_staged
-from ..ops.sections import changing
-from ..ops.tally import mark_counts
-from ..shard.queue_state import QueueState
-from ..shard.shard import Shard
-from ..state import State
-from ..stores.workers import WorkerEntry
-from .loop import PassResult, never_give_way
+from bunqueue_py.ops.schedule import check_clocks, fire_due, publish_staged
+from bunqueue_py.ops.sections import changing
+from bunqueue_py.ops.tally import mark_counts
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.workers import WorkerEntry
 
 # -- deadlines: leases, stalls, timeouts, ttl, retention -------------------------------------------
 

@@ -9,12 +9,12 @@ import threading
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ..clock import Clock
-from ..errors import ManagerClosedError
-from ..model.events import log
-from ..model.failure import bounded
-from ..stores.tasks import NEVER, Alarm, DueTime, TaskRegistry
-from ..sync import LEAF, join_thread, make_lock, spawn
+from bunqueue_py.clock import Clock
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.events import log
+from bunqueue_py.model.failure import bounded
+from bunqueue_py.stores.tasks import NEVER, Alarm, DueTime, TaskRegistry
+from bunqueue_py.sync import LEAF, join_thread, make_lock, spawn
 
 MIN_WORK_NS = 1_000_000
 """A pass works at least this long before it pauses."""

@@ -11,9 +11,9 @@ from collections.abc import Container, Sequence
 from typing import Any, TextIO
 from unicodedata import combining, east_asian_width
 
-from .. import windows
-from ..display import as_json_value, visible
-from ..errors import BunqueueError, ValidationError
+from bunqueue_py import windows
+from bunqueue_py.display import as_json_value, visible
+from bunqueue_py.errors import BunqueueError, ValidationError
 
 DONE, NO, WRONG_USE, UNAVAILABLE = range(4)
 """The exit codes."""

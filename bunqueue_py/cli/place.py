@@ -8,21 +8,21 @@ from argparse import Namespace
 from importlib import import_module
 from typing import Any, NoReturn
 
-from ..config import ManagerConfig
-from ..default_manager import DATA_PATH
-from ..errors import SerializationError, StorageError, ValidationError
-from ..manager import QueueManager
-from ..model.import_path import import_object
-from ..postgres.storage import PostgresStorage, is_postgres_address
-from ..readonly import ReadonlyManager
-from ..serializers import JsonSerializer, Serializer
-from ..storage.sqlite.connection import read_header
-from ..storage.sqlite.database import VERSION, read_meta
-from ..storage.sqlite.ownership import read_owner
-from ..storage.sqlite.paths import absolute
-from ..storage.sqlite.reader import Reader
-from ..storage.sqlite.storage import SqliteStorage
-from .output import say
+from bunqueue_py.cli.output import say
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.default_manager import DATA_PATH
+from bunqueue_py.errors import SerializationError, StorageError, ValidationError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.import_path import import_object
+from bunqueue_py.postgres.storage import PostgresStorage, is_postgres_address
+from bunqueue_py.readonly import ReadonlyManager
+from bunqueue_py.serializers import JsonSerializer, Serializer
+from bunqueue_py.storage.sqlite.connection import read_header
+from bunqueue_py.storage.sqlite.database import VERSION, read_meta
+from bunqueue_py.storage.sqlite.ownership import read_owner
+from bunqueue_py.storage.sqlite.paths import absolute
+from bunqueue_py.storage.sqlite.reader import Reader
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 ANSWER_TIMEOUT = 10
 """Seconds after which a command gives up on an owner or a server that stands still."""
@@ -107,8 +107,8 @@ class DatabasePlace:
 
     def _require_schema(self) -> str:
         """Returns the name of its serializer."""
-        from ..postgres.connection import Address
-        from ..postgres.schema import stored_serializer
+        from bunqueue_py.postgres.connection import Address
+        from bunqueue_py.postgres.schema import stored_serializer
 
         name = stored_serializer(self._storage)
         if name is None:

@@ -6,12 +6,12 @@ from argparse import Namespace
 from contextlib import suppress
 from functools import partial
 
-from ..client.worker import Worker
-from ..durations import shown
-from ..errors import ValidationError
-from ..tasks import Tasks, TaskWorkers
-from .output import DONE, print_json, print_lines, say
-from .place import find_place, import_from_here
+from bunqueue_py.cli.output import DONE, print_json, print_lines, say
+from bunqueue_py.cli.place import find_place, import_from_here
+from bunqueue_py.client.worker import Worker
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.tasks import Tasks, TaskWorkers
 
 
 def run_workers(given: Namespace) -> int:
@@ -39,7 +39,7 @@ def run_workers(given: Namespace) -> int:
 def serve_dashboard(given: Namespace) -> int:
     place = find_place(given)
     try:
-        from ..web.server import LocalServer
+        from bunqueue_py.web.server import LocalServer
 
         server = LocalServer(place.reading, given.port, given.hide, read_only=given.read_only)
     except ImportError as error:

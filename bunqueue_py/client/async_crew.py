@@ -12,18 +12,24 @@ from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context
 from typing import Any
 
-from ..clock import new_event_loop
-from ..errors import BunqueueError, ManagerClosedError, RateLimited, StorageError, ValidationError
-from ..model.cancel import CLOSING
-from ..model.events import LogThrottle
-from ..model.hurry import hurried
-from ..model.rows import CURRENT_JOB
-from ..ops import workers
-from ..sync import ExitForkedChild, ThreadPool, join_thread, spawn
-from .crew_base import AsyncCrewStatus, CrewBase, CrewSetup, Finished, next_pause
-from .engine import Engine, WaitHandle
-from .job import Job
-from .worker_options import BatchSettings, coroutine_error, results_of
+from bunqueue_py.client.crew_base import AsyncCrewStatus, CrewBase, CrewSetup, Finished, next_pause
+from bunqueue_py.client.engine import Engine, WaitHandle
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.worker_options import BatchSettings, coroutine_error, results_of
+from bunqueue_py.clock import new_event_loop
+from bunqueue_py.errors import (
+    BunqueueError,
+    ManagerClosedError,
+    RateLimited,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.model.cancel import CLOSING
+from bunqueue_py.model.events import LogThrottle
+from bunqueue_py.model.hurry import hurried
+from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.ops import workers
+from bunqueue_py.sync import ExitForkedChild, ThreadPool, join_thread, spawn
 
 GRACE_MS = 250
 """How long a cancelled task may take to end."""

@@ -12,14 +12,17 @@ from weakref import WeakSet
 
 from typing_extensions import Unpack
 
-from ..durations import ms_to_moment, shown, timeout_to_ms, to_ms
-from ..errors import LockError, StorageError, UnrecoverableError, ValidationError
-from ..model.checks import checked_iterable, checked_log_line, read_past
-from ..model.failure import bounded, describe, type_of_error
-from ..model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
-from ..model.flow_node import FlowNode, FlowPlan, plan_flow
-from ..model.import_path import Tracing
-from ..model.options import (
+from bunqueue_py.client.job import Ack, Job, SearchResult
+from bunqueue_py.client.part_calls import PartCalls, identify, name_of_queue
+from bunqueue_py.client.schedulers import ManagerSchedulers
+from bunqueue_py.durations import ms_to_moment, shown, timeout_to_ms, to_ms
+from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
+from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
+from bunqueue_py.model.failure import bounded, describe, type_of_error
+from bunqueue_py.model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
+from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
+from bunqueue_py.model.import_path import Tracing
+from bunqueue_py.model.options import (
     MAX_BATCH,
     MAX_PRIORITY,
     JobSpec,
@@ -29,9 +32,9 @@ from ..model.options import (
     checked_name,
     checked_queue_name,
 )
-from ..model.search import SearchTerms, job_filter
-from ..observe.metrics import manager_stats, minute_counts
-from ..ops import (
+from bunqueue_py.model.search import SearchTerms, job_filter
+from bunqueue_py.observe.metrics import manager_stats, minute_counts
+from bunqueue_py.ops import (
     change,
     control,
     flows,
@@ -42,9 +45,9 @@ from ..ops import (
     wait,
     workers,
 )
-from ..ops.push import encode, push_batch
-from ..sync import LEAF, make_lock
-from ..types import (
+from bunqueue_py.ops.push import encode, push_batch
+from bunqueue_py.sync import LEAF, make_lock
+from bunqueue_py.types import (
     ANY,
     Deduplication,
     Duration,
@@ -56,12 +59,9 @@ from ..types import (
     Outcome,
     StateName,
 )
-from .job import Ack, Job, SearchResult
-from .part_calls import PartCalls, identify, name_of_queue
-from .schedulers import ManagerSchedulers
 
 if TYPE_CHECKING:
-    from .engine import Engine, EngineUser, Transaction
+    from bunqueue_py.client.engine import Engine, EngineUser, Transaction
 
 
 DEFAULT_LOCK = 30

@@ -10,7 +10,19 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ..errors import (
+from bunqueue_py.client.crew_base import (
+    FIRST_PAUSE_MS,
+    CrewBase,
+    CrewSetup,
+    CrewStatus,
+    Finished,
+    Slot,
+    next_pause,
+)
+from bunqueue_py.client.engine import Engine
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.worker_options import BatchSettings, Handler, coroutine_error, results_of
+from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
     ManagerClosedError,
@@ -18,15 +30,11 @@ from ..errors import (
     StorageError,
     ValidationError,
 )
-from ..model.hurry import hurried
-from ..model.limits import RateWindow
-from ..model.rows import OPTIONS
-from ..ops import workers
-from ..sync import LEAF, join_thread, make_lock, spawn
-from .crew_base import FIRST_PAUSE_MS, CrewBase, CrewSetup, CrewStatus, Finished, Slot, next_pause
-from .engine import Engine
-from .job import Job
-from .worker_options import BatchSettings, Handler, coroutine_error, results_of
+from bunqueue_py.model.hurry import hurried
+from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.model.rows import OPTIONS
+from bunqueue_py.ops import workers
+from bunqueue_py.sync import LEAF, join_thread, make_lock, spawn
 
 GIVE_WAY_MS = 1
 AUTO_PREFETCH = 256

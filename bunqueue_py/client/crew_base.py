@@ -14,7 +14,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ..errors import (
+from bunqueue_py.client.engine import Engine, WaitHandle
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.worker_options import Errors, WorkerOptions
+from bunqueue_py.errors import (
     BunqueueError,
     DelayJob,
     JobInterrupted,
@@ -25,16 +28,19 @@ from ..errors import (
     UnrecoverableError,
     WaitForChildren,
 )
-from ..model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
-from ..model.failure import describe, plain_attribute, remote_of, type_of_error, undecodable_of
-from ..model.import_path import Tracing
-from ..model.limits import RateWindow
-from ..ops import control, run_end, workers
-from ..sync import LEAF, make_lock
-from ..types import FailureReason, Outcome
-from .engine import Engine, WaitHandle
-from .job import Job
-from .worker_options import Errors, WorkerOptions
+from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.failure import (
+    describe,
+    plain_attribute,
+    remote_of,
+    type_of_error,
+    undecodable_of,
+)
+from bunqueue_py.model.import_path import Tracing
+from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.ops import control, run_end, workers
+from bunqueue_py.sync import LEAF, make_lock
+from bunqueue_py.types import FailureReason, Outcome
 
 if TYPE_CHECKING:
     import asyncio

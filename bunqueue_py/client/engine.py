@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 
-from ..clock import Clock
-from ..model.cancel import Cancellation
-from ..model.events import Inbox
-from ..model.figures import HealthReport
-from ..model.flow_node import FlowPlan
-from ..model.options import JobSpec
-from ..serializers import Serializer
-from ..stores.workers import WorkerStatus
-from ..types import ANY, Duration, GroupChoice, Outcome
+from bunqueue_py.clock import Clock
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.events import Inbox
+from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.options import JobSpec
+from bunqueue_py.serializers import Serializer
+from bunqueue_py.stores.workers import WorkerStatus
+from bunqueue_py.types import ANY, Duration, GroupChoice, Outcome
 
 if TYPE_CHECKING:
-    from ..state import State
-    from .job import Job
+    from bunqueue_py.client.job import Job
+    from bunqueue_py.state import State
 
 
 P = ParamSpec("P")

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple
 
 from typing_extensions import Self, TypeVar
 
-from ..durations import ms_to_moment, optional_moment
-from ..errors import JobNotFoundError, JobStateError, SerializationError
-from ..model.cancel import Cancellation
-from ..model.failure import undecodable_of
-from ..model.flow_node import FlowNode
-from ..model.job import AttemptRow, plain_timeline
-from ..model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
-from ..ops.outbox import id_in_queue
-from ..types import Attempt, Duration, JobState, LogPage, TimelineEntry
+from bunqueue_py.durations import ms_to_moment, optional_moment
+from bunqueue_py.errors import JobNotFoundError, JobStateError, SerializationError
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.failure import undecodable_of
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.job import AttemptRow, plain_timeline
+from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
+from bunqueue_py.ops.outbox import id_in_queue
+from bunqueue_py.types import Attempt, Duration, JobState, LogPage, TimelineEntry
 
 if TYPE_CHECKING:
-    from .calls import ManagerCalls
+    from bunqueue_py.client.calls import ManagerCalls
 
 
 R = TypeVar("R", default=Any, covariant=True)

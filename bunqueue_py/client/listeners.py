@@ -12,15 +12,22 @@ from types import BuiltinMethodType, MethodType
 from typing import Any, Generic, TypeVar, overload
 from weakref import WeakSet
 
-from ..clock import Clock
-from ..durations import shown
-from ..errors import ValidationError
-from ..model.checks import checked_choices, checked_listener
-from ..model.events import EVENT_TYPES, EventMailbox, EventType, JobEvent, LogThrottle, Mailbox
-from ..model.options import checked_queue_name
-from ..sync import WORKER, AnyLock, make_lock
-from .calls import ManagerCalls
-from .engine import Engine
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.engine import Engine
+from bunqueue_py.clock import Clock
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_choices, checked_listener
+from bunqueue_py.model.events import (
+    EVENT_TYPES,
+    EventMailbox,
+    EventType,
+    JobEvent,
+    LogThrottle,
+    Mailbox,
+)
+from bunqueue_py.model.options import checked_queue_name
+from bunqueue_py.sync import WORKER, AnyLock, make_lock
 
 ALL = "*"
 Name = TypeVar("Name", bound=str)

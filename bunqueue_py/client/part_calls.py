@@ -9,35 +9,36 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 from typing_extensions import Unpack
 
-from ..durations import ms_to_moment, optional_moment, shown, to_ms
-from ..errors import ValidationError
-from ..model.limits import MAX_PER_WINDOW
-from ..model.options import (
+from bunqueue_py.client.job import DlqEntry, Job, UncommittedJob, dlq_entry
+from bunqueue_py.durations import ms_to_moment, optional_moment, shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.options import (
     JobSpec,
     checked_bool,
     checked_int,
     checked_name,
     checked_queue_name,
 )
-from ..model.schedule import ScheduledJob, Scheduler
-from ..model.search import SearchTerms
-from ..model.settings import (
+from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.settings import (
     dead_letter_filter,
     dlq_config,
     dlq_settings,
     stall_config,
     stall_settings,
 )
-from ..model.timing import MAX_RUNS, checked_timing
-from ..ops import (
+from bunqueue_py.model.timing import MAX_RUNS, checked_timing
+from bunqueue_py.ops import (
     admit,
     control,
     dead_letters,
     expiry,
     schedule,
 )
-from ..state import State
-from ..types import (
+from bunqueue_py.state import State
+from bunqueue_py.types import (
     DlqCause,
     DlqConfig,
     DlqStats,
@@ -46,10 +47,9 @@ from ..types import (
     RateLimit,
     StallConfig,
 )
-from .job import DlqEntry, Job, UncommittedJob, dlq_entry
 
 if TYPE_CHECKING:
-    from .engine import Engine
+    from bunqueue_py.client.engine import Engine
 
 P = ParamSpec("P")
 T = TypeVar("T")

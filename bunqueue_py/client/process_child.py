@@ -25,11 +25,18 @@ from inspect import iscoroutine
 from queue import SimpleQueue
 from typing import Any, NamedTuple, NoReturn
 
-from .. import errors, windows
-from ..clock import Clock, SystemClock
-from ..default_manager import files_of_parent
-from ..durations import ms_to_moment, shown, to_ms
-from ..errors import (
+from bunqueue_py import errors, windows
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.worker_options import (
+    check_no_generator,
+    checked_handler,
+    coroutine_error,
+    results_of,
+)
+from bunqueue_py.clock import Clock, SystemClock
+from bunqueue_py.default_manager import files_of_parent
+from bunqueue_py.durations import ms_to_moment, shown, to_ms
+from bunqueue_py.errors import (
     BunqueueError,
     DelayJob,
     ForkedManagerError,
@@ -41,10 +48,10 @@ from ..errors import (
     ValidationError,
     WaitForChildren,
 )
-from ..model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
-from ..model.checks import checked_log_line
-from ..model.codec import row_from_parts, row_parts
-from ..model.failure import (
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
+from bunqueue_py.model.checks import checked_log_line
+from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.failure import (
     HandlerError,
     RemoteError,
     describe,
@@ -52,20 +59,18 @@ from ..model.failure import (
     remote_of,
     undecodable_of,
 )
-from ..model.import_path import import_object, import_path, is_out_of_reach
-from ..model.job import ExtrasRow
-from ..model.rows import CURRENT_JOB, DATA, EXTRAS
-from ..serializers import (
+from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
+from bunqueue_py.model.job import ExtrasRow
+from bunqueue_py.model.rows import CURRENT_JOB, DATA, EXTRAS
+from bunqueue_py.serializers import (
     JsonSerializer,
     PickleSerializer,
     Serializer,
     bounded_dumps,
     too_large_error,
 )
-from ..sync import CONNECTION, MANAGER, ExitForkedChild, child_is_ready, make_lock, spawn
-from ..types import Duration, JobState
-from .job import Job
-from .worker_options import check_no_generator, checked_handler, coroutine_error, results_of
+from bunqueue_py.sync import CONNECTION, MANAGER, ExitForkedChild, child_is_ready, make_lock, spawn
+from bunqueue_py.types import Duration, JobState
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection

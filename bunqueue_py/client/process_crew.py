@@ -15,19 +15,10 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from ..default_manager import declared_files
-from ..durations import shown
-from ..errors import BunqueueError, LockError, ManagerClosedError, ValidationError
-from ..model.cancel import CANCELLED, CLOSING
-from ..model.failure import HandlerError, RemoteError, remote_of
-from ..model.import_path import import_path, is_out_of_reach
-from ..ops import workers
-from ..sync import CHILD_NAME, CONNECTION, make_lock
-from ..types import FailureReason, Recycle
-from .crew import BatchCrew, Crew, Pace
-from .crew_base import CrewSetup, Finished, Slot
-from .job import Job
-from .process_child import (
+from bunqueue_py.client.crew import BatchCrew, Crew, Pace
+from bunqueue_py.client.crew_base import CrewSetup, Finished, Slot
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.process_child import (
     NO_BLOB,
     End,
     Message,
@@ -40,7 +31,16 @@ from .process_child import (
     send,
     unpack_ends,
 )
-from .worker_options import Handler
+from bunqueue_py.client.worker_options import Handler
+from bunqueue_py.default_manager import declared_files
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
+from bunqueue_py.model.cancel import CANCELLED, CLOSING
+from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
+from bunqueue_py.model.import_path import import_path, is_out_of_reach
+from bunqueue_py.ops import workers
+from bunqueue_py.sync import CHILD_NAME, CONNECTION, make_lock
+from bunqueue_py.types import FailureReason, Recycle
 
 KILL_S = 5.0
 """How long to wait for the end of a process that was killed."""

@@ -8,11 +8,14 @@ from typing import Any, Literal
 
 from typing_extensions import Unpack
 
-from ..durations import MAX_DURATION_MS, shown
-from ..errors import ValidationError
-from ..model.checks import checked_iterable
-from ..model.figures import MinuteCount
-from ..model.options import (
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.job import DlqEntry, Job, SearchResult
+from bunqueue_py.client.schedulers import QueueSchedulers
+from bunqueue_py.durations import MAX_DURATION_MS, shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_iterable
+from bunqueue_py.model.figures import MinuteCount
+from bunqueue_py.model.options import (
     JobOptions,
     JobSpec,
     OptionsCache,
@@ -21,8 +24,8 @@ from ..model.options import (
     checked_name,
     checked_queue_name,
 )
-from ..model.search import SearchTerms
-from ..types import (
+from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.types import (
     Deduplication,
     DlqCause,
     DlqConfig,
@@ -35,9 +38,6 @@ from ..types import (
     StallConfig,
     StateName,
 )
-from .calls import ManagerCalls
-from .job import DlqEntry, Job, SearchResult
-from .schedulers import QueueSchedulers
 
 
 class QueuePart:
@@ -355,7 +355,7 @@ class Queue:
         self._defaults: dict[str, Any] = dict(defaults or {})
         check_known(self._defaults)
         if manager is None:
-            from ..default_manager import get_default_manager
+            from bunqueue_py.default_manager import get_default_manager
 
             manager = get_default_manager()
         if not hasattr(manager, "push_batch"):

@@ -6,13 +6,13 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from ..model.options import JobSpec
-from ..model.schedule import ScheduledJob, Scheduler
-from ..types import Duration
+from bunqueue_py.model.options import JobSpec
+from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
-    from .calls import ManagerCalls
-    from .job import Job
+    from bunqueue_py.client.calls import ManagerCalls
+    from bunqueue_py.client.job import Job
 
 # defined here, since `list` is a method in the classes below
 Moments = list[datetime]

@@ -14,23 +14,14 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from typing_extensions import Self
 
-from ..durations import timeout_to_ms, to_ms
-from ..errors import BunqueueError, ManagerClosedError, ValidationError
-from ..model.events import DirectMailbox, LogThrottle, log
-from ..model.hurry import hurried
-from ..model.limits import MAX_PER_WINDOW
-from ..model.options import checked_int, checked_name
-from ..ops import control
-from ..sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
-from ..types import BatchOptions, Duration, RateLimit, Recycle
-from .calls import ManagerCalls
-from .crew import BatchCrew, Crew
-from .crew_base import CrewSetup
-from .engine import Engine
-from .job import Job
-from .listeners import Emitter, Listeners, check_process
-from .queue import Queue
-from .worker_options import (
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.crew import BatchCrew, Crew
+from bunqueue_py.client.crew_base import CrewSetup
+from bunqueue_py.client.engine import Engine
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.listeners import Emitter, Listeners, check_process
+from bunqueue_py.client.queue import Queue
+from bunqueue_py.client.worker_options import (
     MAX_CONCURRENCY,
     CheckedHandler,
     ErrorClasses,
@@ -48,9 +39,18 @@ from .worker_options import (
     checked_recycle,
     parse_paths,
 )
+from bunqueue_py.durations import timeout_to_ms, to_ms
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
+from bunqueue_py.model.events import DirectMailbox, LogThrottle, log
+from bunqueue_py.model.hurry import hurried
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.options import checked_int, checked_name
+from bunqueue_py.ops import control
+from bunqueue_py.sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
+from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 
 if TYPE_CHECKING:
-    from .async_crew import AsyncCrew
+    from bunqueue_py.client.async_crew import AsyncCrew
 
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -287,7 +287,7 @@ class Worker(Emitter[WorkerEvent]):
         await self._close_on_loop()
 
     def _start_on_loop(self) -> Self:
-        from .async_crew import AsyncCrew
+        from bunqueue_py.client.async_crew import AsyncCrew
 
         crew = self._crew
         return self._start(crew.start_here if isinstance(crew, AsyncCrew) else crew.start)
@@ -322,7 +322,7 @@ class Worker(Emitter[WorkerEvent]):
 
     async def _close_on_loop(self) -> bool:
         """`close` as a coroutine."""
-        from .async_crew import AsyncCrew
+        from bunqueue_py.client.async_crew import AsyncCrew
 
         crew = self._crew
         if not isinstance(crew, AsyncCrew) or not crew.runs_caller:
@@ -566,7 +566,7 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
                 "prefetch is for handlers on threads: a coroutine handler starts each of its "
                 "`concurrency` jobs immediately"
             )
-        from .async_crew import AsyncCrew
+        from bunqueue_py.client.async_crew import AsyncCrew
 
         threads, call = None, checked.call
         if isinstance(call, HandlersByName) and call.are_mixed:
@@ -578,7 +578,7 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
             "prefetch cannot be combined with batch: a thread takes one batch at a time"
         )
     if options.executor == "process":
-        from .process_crew import ProcessBatchCrew, ProcessCrew
+        from bunqueue_py.client.process_crew import ProcessBatchCrew, ProcessCrew
 
         kind = ProcessCrew if batch is None else ProcessBatchCrew
         return kind(setup, handler, checked.call)

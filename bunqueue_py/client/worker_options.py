@@ -21,16 +21,16 @@ from inspect import (
 from types import FunctionType, MethodType
 from typing import Any, NamedTuple
 
-from ..durations import shown, to_ms
-from ..errors import UnrecoverableError, ValidationError
-from ..model.checks import is_function
-from ..model.import_path import ByPath
-from ..model.limits import MAX_PER_WINDOW, RateWindow
-from ..model.options import checked_int, checked_name
-from ..serializers import JsonSerializer, PickleSerializer, Serializer
-from ..sync import ExitForkedChild, ThreadPool
-from ..types import BatchOptions, Duration, RateLimit, Recycle
-from .job import Job
+from bunqueue_py.client.job import Job
+from bunqueue_py.durations import shown, to_ms
+from bunqueue_py.errors import UnrecoverableError, ValidationError
+from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.import_path import ByPath
+from bunqueue_py.model.limits import MAX_PER_WINDOW, RateWindow
+from bunqueue_py.model.options import checked_int, checked_name
+from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
+from bunqueue_py.sync import ExitForkedChild, ThreadPool
+from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 
 MAX_BATCH_SIZE = 10_000
 

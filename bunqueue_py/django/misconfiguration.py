@@ -14,10 +14,10 @@ from django.conf import settings
 from django.core import checks
 from django.tasks.backends.base import BaseTaskBackend
 
-from ..errors import ValidationError
-from ..manager import checked_storage
-from ..postgres.storage import PostgresStorage
-from ..storage.sqlite.storage import SqliteStorage
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.manager import checked_storage
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 
 def check_overlap(backend: BaseTaskBackend, other: BaseTaskBackend) -> list[checks.Warning]:

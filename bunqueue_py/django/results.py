@@ -18,11 +18,11 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
-from ..client.job import Job
-from ..display import with_error_type
-from ..model.failure import type_of_error
-from ..model.tracebacks import as_text
-from ..types import Attempt, JobState
+from bunqueue_py.client.job import Job
+from bunqueue_py.display import with_error_type
+from bunqueue_py.model.failure import type_of_error
+from bunqueue_py.model.tracebacks import as_text
+from bunqueue_py.types import Attempt, JobState
 
 _STATUS = {
     JobState.ACTIVE: TaskResultStatus.RUNNING,

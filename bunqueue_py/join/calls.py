@@ -11,22 +11,22 @@ from functools import partial
 from math import inf
 from typing import Any, Protocol
 
-from .. import forks
-from ..client.job import Job
-from ..errors import (
+from bunqueue_py import forks
+from bunqueue_py.client.job import Job
+from bunqueue_py.errors import (
     BunqueueError,
     ManagerClosedError,
     StorageError,
     ValidationError,
     WaitTimeoutError,
 )
-from ..ops.workers import release
-from ..sync import LEAF, in_daemonic_child, join_thread, make_lock, spawn
-from .channel import Connection, OwnerSilent
-from .codec import Codec
-from .server import UNCHANGED, name_of
-from .takeover import Run
-from .transport import Disconnected
+from bunqueue_py.join.channel import Connection, OwnerSilent
+from bunqueue_py.join.codec import Codec
+from bunqueue_py.join.server import UNCHANGED, name_of
+from bunqueue_py.join.takeover import Run
+from bunqueue_py.join.transport import Disconnected
+from bunqueue_py.ops.workers import release
+from bunqueue_py.sync import LEAF, in_daemonic_child, join_thread, make_lock, spawn
 
 _log = logging.getLogger("bunqueue_py.share")
 

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from ..clock import elapsed
-from ..errors import ValidationError
-from ..serializers import _make_encode
-from .transport import Disconnected, Listener, Stream
+from bunqueue_py.clock import elapsed
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.join.transport import Disconnected, Listener, Stream
+from bunqueue_py.serializers import _make_encode
 
 if sys.platform == "win32":
-    from . import pipes as _transport
+    from bunqueue_py.join import pipes as _transport
 else:
-    from . import sockets as _transport
+    from bunqueue_py.join import sockets as _transport
 
 Message = tuple[list[object], list[bytes]]
 """What a message says, as JSON has it, and its blobs."""

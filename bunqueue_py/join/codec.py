@@ -42,18 +42,18 @@ from itertools import chain, groupby, repeat
 from types import NoneType
 from typing import Any
 
-from .._json_tags import _BUILDERS, _LEAVES
-from ..client.job import Job
-from ..durations import shown
-from ..errors import SerializationError
-from ..model.codec import options_text, read_options, row_from_parts, row_parts
-from ..model.failure import HandlerError
-from ..model.flow_node import FlowNode
-from ..model.import_path import ByPath, import_path
-from ..model.options import JobSpec, Options
-from ..model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobSnapshot
-from ..model.timing import Timing, timing_from
-from ..types import ANY, JobState, Outcome
+from bunqueue_py._json_tags import _BUILDERS, _LEAVES
+from bunqueue_py.client.job import Job
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import SerializationError
+from bunqueue_py.model.codec import options_text, read_options, row_from_parts, row_parts
+from bunqueue_py.model.failure import HandlerError
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.import_path import ByPath, import_path
+from bunqueue_py.model.options import JobSpec, Options
+from bunqueue_py.model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobSnapshot
+from bunqueue_py.model.timing import Timing, timing_from
+from bunqueue_py.types import ANY, JobState, Outcome
 
 PACKAGE = __package__.rpartition(".")[0]
 _PLAIN = frozenset({str, int, float, bool, type(None)})

@@ -16,12 +16,12 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
-from .. import forks
-from ..background.loop import BackgroundTask, PassResult, TaskLoop
-from ..client.engine import ManagedWorker, WaitHandle
-from ..client.job import Job
-from ..clock import Clock, SystemIds
-from ..errors import (
+from bunqueue_py import forks
+from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.client.engine import ManagedWorker, WaitHandle
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, SystemIds
+from bunqueue_py.errors import (
     ForkedManagerError,
     LockError,
     ManagerClosedError,
@@ -29,15 +29,19 @@ from ..errors import (
     StorageError,
     WaitTimeoutError,
 )
-from ..model.cancel import CLOSING, LOCK_LOST, Cancellation, DeliveryOwner
-from ..model.checks import read_past
-from ..model.events import Inbox, Mailbox
-from ..model.figures import HealthReport, StorageStatus
-from ..model.flow_node import FlowPlan
-from ..model.options import MAX_BATCH
-from ..model.rows import ATTEMPTS_MADE, STARTED
-from ..observe.webhooks import Webhooks
-from ..ops import (
+from bunqueue_py.join.calls import Link, OwnerCalls
+from bunqueue_py.join.codec import AppValue, Codec
+from bunqueue_py.join.server import name_of
+from bunqueue_py.join.takeover import Run
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, Cancellation, DeliveryOwner
+from bunqueue_py.model.checks import read_past
+from bunqueue_py.model.events import Inbox, Mailbox
+from bunqueue_py.model.figures import HealthReport, StorageStatus
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.options import MAX_BATCH
+from bunqueue_py.model.rows import ATTEMPTS_MADE, STARTED
+from bunqueue_py.observe.webhooks import Webhooks
+from bunqueue_py.ops import (
     admit,
     change,
     control,
@@ -54,17 +58,13 @@ from ..ops import (
     wait,
     workers,
 )
-from ..serializers import Serializer, bounded_dumps, too_large_error
-from ..storage.sqlite.paths import PathInput, absolute
-from ..stores.tasks import Alarm, TaskRegistry
-from ..stores.workers import WorkerStatus
-from ..sync import LEAF, ThreadPool, make_lock, wait_for_event
-from ..types import ANY, GroupChoice
-from ..types import Report as FileReport
-from .calls import Link, OwnerCalls
-from .codec import AppValue, Codec
-from .server import name_of
-from .takeover import Run
+from bunqueue_py.serializers import Serializer, bounded_dumps, too_large_error
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.stores.tasks import Alarm, TaskRegistry
+from bunqueue_py.stores.workers import WorkerStatus
+from bunqueue_py.sync import LEAF, ThreadPool, make_lock, wait_for_event
+from bunqueue_py.types import ANY, GroupChoice
+from bunqueue_py.types import Report as FileReport
 
 if TYPE_CHECKING:
     import asyncio

@@ -11,17 +11,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from ..clock import elapsed
-from ..durations import shown
-from ..errors import StorageLockedError
-from ..local_engine import LocalEngine
-from ..storage.sqlite.ownership import read_owner
-from ..sync import spawn
-from .calls import Link, Packed
-from .channel import Connection, OwnerSilent, connect
-from .server import FAREWELL_S, Greeting, Peer
-from .takeover import Takeover
-from .transport import BacklogFull, Disconnected
+from bunqueue_py.clock import elapsed
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageLockedError
+from bunqueue_py.join.calls import Link, Packed
+from bunqueue_py.join.channel import Connection, OwnerSilent, connect
+from bunqueue_py.join.server import FAREWELL_S, Greeting, Peer
+from bunqueue_py.join.takeover import Takeover
+from bunqueue_py.join.transport import BacklogFull, Disconnected
+from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.storage.sqlite.ownership import read_owner
+from bunqueue_py.sync import spawn
 
 _log = logging.getLogger("bunqueue_py.share")
 

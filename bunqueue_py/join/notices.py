@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from ..model.events import DirectMailbox, Mailbox
+from bunqueue_py.model.events import DirectMailbox, Mailbox
 
 
 class Notices(Mailbox):

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from ..clock import new_secret
+from bunqueue_py.clock import new_secret
 
 assert sys.platform == "win32" or not TYPE_CHECKING  # mypy checks the rest for Windows only
 

@@ -15,17 +15,23 @@ from contextlib import suppress
 from math import ceil
 from typing import TYPE_CHECKING
 
-from ..clock import new_secret
-from ..durations import shown
-from ..errors import StorageError
-from .transport import BacklogFull, Disconnected, Exchange, NoAddress
+from bunqueue_py.clock import new_secret
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageError
+from bunqueue_py.join.transport import BacklogFull, Disconnected, Exchange, NoAddress
 
 assert sys.platform == "win32" or not TYPE_CHECKING  # mypy checks the rest for Windows only
 
 if sys.platform == "win32":
     import _winapi
 
-    from .pipe_address import PipeAddress, address_path, delete_address, read_address, write_address
+    from bunqueue_py.join.pipe_address import (
+        PipeAddress,
+        address_path,
+        delete_address,
+        read_address,
+        write_address,
+    )
 
 _BUFFER = 1 << 16
 _BUSY_MS = 20

@@ -15,10 +15,10 @@ from itertools import count, islice
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
-from ..clock import elapsed
-from ..config import ManagerConfig
-from ..durations import shown
-from ..errors import (
+from bunqueue_py.clock import elapsed
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import (
     BulkAddError,
     BunqueueError,
     ManagerClosedError,
@@ -26,21 +26,21 @@ from ..errors import (
     ValidationError,
     WaitTimeoutError,
 )
-from ..local_engine import LocalEngine
-from ..model.cancel import DeliveryOwner
-from ..model.job import COMPLETED
-from ..model.rows import EXTRAS
-from ..ops import control, expiry, pull, push, query, run_end, wait, workers
-from ..ops.dependents import links_of
-from ..shard.waiters import Waiter
-from ..storage.sqlite.storage import SqliteStorage
-from ..stores.workers import WorkerEntry
-from ..sync import LEAF, make_lock, spawn
-from .channel import Connection, listen
-from .codec import PACKAGE, Codec, Encoded
-from .notices import Forwarder, Notices
-from .takeover import Run, Step, Takeover
-from .transport import Disconnected, Listener
+from bunqueue_py.join.channel import Connection, listen
+from bunqueue_py.join.codec import PACKAGE, Codec, Encoded
+from bunqueue_py.join.notices import Forwarder, Notices
+from bunqueue_py.join.takeover import Run, Step, Takeover
+from bunqueue_py.join.transport import Disconnected, Listener
+from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.model.cancel import DeliveryOwner
+from bunqueue_py.model.job import COMPLETED
+from bunqueue_py.model.rows import EXTRAS
+from bunqueue_py.ops import control, expiry, pull, push, query, run_end, wait, workers
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.shard.waiters import Waiter
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.sync import LEAF, make_lock, spawn
 
 _log = logging.getLogger("bunqueue_py.share")
 

@@ -12,24 +12,24 @@ from importlib.metadata import PackageNotFoundError, version
 from math import inf
 from typing import Any, Literal, Protocol
 
-from .. import forks
-from ..client.engine import Engine
-from ..clock import Clock
-from ..config import ManagerConfig
-from ..durations import shown
-from ..errors import StorageError, StorageLockedError, ValidationError
-from ..local_engine import LocalEngine
-from ..model.job import JobRecord
-from ..storage.base import Storage
-from ..storage.sqlite.database import VERSION as SCHEMA
-from ..storage.sqlite.ownership import OwnedByOtherPath, read_owner
-from ..storage.sqlite.storage import SqliteStorage
-from .channel import OwnerSilent
-from .engine import JoinedEngine
-from .links import MemoryLink, OtherVersion, SocketLink
-from .server import PROTOCOL, Greeting, Server, settings_of
-from .takeover import PATIENCE_S, Takeover
-from .transport import Disconnected, NoAddress
+from bunqueue_py import forks
+from bunqueue_py.client.engine import Engine
+from bunqueue_py.clock import Clock
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageError, StorageLockedError, ValidationError
+from bunqueue_py.join.channel import OwnerSilent
+from bunqueue_py.join.engine import JoinedEngine
+from bunqueue_py.join.links import MemoryLink, OtherVersion, SocketLink
+from bunqueue_py.join.server import PROTOCOL, Greeting, Server, settings_of
+from bunqueue_py.join.takeover import PATIENCE_S, Takeover
+from bunqueue_py.join.transport import Disconnected, NoAddress
+from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
+from bunqueue_py.storage.sqlite.ownership import OwnedByOtherPath, read_owner
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 _log = logging.getLogger("bunqueue_py.share")
 

@@ -13,12 +13,12 @@ from hashlib import sha256
 from typing import TYPE_CHECKING
 from weakref import WeakSet
 
-from .. import forks
-from ..clock import elapsed, new_secret
-from ..durations import shown
-from ..errors import StorageError
-from ..storage.sqlite.ownership import give_access_like
-from .transport import BacklogFull, Disconnected, Exchange, NoAddress
+from bunqueue_py import forks
+from bunqueue_py.clock import elapsed, new_secret
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageError
+from bunqueue_py.join.transport import BacklogFull, Disconnected, Exchange, NoAddress
+from bunqueue_py.storage.sqlite.ownership import give_access_like
 
 assert sys.platform != "win32" or not TYPE_CHECKING  # mypy does not check the rest for Windows
 

@@ -15,17 +15,17 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from ..model.cancel import LOCK_LOST, DeliveryOwner
-from ..model.job import ACTIVE, GATED, PENDING, JobRecord
-from ..ops.pull import start_run
-from ..ops.schedule import LATE_MS
-from ..ops.sections import changing
-from ..ops.workers import renew
-from ..state import State
-from ..storage.sqlite.reader import Reader, find_rest
-from ..storage.sqlite.storage import SqliteStorage
-from ..storage.sqlite.writer import LAST_COMMIT
-from ..sync import LEAF, make_lock, wait_for_event
+from bunqueue_py.model.cancel import LOCK_LOST, DeliveryOwner
+from bunqueue_py.model.job import ACTIVE, GATED, PENDING, JobRecord
+from bunqueue_py.ops.pull import start_run
+from bunqueue_py.ops.schedule import LATE_MS
+from bunqueue_py.ops.sections import changing
+from bunqueue_py.ops.workers import renew
+from bunqueue_py.state import State
+from bunqueue_py.storage.sqlite.reader import Reader, find_rest
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.storage.sqlite.writer import LAST_COMMIT
+from bunqueue_py.sync import LEAF, make_lock, wait_for_event
 
 PATIENCE_S = 1.0
 """How long a new owner waits for the reports of the other processes."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from ..clock import Clock
-from ..durations import timeout_to_ms
-from ..errors import JobInterrupted
-from ..sync import LEAF, make_lock
-from ..types import Duration
+from bunqueue_py.clock import Clock
+from bunqueue_py.durations import timeout_to_ms
+from bunqueue_py.errors import JobInterrupted
+from bunqueue_py.sync import LEAF, make_lock
+from bunqueue_py.types import Duration
 
 CANCELLED, TIMEOUT, LOCK_LOST, CLOSING = "cancelled", "timeout", "lock_lost", "closing"
 """The values of `Cancellation.reason`. After `CLOSING` the run still has its lock, and the worker

@@ -7,9 +7,9 @@ from inspect import iscoroutinefunction
 from itertools import islice
 from typing import Any
 
-from ..durations import shown
-from ..errors import ValidationError
-from .failure import bounded
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.failure import bounded
 
 MAX_NAME = 256
 """Maximum length of a name, a custom id or a key, in characters."""

@@ -13,15 +13,15 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
-from ..serializers import _make_encode
-from ..types import FailureReason
-from .failure import Failure
-from .import_path import ByPath, import_path
-from .job import STILL_GATED, AttemptRow, DeadLetterRow, ExtrasRow
-from .links import INLINE_EDGES, WAIT, LinksRow, check_edges
-from .options import CHECKS, OPTION_FIELDS, REPLACE, SKIP, Keep, Options
-from .rows import CUSTOM_ID, EXTRAS, OPTIONS, RESULT_SIZE, TERMS, JobRow, TermsRow
-from .timing import DEFAULT_BACKOFF, Backoff, Plan, plan_from
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.import_path import ByPath, import_path
+from bunqueue_py.model.job import STILL_GATED, AttemptRow, DeadLetterRow, ExtrasRow
+from bunqueue_py.model.links import INLINE_EDGES, WAIT, LinksRow, check_edges
+from bunqueue_py.model.options import CHECKS, OPTION_FIELDS, REPLACE, SKIP, Keep, Options
+from bunqueue_py.model.rows import CUSTOM_ID, EXTRAS, OPTIONS, RESULT_SIZE, TERMS, JobRow, TermsRow
+from bunqueue_py.model.timing import DEFAULT_BACKOFF, Backoff, Plan, plan_from
+from bunqueue_py.serializers import _make_encode
+from bunqueue_py.types import FailureReason
 
 encode = _make_encode()
 """`"".join(encode(value, 0))` is compact JSON."""

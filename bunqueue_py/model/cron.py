@@ -15,8 +15,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 from zoneinfo import available_timezones
 
-from ..durations import find_zone, shown
-from ..errors import CronError, CronExtraError, ValidationError
+from bunqueue_py.durations import find_zone, shown
+from bunqueue_py.errors import CronError, CronExtraError, ValidationError
 
 if TYPE_CHECKING:
     from cronsim import CronSim

@@ -15,8 +15,15 @@ from typing import Any, Literal, Protocol, get_args
 
 from cachetools import TTLCache
 
-from ..durations import ms_to_moment, optional_moment
-from ..sync import LEAF, ExitForkedChild, check_no_lock_held, join_thread, make_lock, spawn
+from bunqueue_py.durations import ms_to_moment, optional_moment
+from bunqueue_py.sync import (
+    LEAF,
+    ExitForkedChild,
+    check_no_lock_held,
+    join_thread,
+    make_lock,
+    spawn,
+)
 
 EventType = Literal[
     "pushed",

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, cast
 
-from ..types import FailureReason
-from .tracebacks import traceback_lines, trimmed
+from bunqueue_py.model.tracebacks import traceback_lines, trimmed
+from bunqueue_py.types import FailureReason
 
 MAX_ERROR_CHARACTERS = 8_192
 _MAX_LINE_CHARACTERS = 1_000

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from ..durations import optional_moment, shown
-from ..errors import ValidationError
-from ..types import JobCounts
+from bunqueue_py.durations import optional_moment, shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.types import JobCounts
 
 ENDINGS = ("completed", "failed")
 

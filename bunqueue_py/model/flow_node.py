@@ -9,11 +9,11 @@ from typing import Any
 
 from typing_extensions import Unpack
 
-from ..durations import shown
-from ..errors import FlowError, ValidationError
-from .checks import checked_queue_name, read_past
-from .links import checked_policy
-from .options import JobOptions, check_known
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import FlowError, ValidationError
+from bunqueue_py.model.checks import checked_queue_name, read_past
+from bunqueue_py.model.links import checked_policy
+from bunqueue_py.model.options import JobOptions, check_known
 
 MAX_NODES = 10_000
 MAX_LEVELS = 100

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
-from ..durations import shown
-from ..errors import ValidationError
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
 
 
 class ByPath:

@@ -10,10 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from .cancel import Cancellation
-from .failure import Failure
-from .links import Links, LinksRow, links_from
-from .options import AnyTerms, Options
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.links import Links, LinksRow, links_from
+from bunqueue_py.model.options import AnyTerms, Options
 
 PENDING, GATED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
 STATE_NAMES = ("pending", "gated", "active", "completed", "failed", "removed")

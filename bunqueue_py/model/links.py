@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-from ..durations import shown
-from ..errors import ValidationError
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
 
 UNMET, MET, FAILED_CHILD, IGNORED, UNLINKED, SKIPPED = range(6)
 """The status of an edge. UNMET: the job waits for the other. MET: the other completed. The others

@@ -13,17 +13,17 @@ from typing import Any, Literal, NamedTuple, TypedDict
 
 from typing_extensions import Unpack
 
-from ..durations import MAX_DURATION_MS, moment_to_ms, shown, to_ms
-from ..errors import ValidationError
-from ..types import DEFAULT_HOLD, DEFAULT_MODE, Deduplication, Duration, KeepJobs, Repeat
-from .checks import MAX_NAME
-from .checks import checked_bool as checked_bool
-from .checks import checked_int as checked_int
-from .checks import checked_name as checked_name
-from .checks import checked_queue_name as checked_queue_name
-from .import_path import checked_importable
-from .links import FAIL, dependency_options
-from .timing import DEFAULT_BACKOFF, Backoff, Plan, checked_plan
+from bunqueue_py.durations import MAX_DURATION_MS, moment_to_ms, shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import MAX_NAME
+from bunqueue_py.model.checks import checked_bool as checked_bool
+from bunqueue_py.model.checks import checked_int as checked_int
+from bunqueue_py.model.checks import checked_name as checked_name
+from bunqueue_py.model.checks import checked_queue_name as checked_queue_name
+from bunqueue_py.model.import_path import checked_importable
+from bunqueue_py.model.links import FAIL, dependency_options
+from bunqueue_py.model.timing import DEFAULT_BACKOFF, Backoff, Plan, checked_plan
+from bunqueue_py.types import DEFAULT_HOLD, DEFAULT_MODE, Deduplication, Duration, KeepJobs, Repeat
 
 MAX_PRIORITY = 1_000_000
 MAX_BATCH = 100_000

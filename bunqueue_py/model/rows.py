@@ -12,9 +12,17 @@ from typing import Any, Final, NamedTuple
 
 from typing_extensions import Self
 
-from ..types import JobState
-from .job import ACTIVE, NOWHERE, PENDING, ExtrasRow, JobRecord, extras_from, extras_row
-from .options import SKIP, AnyTerms, KeyTerms, Options
+from bunqueue_py.model.job import (
+    ACTIVE,
+    NOWHERE,
+    PENDING,
+    ExtrasRow,
+    JobRecord,
+    extras_from,
+    extras_row,
+)
+from bunqueue_py.model.options import SKIP, AnyTerms, KeyTerms, Options
+from bunqueue_py.types import JobState
 
 INLINE_BYTES = 4096
 """Up to this length, a payload or result is stored in the job's row. A longer one has a row of its

@@ -11,14 +11,14 @@ from datetime import datetime
 from types import NoneType
 from typing import Any, NamedTuple
 
-from ..durations import ms_to_moment, optional_moment, shown, to_ms
-from ..errors import ValidationError
-from ..types import Deduplication, JobState, KeepJobs
-from .checks import checked_bool, checked_int, checked_name
-from .codec import LIMIT
-from .import_path import ByPath, import_path
-from .options import JobSpec, check_known
-from .timing import Backoff, Timing, timing_from
+from bunqueue_py.durations import ms_to_moment, optional_moment, shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_bool, checked_int, checked_name
+from bunqueue_py.model.codec import LIMIT
+from bunqueue_py.model.import_path import ByPath, import_path
+from bunqueue_py.model.options import JobSpec, check_known
+from bunqueue_py.model.timing import Backoff, Timing, timing_from
+from bunqueue_py.types import Deduplication, JobState, KeepJobs
 
 SCHEDULE_KIND = "schedule"
 PROGRESS_KIND = "schedule_run"

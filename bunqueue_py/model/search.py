@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from typing_extensions import TypedDict
 
-from ..durations import shown
-from ..errors import ValidationError
-from .job import JobRecord
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.job import JobRecord
 
 SEARCHED_BYTES = 65_536
 """How much of a job's data is searched for a text."""

@@ -7,12 +7,12 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from ..durations import moment_to_ms, shown, to_ms
-from ..errors import ValidationError
-from ..types import DlqConfig, Duration, FailureReason, StallConfig
-from .job import JobRecord
-from .options import checked_bool, checked_int
-from .search import ALL_JOBS, JobFilter, SearchTerms, job_filter
+from bunqueue_py.durations import moment_to_ms, shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import checked_bool, checked_int
+from bunqueue_py.model.search import ALL_JOBS, JobFilter, SearchTerms, job_filter
+from bunqueue_py.types import DlqConfig, Duration, FailureReason, StallConfig
 
 MAX_DEAD_LETTERS = 1_000_000
 MAX_STALLS = 1_000_000

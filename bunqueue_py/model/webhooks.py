@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
-from ..durations import shown
-from ..errors import ValidationError
-from .checks import checked_choices, checked_name
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_choices, checked_name
 
 WEBHOOK_EVENTS = {
     "job.pushed": "pushed",

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from ..errors import ManagerClosedError
-from .metrics import Family
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.observe.metrics import Family
 
 try:
     from prometheus_client.metrics_core import Metric

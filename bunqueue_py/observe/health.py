@@ -8,14 +8,20 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, NamedTuple
 
-from ..durations import ms_to_moment, optional_moment
-from ..model.figures import HealthReport, OverdueHandler, StorageStatus, TaskHealth, WorkerInfo
-from ..model.job import COMPLETED
-from ..ops.sections import check_gate
-from ..ops.workers import held_by
-from ..state import State
-from ..stores.tasks import DueTime, TaskStats
-from ..stores.workers import HandlerStatus, WorkerEntry
+from bunqueue_py.durations import ms_to_moment, optional_moment
+from bunqueue_py.model.figures import (
+    HealthReport,
+    OverdueHandler,
+    StorageStatus,
+    TaskHealth,
+    WorkerInfo,
+)
+from bunqueue_py.model.job import COMPLETED
+from bunqueue_py.ops.sections import check_gate
+from bunqueue_py.ops.workers import held_by
+from bunqueue_py.state import State
+from bunqueue_py.stores.tasks import DueTime, TaskStats
+from bunqueue_py.stores.workers import HandlerStatus, WorkerEntry
 
 
 class OverdueRun(NamedTuple):

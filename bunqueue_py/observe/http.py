@@ -13,7 +13,7 @@ from collections.abc import Callable
 from http.client import HTTPException
 from typing import Any
 
-from ..model.webhooks import Target, refused_addresses
+from bunqueue_py.model.webhooks import Target, refused_addresses
 
 try:
     from urllib3.connection import HTTPConnection, HTTPSConnection

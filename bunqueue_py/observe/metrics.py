@@ -8,8 +8,8 @@ from itertools import islice
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from ..durations import ms_to_moment
-from ..model.figures import (
+from bunqueue_py.durations import ms_to_moment
+from bunqueue_py.model.figures import (
     Distribution,
     Latency,
     ListenerBuffer,
@@ -22,16 +22,16 @@ from ..model.figures import (
     Totals,
     distribution,
 )
-from ..ops.sections import check_gate, check_open
-from ..ops.tally import sum_totals, totals_of
-from ..shard.queue_state import QueueState
-from ..shard.shard import Shard
-from ..state import State
-from ..stores.tasks import TaskStats
-from ..types import JobCounts
+from bunqueue_py.ops.sections import check_gate, check_open
+from bunqueue_py.ops.tally import sum_totals, totals_of
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.tasks import TaskStats
+from bunqueue_py.types import JobCounts
 
 if TYPE_CHECKING:
-    from .collector import QueueCollector
+    from bunqueue_py.observe.collector import QueueCollector
 
 QUEUES_AT_ONCE = 64
 """Number of queues that are read while the lock is held once."""
@@ -314,7 +314,7 @@ class Metrics:
         """The same metrics as a collector for a registry of `prometheus_client`:
         `REGISTRY.register(manager.metrics.collector())`. Raises `ImportError` without the extra
         `metrics`."""
-        from .collector import QueueCollector
+        from bunqueue_py.observe.collector import QueueCollector
 
         return QueueCollector(self.families)
 

@@ -14,11 +14,11 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from typing import Any
 
-from ..errors import DelayJob, RateLimited, WaitForChildren
-from ..model.checks import is_function
-from ..model.flow_node import FlowNode, FlowPlan
-from ..model.import_path import Tracing
-from ..model.options import MAX_TRACE, TRACE, JobSpec
+from bunqueue_py.errors import DelayJob, RateLimited, WaitForChildren
+from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.flow_node import FlowNode, FlowPlan
+from bunqueue_py.model.import_path import Tracing
+from bunqueue_py.model.options import MAX_TRACE, TRACE, JobSpec
 
 try:
     from opentelemetry import context as otel_context

@@ -19,11 +19,11 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any, NamedTuple
 
-from ..clock import Clock
-from ..errors import ManagerClosedError, ValidationError
-from ..model.events import WEBHOOK_DISABLED, Inbox, LogThrottle, Mailbox, RawEvent
-from ..model.options import checked_queue_name
-from ..model.webhooks import (
+from bunqueue_py.clock import Clock
+from bunqueue_py.errors import ManagerClosedError, ValidationError
+from bunqueue_py.model.events import WEBHOOK_DISABLED, Inbox, LogThrottle, Mailbox, RawEvent
+from bunqueue_py.model.options import checked_queue_name
+from bunqueue_py.model.webhooks import (
     WEBHOOK_EVENTS,
     Webhook,
     WebhookSpec,
@@ -33,10 +33,10 @@ from ..model.webhooks import (
     checked_webhook_id,
     refused_addresses,
 )
-from ..ops.sections import changing, check_open, wait_for_writer
-from ..state import State
-from ..stores.subscriptions import WEBHOOK_KIND
-from ..sync import LEAF, MANAGER, check_no_lock_held, join_thread, make_lock, spawn
+from bunqueue_py.ops.sections import changing, check_open, wait_for_writer
+from bunqueue_py.state import State
+from bunqueue_py.stores.subscriptions import WEBHOOK_KIND
+from bunqueue_py.sync import LEAF, MANAGER, check_no_lock_held, join_thread, make_lock, spawn
 
 MAX_DELIVERIES = 1_000
 SENDERS = 4
@@ -291,7 +291,7 @@ class Webhooks(ABC):
         http(s) or contains credentials, and for a host that is, or resolves to, an address which is
         not public (checked again at every connection); `ImportError` without the extra.
         """
-        from . import http
+        from bunqueue_py.observe import http
 
         self._check_open()
         name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
@@ -362,7 +362,7 @@ class Webhooks(ABC):
 
     def _post(self, delivery: WebhookDelivery) -> tuple[int | None, str | None]:
         """Makes one try. Returns the status of the answer, and an error unless it succeeded."""
-        from . import http
+        from bunqueue_py.observe import http
 
         spec = self._spec(delivery.hook_id)
         if spec is None:

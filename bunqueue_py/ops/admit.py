@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
-from ..errors import (
+from bunqueue_py.errors import (
     BunqueueError,
     CronError,
     DuplicateJobError,
@@ -16,19 +16,26 @@ from ..errors import (
     GroupFullError,
     ValidationError,
 )
-from ..model.job import ACTIVE, REMOVED, JobRecord
-from ..model.options import ONLY_NAMES, AnyTerms, KeyTerms, Options, PerJobOptions, is_held
-from ..shard.deadlines import TTL
-from ..shard.queue_state import QueueState
-from ..shard.unique_keys import key_conflict, key_of
-from ..state import State
-from ..stores.dependencies import GONE
-from ..types import JobState
-from .dependencies import begin_waiting, dependency_status
-from .dependents import links_of, mark_edges
-from .effects import emit, mark, mark_held_key
-from .finish import complete, delete_record, fail_for_good, remove_job
-from .sections import changing, check_gate, check_open
+from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord
+from bunqueue_py.model.options import (
+    ONLY_NAMES,
+    AnyTerms,
+    KeyTerms,
+    Options,
+    PerJobOptions,
+    is_held,
+)
+from bunqueue_py.ops.dependencies import begin_waiting, dependency_status
+from bunqueue_py.ops.dependents import links_of, mark_edges
+from bunqueue_py.ops.effects import emit, mark, mark_held_key
+from bunqueue_py.ops.finish import complete, delete_record, fail_for_good, remove_job
+from bunqueue_py.ops.sections import changing, check_gate, check_open
+from bunqueue_py.shard.deadlines import TTL
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.unique_keys import key_conflict, key_of
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import GONE
+from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.schedules")
 NOTHING: frozenset[str] = frozenset()

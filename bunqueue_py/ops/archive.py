@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..errors import JobNotFoundError, JobStateError
-from ..model.job import COMPLETED, JobRecord
-from ..model.options import is_held
-from ..model.rows import (
+from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.model.job import COMPLETED, JobRecord
+from bunqueue_py.model.options import is_held
+from bunqueue_py.model.rows import (
     DATA,
     EXTRAS,
     INLINE_BYTES,
@@ -28,12 +28,12 @@ from ..model.rows import (
     row_of,
     with_data,
 )
-from ..shard.dirty import Dirty
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import departed_key, seq_of
-from ..state import State
-from ..types import JobState
-from .effects import mark_held_key
+from bunqueue_py.ops.effects import mark_held_key
+from bunqueue_py.shard.dirty import Dirty
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import departed_key, seq_of
+from bunqueue_py.state import State
+from bunqueue_py.types import JobState
 
 
 def file_keeps_completed(state: State) -> bool:

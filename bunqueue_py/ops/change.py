@@ -4,26 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ..errors import JobStateError, LockError
-from ..model.failure import Failure
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
-from ..shard.deadlines import TTL
-from ..shard.queue_state import QueueState
-from ..shard.unique_keys import begin_terms, key_conflict
-from ..state import State
-from ..stores.dependencies import RETRIED, Effect
-from ..types import FailureReason, JobState
-from . import archive
-from .admit import refuse_taken_key, take_key
-from .archive import not_found_error
-from .cleanup import request_cleanup
-from .dependencies import failed_dependency, gate_again
-from .dependents import in_retry_order, links_of, note_effect
-from .effects import emit, mark, mark_data, mark_revived
-from .finish import fail_for_good, has_retention_age, notify_if_empty, remove_job
-from .push import ensure_queue
-from .run_end import NOT_ISSUED, judge_token, outcome_or_lock_error, wake_for_job
-from .sections import (
+from bunqueue_py.errors import JobStateError, LockError
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.ops import archive
+from bunqueue_py.ops.admit import refuse_taken_key, take_key
+from bunqueue_py.ops.archive import not_found_error
+from bunqueue_py.ops.cleanup import request_cleanup
+from bunqueue_py.ops.dependencies import failed_dependency, gate_again
+from bunqueue_py.ops.dependents import in_retry_order, links_of, note_effect
+from bunqueue_py.ops.effects import emit, mark, mark_data, mark_revived
+from bunqueue_py.ops.finish import fail_for_good, has_retention_age, notify_if_empty, remove_job
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.run_end import NOT_ISSUED, judge_token, outcome_or_lock_error, wake_for_job
+from bunqueue_py.ops.sections import (
     after_change,
     after_lock,
     changing,
@@ -34,6 +28,12 @@ from .sections import (
     ttl_due,
     wait_for_writer,
 )
+from bunqueue_py.shard.deadlines import TTL
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.unique_keys import begin_terms, key_conflict
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import RETRIED, Effect
+from bunqueue_py.types import FailureReason, JobState
 
 _BATCH = 250
 

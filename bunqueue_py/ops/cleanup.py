@@ -11,20 +11,20 @@ from collections.abc import Callable, Sequence
 from heapq import heapify, heappop
 from typing import NamedTuple
 
-from ..model.job import REMOVED, JobRecord
-from ..model.rows import INLINE_BYTES
-from ..shard.deadlines import SWEEP_AT
-from ..shard.groups import Groups
-from ..shard.queue_state import QueueState, finished_size, settings_body
-from ..shard.shard import BROKEN, OPEN, Shard
-from ..state import State
-from ..stores.results import Proof
-from .archive import file_keeps_completed, is_written, newest_mark
-from .dependents import pin_proof
-from .effects import mark_queue
-from .finish import delete_oldest_completed
-from .sections import changing, check_gate
-from .tally import keep_tally
+from bunqueue_py.model.job import REMOVED, JobRecord
+from bunqueue_py.model.rows import INLINE_BYTES
+from bunqueue_py.ops.archive import file_keeps_completed, is_written, newest_mark
+from bunqueue_py.ops.dependents import pin_proof
+from bunqueue_py.ops.effects import mark_queue
+from bunqueue_py.ops.finish import delete_oldest_completed
+from bunqueue_py.ops.sections import changing, check_gate
+from bunqueue_py.ops.tally import keep_tally
+from bunqueue_py.shard.deadlines import SWEEP_AT
+from bunqueue_py.shard.groups import Groups
+from bunqueue_py.shard.queue_state import QueueState, finished_size, settings_body
+from bunqueue_py.shard.shard import BROKEN, OPEN, Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.results import Proof
 
 ENTRIES_AT_ONCE = 512
 """Maximum number of index entries that are checked with one hold of the lock."""

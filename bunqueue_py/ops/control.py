@@ -10,21 +10,21 @@ from heapq import merge
 from itertools import chain, islice, takewhile
 from typing import NamedTuple
 
-from ..errors import JobStateError
-from ..model.job import JobRecord
-from ..model.limits import Limits
-from ..model.links import continues_parent
-from ..shard.groups import Group
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import Stamped
-from ..state import State
-from ..types import JobState
-from .cleanup import purge_from_file, request_cleanup, request_cleanup_at
-from .dependents import links_of
-from .effects import emit, mark_group, mark_queue
-from .finish import delete_record, notify_if_empty, notify_watchers
-from .push import ensure_queue
-from .sections import after_change, changing, check_gate, wait_for_writer
+from bunqueue_py.errors import JobStateError
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.links import continues_parent
+from bunqueue_py.ops.cleanup import purge_from_file, request_cleanup, request_cleanup_at
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.effects import emit, mark_group, mark_queue
+from bunqueue_py.ops.finish import delete_record, notify_if_empty, notify_watchers
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.sections import after_change, changing, check_gate, wait_for_writer
+from bunqueue_py.shard.groups import Group
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import Stamped
+from bunqueue_py.state import State
+from bunqueue_py.types import JobState
 
 _DRAIN_BATCH = 1000
 

@@ -9,22 +9,28 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import NamedTuple
 
-from ..errors import JobStateError
-from ..model.job import FAILED, JobRecord
-from ..model.rows import JobSnapshot
-from ..model.search import CauseCount, count_causes
-from ..model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings
-from ..shard.deadlines import DEAD_EXPIRY
-from ..shard.finished import dead_letter_info
-from ..shard.queue_state import QueueState
-from ..state import State
-from .change import find_record, refusal_of_retry, refuse_retry, require_present, revive
-from .dependents import in_retry_order
-from .effects import emit, mark_queue
-from .finish import delete_record, remove_job
-from .push import ensure_queue
-from .query import snapshot_now
-from .sections import after_change, changing, check_gate, check_open
+from bunqueue_py.errors import JobStateError
+from bunqueue_py.model.job import FAILED, JobRecord
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.search import CauseCount, count_causes
+from bunqueue_py.model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings
+from bunqueue_py.ops.change import (
+    find_record,
+    refusal_of_retry,
+    refuse_retry,
+    require_present,
+    revive,
+)
+from bunqueue_py.ops.dependents import in_retry_order
+from bunqueue_py.ops.effects import emit, mark_queue
+from bunqueue_py.ops.finish import delete_record, remove_job
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.query import snapshot_now
+from bunqueue_py.ops.sections import after_change, changing, check_gate, check_open
+from bunqueue_py.shard.deadlines import DEAD_EXPIRY
+from bunqueue_py.shard.finished import dead_letter_info
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.state import State
 
 _LETTERS_AT_ONCE = 256
 

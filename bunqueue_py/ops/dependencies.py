@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections import deque
 from typing import NamedTuple
 
-from ..errors import ManagerClosedError
-from ..model.failure import MAX_ERROR_CHARACTERS, Failure
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, REMOVED, JobRecord
-from ..model.links import (
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.failure import MAX_ERROR_CHARACTERS, Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, REMOVED, JobRecord
+from bunqueue_py.model.links import (
     CONTINUE,
     FAIL,
     IGNORE,
@@ -29,12 +29,7 @@ from ..model.links import (
     policy_of,
     status_of,
 )
-from ..shard.queue_state import QueueState
-from ..shard.shard import Shard
-from ..state import State
-from ..stores.dependencies import DEAD, DONE, FREED, GONE, KEPT, LIVE, RETRIED, REVIEW_ALL, Effect
-from ..types import FailureReason
-from .dependents import (
+from bunqueue_py.ops.dependents import (
     links_of,
     mark_edges,
     note_effect,
@@ -44,8 +39,23 @@ from .dependents import (
     unblock,
     unpin_proof,
 )
-from .finish import fail_for_good
-from .sections import changing, check_gate
+from bunqueue_py.ops.finish import fail_for_good
+from bunqueue_py.ops.sections import changing, check_gate
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import (
+    DEAD,
+    DONE,
+    FREED,
+    GONE,
+    KEPT,
+    LIVE,
+    RETRIED,
+    REVIEW_ALL,
+    Effect,
+)
+from bunqueue_py.types import FailureReason
 
 _EFFECTS_AT_ONCE = 64
 """Maximum number of completions that are applied with one hold of a lock."""

@@ -8,8 +8,8 @@ from binascii import b2a_base64
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from ..model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord
-from ..model.links import (
+from bunqueue_py.model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord
+from bunqueue_py.model.links import (
     EDGES_A_ROW,
     INLINE_EDGES,
     MET,
@@ -18,14 +18,14 @@ from ..model.links import (
     dependencies_first,
     status_of,
 )
-from ..shard.dirty import Dirty
-from ..shard.queue_state import QueueState
-from ..shard.shard import Shard
-from ..state import State
-from ..storage.base import longest_in_json
-from ..stores.dependencies import DEAD, DONE, FREED, GONE, Effect
-from ..stores.results import Proof
-from .effects import emit, mark
+from bunqueue_py.ops.effects import emit, mark
+from bunqueue_py.shard.dirty import Dirty
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.storage.base import longest_in_json
+from bunqueue_py.stores.dependencies import DEAD, DONE, FREED, GONE, Effect
+from bunqueue_py.stores.results import Proof
 
 EDGES_KIND = "edges"
 PROOF_KIND = "proof"

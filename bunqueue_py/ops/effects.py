@@ -6,13 +6,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
-from ..model.checks import LOG_LEVELS, MAX_LOG_TEXT
-from ..model.failure import Failure
-from ..model.job import COMPLETED, Delivery, JobRecord
-from ..model.options import KeyTerms
-from ..model.rows import INLINE_BYTES, stored_row
-from ..model.schedule import (
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.checks import LOG_LEVELS, MAX_LOG_TEXT
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import COMPLETED, Delivery, JobRecord
+from bunqueue_py.model.options import KeyTerms
+from bunqueue_py.model.rows import INLINE_BYTES, stored_row
+from bunqueue_py.model.schedule import (
     HISTORY_KIND,
     PROGRESS_KIND,
     SCHEDULE_KIND,
@@ -21,15 +21,15 @@ from ..model.schedule import (
     progress_body,
     schedule_name,
 )
-from ..shard.dirty import GROUP_KIND, HELD_KEY_KIND, group_name, held_key_name
-from ..shard.groups import Group
-from ..shard.queue_state import QueueState, group_body, settings_body
-from ..shard.ready_queue import LIMIT, seq_of
-from ..shard.shard import Shard
-from ..state import State
-from ..stores.results import LINES, LogLine
-from ..stores.schedules import Schedule
-from ..types import FailureReason
+from bunqueue_py.shard.dirty import GROUP_KIND, HELD_KEY_KIND, group_name, held_key_name
+from bunqueue_py.shard.groups import Group
+from bunqueue_py.shard.queue_state import QueueState, group_body, settings_body
+from bunqueue_py.shard.ready_queue import LIMIT, seq_of
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.results import LINES, LogLine
+from bunqueue_py.stores.schedules import Schedule
+from bunqueue_py.types import FailureReason
 
 
 def emit(

@@ -8,10 +8,16 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from ..model.failure import Failure, bounded
-from ..model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
-from ..model.settings import StallSettings
-from ..shard.deadlines import (
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
+from bunqueue_py.model.settings import StallSettings
+from bunqueue_py.ops.dead_letters import apply_dead_letter_deadline
+from bunqueue_py.ops.effects import emit, mark_queue
+from bunqueue_py.ops.finish import delete_record, fail_for_good
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.run_end import fail_run, give_back, wait_before_retry
+from bunqueue_py.ops.sections import changing, check_gate, ttl_due, wait_for_writer
+from bunqueue_py.shard.deadlines import (
     LEASE,
     RETENTION,
     STALL,
@@ -21,16 +27,10 @@ from ..shard.deadlines import (
     stall_deadline,
     watch_for_stall,
 )
-from ..shard.queue_state import QueueState
-from ..shard.shard import Shard
-from ..state import State
-from ..types import FailureReason
-from .dead_letters import apply_dead_letter_deadline
-from .effects import emit, mark_queue
-from .finish import delete_record, fail_for_good
-from .push import ensure_queue
-from .run_end import fail_run, give_back, wait_before_retry
-from .sections import changing, check_gate, ttl_due, wait_for_writer
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.types import FailureReason
 
 
 def expire(state: State, queue: QueueState, record: JobRecord, now: int) -> bool:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from ..errors import JobNotFoundError, WaitTimeoutError
-from ..model.failure import one_line
-from ..model.job import ACTIVE, GATED, JobRecord
-from ..model.rows import JobSnapshot, current_snapshot
-from ..state import State
-from ..sync import running_loop
-from ..types import JobCounts, JobState
-from .dependents import links_of
+from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
+from bunqueue_py.model.failure import one_line
+from bunqueue_py.model.job import ACTIVE, GATED, JobRecord
+from bunqueue_py.model.rows import JobSnapshot, current_snapshot
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.state import State
+from bunqueue_py.sync import running_loop
+from bunqueue_py.types import JobCounts, JobState
 
 _JOBS_NAMED = 3
 

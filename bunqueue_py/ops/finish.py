@@ -4,20 +4,28 @@ from __future__ import annotations
 
 from functools import partial
 
-from ..model.cancel import LOCK_LOST
-from ..model.failure import Failure
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, AttemptRow, JobRecord
-from ..model.options import Keep
-from ..model.tracebacks import trimmed
-from ..shard.deadlines import RETENTION
-from ..shard.queue_state import QueueState, finished_size
-from ..shard.ready_queue import departed_key, seq_of
-from ..state import State
-from ..types import JobState
-from .archive import file_keeps_completed, leave_to_file
-from .dependents import links_of, note_deletion, note_end, settle_met
-from .effects import cancel_reason, delete_log, emit, interrupt, mark, mark_deleted, mark_history
-from .tally import note_run, record_minute
+from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, AttemptRow, JobRecord
+from bunqueue_py.model.options import Keep
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.ops.archive import file_keeps_completed, leave_to_file
+from bunqueue_py.ops.dependents import links_of, note_deletion, note_end, settle_met
+from bunqueue_py.ops.effects import (
+    cancel_reason,
+    delete_log,
+    emit,
+    interrupt,
+    mark,
+    mark_deleted,
+    mark_history,
+)
+from bunqueue_py.ops.tally import note_run, record_minute
+from bunqueue_py.shard.deadlines import RETENTION
+from bunqueue_py.shard.queue_state import QueueState, finished_size
+from bunqueue_py.shard.ready_queue import departed_key, seq_of
+from bunqueue_py.state import State
+from bunqueue_py.types import JobState
 
 
 def complete(

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-from ..errors import (
+from bunqueue_py.errors import (
     BunqueueError,
     FlowError,
     GroupFullError,
@@ -17,9 +17,18 @@ from ..errors import (
     SerializationError,
     ValidationError,
 )
-from ..model.flow_node import MAX_LEVELS, FlowPlan
-from ..model.job import ACTIVE, COMPLETED, GATED, PENDING, REMOVED, JobExtras, JobRecord, extras_row
-from ..model.links import (
+from bunqueue_py.model.flow_node import MAX_LEVELS, FlowPlan
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    GATED,
+    PENDING,
+    REMOVED,
+    JobExtras,
+    JobRecord,
+    extras_row,
+)
+from bunqueue_py.model.links import (
     FAILED_CHILD,
     IGNORED,
     MET,
@@ -33,24 +42,20 @@ from ..model.links import (
     policy_of,
     status_of,
 )
-from ..model.options import ONLY_NAMES, PerJobOptions
-from ..model.rows import JobSnapshot
-from ..shard.queue_state import QueueState
-from ..shard.shard import BROKEN, OPEN, Shard
-from ..state import State
-from ..stores.dependencies import DEAD, DONE, GONE, LIVE
-from . import archive
-from .admit import admit, first_unknown_error, group_full_error
-from .archive import missing_job_error, not_found_error
-from .change import find_record, require_present
-from .dependencies import dependency_status, settle_gated
-from .dependents import drop_edges, links_of, mark_edges, unpin_outcome
-from .effects import mark
-from .finish import notify_if_empty, remove_job
-from .push import completed_on_file, draft, ensure_queue
-from .query import decode
-from .run_end import NO_JOB, judge_token, outcome_or_lock_error
-from .sections import (
+from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.ops import archive
+from bunqueue_py.ops.admit import admit, first_unknown_error, group_full_error
+from bunqueue_py.ops.archive import missing_job_error, not_found_error
+from bunqueue_py.ops.change import find_record, require_present
+from bunqueue_py.ops.dependencies import dependency_status, settle_gated
+from bunqueue_py.ops.dependents import drop_edges, links_of, mark_edges, unpin_outcome
+from bunqueue_py.ops.effects import mark
+from bunqueue_py.ops.finish import notify_if_empty, remove_job
+from bunqueue_py.ops.push import completed_on_file, draft, ensure_queue
+from bunqueue_py.ops.query import decode
+from bunqueue_py.ops.run_end import NO_JOB, judge_token, outcome_or_lock_error
+from bunqueue_py.ops.sections import (
     after_lock,
     changing,
     check_gate,
@@ -59,6 +64,10 @@ from .sections import (
     wait_for_commit,
     wait_for_writer,
 )
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import BROKEN, OPEN, Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import DEAD, DONE, GONE, LIVE
 
 
 class FlowDraft(NamedTuple):

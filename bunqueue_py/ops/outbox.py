@@ -12,21 +12,21 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from ..errors import SerializationError, StorageError, ValidationError
-from ..model.codec import row_from_parts, row_parts
-from ..model.flow_node import FlowPlan
-from ..model.job import JobRecord
-from ..model.options import ONLY_NAMES, PerJobOptions
-from ..model.rows import DATA, QUEUE, JobRow, record_from
-from ..shard.shard import Shard
-from ..state import State
-from ..stores.dependencies import GONE
-from ..stores.outboxes import ALIAS_KIND, DELETED_BY_ADDS, OUTBOX_KIND, RECEIPT_KIND
-from .admit import admission_error, admit
-from .dependencies import dependency_status
-from .flows import FlowDraft, add_drafts
-from .push import completed_on_file, ensure_queue, rename_dependencies
-from .sections import after_lock, changing, check_open, refuse_push
+from bunqueue_py.errors import SerializationError, StorageError, ValidationError
+from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
+from bunqueue_py.model.rows import DATA, QUEUE, JobRow, record_from
+from bunqueue_py.ops.admit import admission_error, admit
+from bunqueue_py.ops.dependencies import dependency_status
+from bunqueue_py.ops.flows import FlowDraft, add_drafts
+from bunqueue_py.ops.push import completed_on_file, ensure_queue, rename_dependencies
+from bunqueue_py.ops.sections import after_lock, changing, check_open, refuse_push
+from bunqueue_py.shard.shard import Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import GONE
+from bunqueue_py.stores.outboxes import ALIAS_KIND, DELETED_BY_ADDS, OUTBOX_KIND, RECEIPT_KIND
 
 FORMAT = 1
 MAX_ALIASES = 10_000

@@ -12,38 +12,26 @@ from functools import partial
 from itertools import chain
 from typing import Any
 
-from ..errors import StorageError, ValidationError
-from ..model.checks import checked_int, checked_name, checked_queue_name
-from ..model.events import STORAGE_FAILING, STORAGE_RECOVERED
-from ..model.failure import Failure, bounded
-from ..model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord, new_delivery
-from ..model.limits import RateWindow
-from ..model.links import put_edges, read_chunk
-from ..model.options import REPLACE, SKIP, KeyTerms, is_held
-from ..model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
-from ..model.schedule import (
+from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.model.checks import checked_int, checked_name, checked_queue_name
+from bunqueue_py.model.events import STORAGE_FAILING, STORAGE_RECOVERED
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord, new_delivery
+from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.model.links import put_edges, read_chunk
+from bunqueue_py.model.options import REPLACE, SKIP, KeyTerms, is_held
+from bunqueue_py.model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
+from bunqueue_py.model.schedule import (
     HISTORY_KIND,
     PROGRESS_KIND,
     SCHEDULE_KIND,
     SCHEDULE_KINDS,
     history_from,
 )
-from ..shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
-from ..shard.queue_state import QueueState, restore_group, restore_settings
-from ..shard.ready_queue import LIMIT, departed_key
-from ..shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
-from ..shard.unique_keys import terms_apply
-from ..state import State
-from ..storage.base import BeginCommit, Recovered
-from ..stores.outboxes import ALIAS_KIND, DELETED_BY_ADDS, OUTBOX_KIND, RECEIPT_KIND
-from ..stores.results import LogLine, Proof
-from ..stores.subscriptions import WEBHOOK_KIND
-from ..sync import SHARD, age_objects, collector_paused, make_lock
-from ..types import FailureReason
-from .cleanup import trim_completed
-from .dependencies import apply_effects, review_all
-from .dependents import EDGES_KIND, PROOF_KIND, links_of, mark_changed_edges
-from .effects import (
+from bunqueue_py.ops.cleanup import trim_completed
+from bunqueue_py.ops.dependencies import apply_effects, review_all
+from bunqueue_py.ops.dependents import EDGES_KIND, PROOF_KIND, links_of, mark_changed_edges
+from bunqueue_py.ops.effects import (
     LOG_KIND,
     QUEUE_KIND,
     mark,
@@ -55,11 +43,23 @@ from .effects import (
     read_log_line,
     restore_logs,
 )
-from .finish import fail_for_good
-from .run_end import CRASH_GUARD_MS, fail_run, give_back, wait_before_retry
-from .schedule import LATE_MS, progress_moments, restore_schedule
-from .sections import STRAY_SHARE, RestoredQueue, rebuild, rebuild_indexes
-from .tally import MINUTES_KIND, begin_tally, mark_last_counts, restore_minutes
+from bunqueue_py.ops.finish import fail_for_good
+from bunqueue_py.ops.run_end import CRASH_GUARD_MS, fail_run, give_back, wait_before_retry
+from bunqueue_py.ops.schedule import LATE_MS, progress_moments, restore_schedule
+from bunqueue_py.ops.sections import STRAY_SHARE, RestoredQueue, rebuild, rebuild_indexes
+from bunqueue_py.ops.tally import MINUTES_KIND, begin_tally, mark_last_counts, restore_minutes
+from bunqueue_py.shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
+from bunqueue_py.shard.queue_state import QueueState, restore_group, restore_settings
+from bunqueue_py.shard.ready_queue import LIMIT, departed_key
+from bunqueue_py.shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
+from bunqueue_py.shard.unique_keys import terms_apply
+from bunqueue_py.state import State
+from bunqueue_py.storage.base import BeginCommit, Recovered
+from bunqueue_py.stores.outboxes import ALIAS_KIND, DELETED_BY_ADDS, OUTBOX_KIND, RECEIPT_KIND
+from bunqueue_py.stores.results import LogLine, Proof
+from bunqueue_py.stores.subscriptions import WEBHOOK_KIND
+from bunqueue_py.sync import SHARD, age_objects, collector_paused, make_lock
+from bunqueue_py.types import FailureReason
 
 _log = logging.getLogger("bunqueue_py.storage")
 _WORKER_LOST = Failure(FailureReason.WORKER_LOST, "the process ended while the job was active")

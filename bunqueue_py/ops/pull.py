@@ -9,21 +9,21 @@ from functools import partial
 from heapq import heappush
 from typing import Any
 
-from ..model.job import Delivery, JobRecord, new_delivery
-from ..model.rows import JobSnapshot
-from ..shard.deadlines import LEASE, TIMEOUT, watch_for_stall
-from ..shard.queue_state import QueueState
-from ..shard.shard import BROKEN, OPEN
-from ..shard.waiters import LoopWaiter, Waiter
-from ..state import State
-from ..stores.diagnostics import SAMPLED
-from ..types import ANY, GroupChoice, JobState
-from .effects import emit, mark
-from .expiry import expire, is_expired
-from .push import ensure_queue
-from .run_end import give_back, hand_over, runs_alone
-from .sections import after_lock, changing, check_gate, check_open
-from .workers import release_unstarted
+from bunqueue_py.model.job import Delivery, JobRecord, new_delivery
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.ops.effects import emit, mark
+from bunqueue_py.ops.expiry import expire, is_expired
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.run_end import give_back, hand_over, runs_alone
+from bunqueue_py.ops.sections import after_lock, changing, check_gate, check_open
+from bunqueue_py.ops.workers import release_unstarted
+from bunqueue_py.shard.deadlines import LEASE, TIMEOUT, watch_for_stall
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import BROKEN, OPEN
+from bunqueue_py.shard.waiters import LoopWaiter, Waiter
+from bunqueue_py.state import State
+from bunqueue_py.stores.diagnostics import SAMPLED
+from bunqueue_py.types import ANY, GroupChoice, JobState
 
 _ACTIVE = JobState.ACTIVE
 

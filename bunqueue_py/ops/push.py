@@ -8,27 +8,33 @@ from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush
 from typing import Any
 
-from ..durations import shown
-from ..errors import BunqueueError, FlowError, SerializationError, StorageError, ValidationError
-from ..model.checks import checked_queue_name, read_past
-from ..model.job import JobRecord
-from ..model.links import Links
-from ..model.options import MAX_BATCH, JobSpec, PerJobOptions
-from ..model.rows import JobSnapshot
-from ..serializers import too_large_error
-from ..shard.queue_state import QueueState
-from ..shard.shard import BROKEN, OPEN, Shard
-from ..state import State
-from ..stores.dependencies import GONE
-from ..stores.diagnostics import SAMPLED
-from ..sync import collector_paused
-from . import archive
-from .admit import NOTHING, admission_error, admit, first_run
-from .dependencies import dependency_status
-from .dependents import links_of
-from .effects import emit
-from .sections import after_change, bulk_add_error, check_gate, refuse_push
-from .tally import begin_tally
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import (
+    BunqueueError,
+    FlowError,
+    SerializationError,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.model.checks import checked_queue_name, read_past
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.links import Links
+from bunqueue_py.model.options import MAX_BATCH, JobSpec, PerJobOptions
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.ops import archive
+from bunqueue_py.ops.admit import NOTHING, admission_error, admit, first_run
+from bunqueue_py.ops.dependencies import dependency_status
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.effects import emit
+from bunqueue_py.ops.sections import after_change, bulk_add_error, check_gate, refuse_push
+from bunqueue_py.ops.tally import begin_tally
+from bunqueue_py.serializers import too_large_error
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import BROKEN, OPEN, Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import GONE
+from bunqueue_py.stores.diagnostics import SAMPLED
+from bunqueue_py.sync import collector_paused
 
 
 def encode(state: State, data: Any, what: str = "the result", bound: int | None = None) -> bytes:

@@ -6,10 +6,13 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any
 
-from ..errors import ResultExpiredError, SerializationError
-from ..model.job import COMPLETED, JobRecord
-from ..model.rows import RESULT_SIZE, JobSnapshot
-from ..shard.pages import (
+from bunqueue_py.errors import ResultExpiredError, SerializationError
+from bunqueue_py.model.job import COMPLETED, JobRecord
+from bunqueue_py.model.rows import RESULT_SIZE, JobSnapshot
+from bunqueue_py.ops import archive
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.sections import changing, check_gate, check_open, look_up
+from bunqueue_py.shard.pages import (
     ACTIVE,
     ANCHORED,
     DEAD,
@@ -27,12 +30,9 @@ from ..shard.pages import (
     first_page,
     next_page,
 )
-from ..shard.queue_state import QueueState
-from ..state import State
-from ..types import JobCounts, JobState
-from . import archive
-from .push import ensure_queue
-from .sections import changing, check_gate, check_open, look_up
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.state import State
+from bunqueue_py.types import JobCounts, JobState
 
 ALL_STATES = (
     JobState.WAITING,

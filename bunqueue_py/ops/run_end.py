@@ -9,26 +9,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from ..errors import LockError, StorageError
-from ..model.cancel import LOCK_LOST
-from ..model.failure import Failure, undecodable_of
-from ..model.job import COMPLETED, FAILED, PENDING, REMOVED, AttemptRow, JobRecord
-from ..model.rows import JobSnapshot
-from ..model.tracebacks import trimmed
-from ..shard.deadlines import TTL
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import seq_of
-from ..shard.shard import BROKEN, OPEN
-from ..state import State
-from ..stores.diagnostics import SAMPLED
-from ..types import FailureReason, Outcome
-from .admit import complete_and_repeat
-from .cleanup import trim_completed
-from .dependencies import review, settle_gated
-from .dependents import links_of
-from .effects import cancel_reason, emit, interrupt, mark
-from .finish import complete, fail_for_good, log_failure
-from .sections import (
+from bunqueue_py.errors import LockError, StorageError
+from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.failure import Failure, undecodable_of
+from bunqueue_py.model.job import COMPLETED, FAILED, PENDING, REMOVED, AttemptRow, JobRecord
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.ops.admit import complete_and_repeat
+from bunqueue_py.ops.cleanup import trim_completed
+from bunqueue_py.ops.dependencies import review, settle_gated
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.effects import cancel_reason, emit, interrupt, mark
+from bunqueue_py.ops.finish import complete, fail_for_good, log_failure
+from bunqueue_py.ops.sections import (
     after_change,
     after_lock,
     changing,
@@ -38,7 +31,14 @@ from .sections import (
     ttl_due,
     wait_for_commit,
 )
-from .tally import note_run
+from bunqueue_py.ops.tally import note_run
+from bunqueue_py.shard.deadlines import TTL
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import seq_of
+from bunqueue_py.shard.shard import BROKEN, OPEN
+from bunqueue_py.state import State
+from bunqueue_py.stores.diagnostics import SAMPLED
+from bunqueue_py.types import FailureReason, Outcome
 
 APPLIED = Outcome(True)
 NO_JOB = Outcome(False, "gone")

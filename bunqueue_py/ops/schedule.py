@@ -12,18 +12,18 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from ..durations import shown
-from ..errors import (
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import (
     CronError,
     ManagerClosedError,
     SerializationError,
     StorageError,
     ValidationError,
 )
-from ..model.events import log
-from ..model.failure import describe
-from ..model.job import ACTIVE, JobRecord
-from ..model.options import (
+from bunqueue_py.model.events import log
+from bunqueue_py.model.failure import describe
+from bunqueue_py.model.job import ACTIVE, JobRecord
+from bunqueue_py.model.options import (
     ONLY_NAMES,
     AnyTerms,
     JobSpec,
@@ -32,8 +32,8 @@ from ..model.options import (
     PerJobOptions,
     StoredTags,
 )
-from ..model.rows import JobSnapshot
-from ..model.schedule import (
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.schedule import (
     Definition,
     Progress,
     ScheduledJob,
@@ -46,15 +46,9 @@ from ..model.schedule import (
     progress_from,
     scheduler_view,
 )
-from ..model.timing import CORRECTION_MS, Timing
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import departed_key
-from ..state import State
-from ..storage.base import longest_in_json
-from ..stores.schedules import Schedule, Staged, Template
-from ..types import JobState
-from .admit import NOTHING, admission_error, admit, group_full_error
-from .effects import (
+from bunqueue_py.model.timing import CORRECTION_MS, Timing
+from bunqueue_py.ops.admit import NOTHING, admission_error, admit, group_full_error
+from bunqueue_py.ops.effects import (
     arm_schedule,
     emit,
     mark_history,
@@ -63,8 +57,8 @@ from .effects import (
     mark_schedule,
     mark_schedule_gone,
 )
-from .push import encode, ensure_queue
-from .sections import (
+from bunqueue_py.ops.push import encode, ensure_queue
+from bunqueue_py.ops.sections import (
     after_change,
     after_lock,
     changing,
@@ -73,6 +67,12 @@ from .sections import (
     refuse_push,
     wait_for_writer,
 )
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import departed_key
+from bunqueue_py.state import State
+from bunqueue_py.storage.base import longest_in_json
+from bunqueue_py.stores.schedules import Schedule, Staged, Template
+from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.schedules")
 

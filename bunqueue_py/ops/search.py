@@ -7,18 +7,18 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import islice
 
-from ..model.figures import QueueOverview, queue_overview
-from ..model.job import JobRecord
-from ..model.rows import INLINE_BYTES, JobSnapshot
-from ..model.search import ALL_JOBS, JobFilter, flow_roots
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import merged
-from ..shard.tally import last_hour
-from ..state import State
-from ..types import JobState
-from .query import snapshot_now
-from .sections import check_gate, check_open
-from .tally import totals_of
+from bunqueue_py.model.figures import QueueOverview, queue_overview
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.rows import INLINE_BYTES, JobSnapshot
+from bunqueue_py.model.search import ALL_JOBS, JobFilter, flow_roots
+from bunqueue_py.ops.query import snapshot_now
+from bunqueue_py.ops.sections import check_gate, check_open
+from bunqueue_py.ops.tally import totals_of
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import merged
+from bunqueue_py.shard.tally import last_hour
+from bunqueue_py.state import State
+from bunqueue_py.types import JobState
 
 GROUPS_AT_ONCE = 32
 

@@ -9,19 +9,13 @@ from collections import deque
 from collections.abc import Sequence
 from operator import attrgetter
 
-from ..errors import BulkAddError, BunqueueError, StorageError
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
-from ..model.links import Links
-from ..model.options import Keep
-from ..model.rows import JobSnapshot
-from ..shard.deadlines import LEASE, RETENTION, TIMEOUT, TTL, Deadlines, watch_for_stall
-from ..shard.queue_state import QueueState, finished_size
-from ..shard.ready_queue import LIMIT, departed_key, seq_of
-from ..shard.shard import BROKEN, OPEN, OldestCompleted, Shard
-from ..state import State
-from ..stores.dependencies import REVIEW_ALL, Effect
-from .dependents import links_of, mark_edges, note_effect
-from .effects import (
+from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.model.links import Links
+from bunqueue_py.model.options import Keep
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.ops.dependents import links_of, mark_edges, note_effect
+from bunqueue_py.ops.effects import (
     mark,
     mark_deleted,
     mark_group,
@@ -31,7 +25,13 @@ from .effects import (
     mark_rewritten,
     rebuild_schedules,
 )
-from .finish import delete_record, notify_watchers
+from bunqueue_py.ops.finish import delete_record, notify_watchers
+from bunqueue_py.shard.deadlines import LEASE, RETENTION, TIMEOUT, TTL, Deadlines, watch_for_stall
+from bunqueue_py.shard.queue_state import QueueState, finished_size
+from bunqueue_py.shard.ready_queue import LIMIT, departed_key, seq_of
+from bunqueue_py.shard.shard import BROKEN, OPEN, OldestCompleted, Shard
+from bunqueue_py.state import State
+from bunqueue_py.stores.dependencies import REVIEW_ALL, Effect
 
 _log = logging.getLogger("bunqueue_py.recover")
 _REBUILT = "an exception interrupted a call; shard %d was rebuilt from its records"

@@ -4,14 +4,14 @@ shard's lock.
 
 from __future__ import annotations
 
-from ..model.figures import Totals
-from ..model.job import JobRecord
-from ..shard.dirty import minutes_name
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import LIMIT
-from ..shard.shard import RunTimes
-from ..shard.tally import Tally, packed
-from ..state import State
+from bunqueue_py.model.figures import Totals
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.shard.dirty import minutes_name
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import LIMIT
+from bunqueue_py.shard.shard import RunTimes
+from bunqueue_py.shard.tally import Tally, packed
+from bunqueue_py.state import State
 
 MINUTES_KIND = "minutes"
 MAX_TALLIES = 10_000

@@ -9,21 +9,26 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ..errors import JobFailedError, JobNotFoundError, ManagerClosedError, WaitTimeoutError
-from ..model.failure import Failure
-from ..model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord
-from ..model.limits import Limits
-from ..model.rows import RESULT_SIZE
-from ..shard.queue_state import QueueState
-from ..shard.shard import Watcher
-from ..shard.waiters import Waiter
-from ..state import State
-from ..stores.tasks import NEVER
-from ..types import JobState
-from . import archive, explain
-from .push import ensure_queue
-from .query import decode, decode_result
-from .sections import check_gate, look_up
+from bunqueue_py.errors import (
+    JobFailedError,
+    JobNotFoundError,
+    ManagerClosedError,
+    WaitTimeoutError,
+)
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.rows import RESULT_SIZE
+from bunqueue_py.ops import archive, explain
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.query import decode, decode_result
+from bunqueue_py.ops.sections import check_gate, look_up
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import Watcher
+from bunqueue_py.shard.waiters import Waiter
+from bunqueue_py.state import State
+from bunqueue_py.stores.tasks import NEVER
+from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
     import asyncio

@@ -6,22 +6,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..errors import JobNotFoundError, JobStateError, LockError, ManagerClosedError
-from ..model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
-from ..model.failure import Failure, bounded
-from ..model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
-from ..shard.deadlines import LEASE
-from ..shard.queue_state import QueueState
-from ..state import State
-from ..stores.results import LogLine
-from ..stores.workers import WorkerEntry
-from ..types import FailureReason
-from .change import find_record, require_present
-from .effects import cancel_reason, delete_log_lines, emit, mark, mark_log_line
-from .finish import fail_for_good, plan_queue_deletion
-from .push import ensure_queue
-from .run_end import NOT_ISSUED, give_back, give_back_unstarted, judge_token, outcome_or_lock_error
-from .sections import (
+from bunqueue_py.errors import JobNotFoundError, JobStateError, LockError, ManagerClosedError
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
+from bunqueue_py.ops.change import find_record, require_present
+from bunqueue_py.ops.effects import cancel_reason, delete_log_lines, emit, mark, mark_log_line
+from bunqueue_py.ops.finish import fail_for_good, plan_queue_deletion
+from bunqueue_py.ops.push import ensure_queue
+from bunqueue_py.ops.run_end import (
+    NOT_ISSUED,
+    give_back,
+    give_back_unstarted,
+    judge_token,
+    outcome_or_lock_error,
+)
+from bunqueue_py.ops.sections import (
     after_change,
     changing,
     check_gate,
@@ -29,6 +29,12 @@ from .sections import (
     commit_to_await,
     wait_for_writer,
 )
+from bunqueue_py.shard.deadlines import LEASE
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.state import State
+from bunqueue_py.stores.results import LogLine
+from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.types import FailureReason
 
 # -- workers start and leave -----------------------------------------------------------------------
 

@@ -14,13 +14,13 @@ import threading
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from ..clock import SystemIds
-from ..errors import BunqueueError, ManagerClosedError, StorageError
-from ..ops.outbox import drop_receipts, take_row
-from ..state import State
-from ..storage.sqlite.storage import SqliteStorage
-from ..sync import LEAF, join_thread, make_lock, spawn
-from .table import DatabaseLocked, Row, deleted_rows, lock_and_delete, read_rows
+from bunqueue_py.clock import SystemIds
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError
+from bunqueue_py.ops.outbox import drop_receipts, take_row
+from bunqueue_py.outbox.table import DatabaseLocked, Row, deleted_rows, lock_and_delete, read_rows
+from bunqueue_py.state import State
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.sync import LEAF, join_thread, make_lock, spawn
 
 POLL_MS = 10
 PAUSE_MS = 1_000

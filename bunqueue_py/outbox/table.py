@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from typing import Any, NamedTuple
 
-from .. import forks
-from ..errors import StorageError, ValidationError
-from ..storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
-from ..storage.sqlite.paths import sync_file, sync_folder
+from bunqueue_py import forks
+from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
+from bunqueue_py.storage.sqlite.paths import sync_file, sync_folder
 
 # Without "main.", SQLite would also look for the table in attached and temporary databases.
 # Without a rowid, an add leaves the application's last_insert_rowid() as it is.

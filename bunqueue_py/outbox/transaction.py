@@ -9,24 +9,35 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from ..client.calls import ManagerCalls
-from ..client.job import Job, UncommittedJob
-from ..clock import Clock, Ids
-from ..config import ManagerConfig
-from ..errors import ManagerClosedError, StorageError, ValidationError
-from ..model.checks import checked_queue_name
-from ..model.events import log
-from ..model.flow_node import FlowPlan
-from ..model.job import JobRecord
-from ..model.options import ONLY_NAMES, JobSpec, OptionsCache, PerJobOptions
-from ..model.rows import ID, JobRow, row_of
-from ..ops.dependents import links_of
-from ..ops.flows import draft_flow, link_flow
-from ..ops.outbox import describe_jobs, leave_deletion_to_adds, register_outbox, watch_outbox
-from ..ops.push import draft, draft_batch, link_dependencies
-from ..state import State, build_state
-from ..types import JobState
-from .table import begin_for_sqlalchemy, database_of, delete_rows, insert_rows, keeps_snapshots
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.job import Job, UncommittedJob
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.errors import ManagerClosedError, StorageError, ValidationError
+from bunqueue_py.model.checks import checked_queue_name
+from bunqueue_py.model.events import log
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import ONLY_NAMES, JobSpec, OptionsCache, PerJobOptions
+from bunqueue_py.model.rows import ID, JobRow, row_of
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.flows import draft_flow, link_flow
+from bunqueue_py.ops.outbox import (
+    describe_jobs,
+    leave_deletion_to_adds,
+    register_outbox,
+    watch_outbox,
+)
+from bunqueue_py.ops.push import draft, draft_batch, link_dependencies
+from bunqueue_py.outbox.table import (
+    begin_for_sqlalchemy,
+    database_of,
+    delete_rows,
+    insert_rows,
+    keeps_snapshots,
+)
+from bunqueue_py.state import State, build_state
+from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.storage")
 

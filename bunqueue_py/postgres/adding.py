@@ -23,30 +23,30 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ..client.job import Job
-from ..errors import BunqueueError, FlowError, StorageError, ValidationError
-from ..model.checks import checked_queue_name
-from ..model.codec import extras_parts, options_text
-from ..model.failure import Failure
-from ..model.flow_node import FlowPlan
-from ..model.job import ExtrasRow, JobRecord
-from ..model.links import checked_policy, edge
-from ..model.options import JobSpec, PerJobOptions
-from ..model.rows import row_of, terms_row
-from ..ops import flows, push
-from ..ops.dependents import links_of
-from ..ops.sections import bulk_add_error
-from ..outbox.table import driver_connection
-from ..state import State
-from ..types import FailureReason, JobState
-from .connection import parameter, psycopg
-from .database import error_from
-from .rows import jobs_from
-from .schema import IDENTITY
-from .verbs import VERBS, runs_here
+from bunqueue_py.client.job import Job
+from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
+from bunqueue_py.model.checks import checked_queue_name
+from bunqueue_py.model.codec import extras_parts, options_text
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import ExtrasRow, JobRecord
+from bunqueue_py.model.links import checked_policy, edge
+from bunqueue_py.model.options import JobSpec, PerJobOptions
+from bunqueue_py.model.rows import row_of, terms_row
+from bunqueue_py.ops import flows, push
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.sections import bulk_add_error
+from bunqueue_py.outbox.table import driver_connection
+from bunqueue_py.postgres.connection import parameter, psycopg
+from bunqueue_py.postgres.database import error_from
+from bunqueue_py.postgres.rows import jobs_from
+from bunqueue_py.postgres.schema import IDENTITY
+from bunqueue_py.postgres.verbs import VERBS, runs_here
+from bunqueue_py.state import State
+from bunqueue_py.types import FailureReason, JobState
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 MAX_CALL_BYTES = 256 * 1024 * 1024
 """The most data in one call. The server takes no message of 1 GB."""

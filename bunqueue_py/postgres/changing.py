@@ -7,18 +7,18 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any
 
-from ..client.job import Job
-from ..model.checks import checked_name, checked_queue_name
-from ..model.links import continues_parent, dependencies_first
-from ..model.settings import DeadLetterFilter, DlqSettings, StallSettings
-from ..ops import admit, change, control, dead_letters, expiry, flows, query, sections
-from ..types import JobState
-from .database import patience
-from .reading import PAGE, count_dead_letters, counts, matching_letters, walk
-from .verbs import answers, changes_by
+from bunqueue_py.client.job import Job
+from bunqueue_py.model.checks import checked_name, checked_queue_name
+from bunqueue_py.model.links import continues_parent, dependencies_first
+from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
+from bunqueue_py.ops import admit, change, control, dead_letters, expiry, flows, query, sections
+from bunqueue_py.postgres.database import patience
+from bunqueue_py.postgres.reading import PAGE, count_dead_letters, counts, matching_letters, walk
+from bunqueue_py.postgres.verbs import answers, changes_by
+from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 _READY = (JobState.WAITING, JobState.PRIORITIZED)
 _FINISHED = (JobState.COMPLETED, JobState.FAILED)

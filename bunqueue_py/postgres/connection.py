@@ -15,9 +15,9 @@ from queue import Empty, SimpleQueue
 from typing import Any, TypeVar
 from weakref import WeakSet
 
-from ..clock import wait_in_steps
-from ..errors import StorageError, ValidationError
-from ..sync import spawn
+from bunqueue_py.clock import wait_in_steps
+from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.sync import spawn
 
 try:
     import psycopg

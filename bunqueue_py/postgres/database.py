@@ -12,18 +12,17 @@ from functools import cache
 from math import inf
 from typing import Any
 
-from .. import errors, forks
-from ..clock import Clock, SystemIds, elapsed
-from ..errors import (
+from bunqueue_py import errors, forks
+from bunqueue_py.clock import Clock, SystemIds, elapsed
+from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
     ManagerClosedError,
     StorageError,
     StorageFullError,
 )
-from ..model.hurry import is_hurried
-from ..stores.faults import Faults
-from .connection import (
+from bunqueue_py.model.hurry import is_hurried
+from bunqueue_py.postgres.connection import (
     Address,
     Connection,
     ConnectionPool,
@@ -33,7 +32,8 @@ from .connection import (
     ServerError,
     psycopg,
 )
-from .storage import PostgresStorage
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.stores.faults import Faults
 
 CLOSING_S = 2.0
 """How long a call may take while the manager closes."""

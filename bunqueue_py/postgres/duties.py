@@ -10,20 +10,20 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from ..background.loop import BackgroundTask, PassResult
-from ..clock import Clock
-from ..errors import CronError, StorageError, ValidationError
-from ..ops.expiry import MAX_EXTENSIONS, MIN_LEFT_MS
-from ..ops.schedule import LATE_MS
-from ..stores.tasks import DueTime
-from . import schedules, sequences
-from .database import patience
-from .runs import back_off
-from .schema import VERSION, emptied_error, newer_schema_error
-from .session import REPORT_S
+from bunqueue_py.background.loop import BackgroundTask, PassResult
+from bunqueue_py.clock import Clock
+from bunqueue_py.errors import CronError, StorageError, ValidationError
+from bunqueue_py.ops.expiry import MAX_EXTENSIONS, MIN_LEFT_MS
+from bunqueue_py.ops.schedule import LATE_MS
+from bunqueue_py.postgres import schedules, sequences
+from bunqueue_py.postgres.database import patience
+from bunqueue_py.postgres.runs import back_off
+from bunqueue_py.postgres.schema import VERSION, emptied_error, newer_schema_error
+from bunqueue_py.postgres.session import REPORT_S
+from bunqueue_py.stores.tasks import DueTime
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 PULSE_MS = 1_000
 TERM_MS = 5_000

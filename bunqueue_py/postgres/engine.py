@@ -10,43 +10,43 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from .. import forks
-from ..background.loop import RetryPolicy
-from ..client.engine import EventSubscription, Transaction, WaitHandle
-from ..client.job import Job
-from ..clock import Clock, Ids, SystemIds
-from ..config import ManagerConfig
-from ..engine_base import EngineBase
-from ..errors import (
+from bunqueue_py import forks
+from bunqueue_py.background.loop import RetryPolicy
+from bunqueue_py.client.engine import EventSubscription, Transaction, WaitHandle
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, Ids, SystemIds
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engine_base import EngineBase
+from bunqueue_py.errors import (
     ManagerClosedError,
     SchemaVersionError,
     StorageError,
     ValidationError,
 )
-from ..model.cancel import Cancellation
-from ..model.checks import checked_queue_name
-from ..model.events import Inbox
-from ..model.figures import HealthReport
-from ..model.options import OptionsCache
-from ..ops import control, run_end, workers
-from ..shard.waiters import LoopWaiter, Waiter
-from ..state import build_state
-from ..storage.sqlite.paths import PathInput
-from ..stores.workers import WorkerEntry
-from ..types import ANY, GroupChoice, Report
-from . import changing, figures, waiting  # noqa: F401 - `changing` enters its verbs
-from .adding import MAX_CALL_BYTES, JoinedAdder, OwnAdder
-from .connection import drop_inherited_connections
-from .database import Database, Note
-from .duties import Duties, ServerClock
-from .rows import failure_from
-from .runs import Claim, Runs
-from .schema import Server, prepare
-from .session import EventFeed, Session
-from .signals import Signal, Signals
-from .storage import PostgresStorage
-from .verbs import VERBS
-from .webhooks import StoredWebhooks
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.checks import checked_queue_name
+from bunqueue_py.model.events import Inbox
+from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.options import OptionsCache
+from bunqueue_py.ops import control, run_end, workers
+from bunqueue_py.postgres import changing, figures, waiting  # noqa: F401 - `changing` enters its verbs
+from bunqueue_py.postgres.adding import MAX_CALL_BYTES, JoinedAdder, OwnAdder
+from bunqueue_py.postgres.connection import drop_inherited_connections
+from bunqueue_py.postgres.database import Database, Note
+from bunqueue_py.postgres.duties import Duties, ServerClock
+from bunqueue_py.postgres.rows import failure_from
+from bunqueue_py.postgres.runs import Claim, Runs
+from bunqueue_py.postgres.schema import Server, prepare
+from bunqueue_py.postgres.session import EventFeed, Session
+from bunqueue_py.postgres.signals import Signal, Signals
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.postgres.verbs import VERBS
+from bunqueue_py.postgres.webhooks import StoredWebhooks
+from bunqueue_py.shard.waiters import LoopWaiter, Waiter
+from bunqueue_py.state import build_state
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.types import ANY, GroupChoice, Report
 
 _log = logging.getLogger("bunqueue_py.postgres")
 

@@ -7,9 +7,9 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from ..durations import ms_to_moment
-from ..errors import StorageError
-from ..model.figures import (
+from bunqueue_py.durations import ms_to_moment
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.figures import (
     HealthReport,
     ManagerStats,
     MinuteCount,
@@ -22,18 +22,18 @@ from ..model.figures import (
     WorkerInfo,
     queue_overview,
 )
-from ..observe import health, metrics
-from ..ops import search
-from ..shard.tally import FACTOR, MINUTE_MS
-from ..stores.tasks import DueTime
-from ..types import JobCounts, Report
-from .database import patience
-from .reading import counts, counts_from, limits_of, queue_names
-from .schema import VERSION
-from .verbs import answers
+from bunqueue_py.observe import health, metrics
+from bunqueue_py.ops import search
+from bunqueue_py.postgres.database import patience
+from bunqueue_py.postgres.reading import counts, counts_from, limits_of, queue_names
+from bunqueue_py.postgres.schema import VERSION
+from bunqueue_py.postgres.verbs import answers
+from bunqueue_py.shard.tally import FACTOR, MINUTE_MS
+from bunqueue_py.stores.tasks import DueTime
+from bunqueue_py.types import JobCounts, Report
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 HEALTH_S = 2.0
 

@@ -16,43 +16,43 @@ from functools import lru_cache, partial
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from ..client.job import Job
-from ..clock import Clock, SystemClock, SystemIds, elapsed
-from ..config import ManagerConfig
-from ..durations import shown
-from ..errors import BunqueueError, StorageError, StorageLockedError
-from ..model.codec import extras_parts, options_text
-from ..model.job import JobRecord, extras_row
-from ..model.limits import Limits
-from ..model.options import Options
-from ..model.rows import terms_row
-from ..model.schedule import definition_body
-from ..model.settings import DlqSettings, StallSettings
-from ..model.webhooks import WEBHOOK_EVENTS
-from ..ops.dependencies import apply_effects
-from ..ops.dependents import links_of
-from ..ops.outbox import take_row
-from ..ops.persist import restore
-from ..ops.tally import totals_of
-from ..outbox.table import DatabaseLocked, read_rows
-from ..shard.queue_state import QueueState
-from ..shard.ready_queue import seq_of
-from ..shard.tally import MINUTE_MS, unpacked
-from ..shard.unique_keys import terms_apply
-from ..state import State, build_state
-from ..storage.base import Recovered
-from ..storage.sqlite.connection import SQLITE_ERRORS, explained
-from ..storage.sqlite.database import open_database, read_meta
-from ..storage.sqlite.ownership import Ownership, read_owner
-from ..storage.sqlite.paths import PathInput, absolute
-from ..storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
-from ..storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
-from ..types import JobState
-from .connection import Address, Connection, Disconnected, ServerError
-from .database import BEGIN
-from .duties import ServerClock
-from .schema import prepare
-from .storage import PostgresStorage
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, SystemClock, SystemIds, elapsed
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
+from bunqueue_py.model.codec import extras_parts, options_text
+from bunqueue_py.model.job import JobRecord, extras_row
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.options import Options
+from bunqueue_py.model.rows import terms_row
+from bunqueue_py.model.schedule import definition_body
+from bunqueue_py.model.settings import DlqSettings, StallSettings
+from bunqueue_py.model.webhooks import WEBHOOK_EVENTS
+from bunqueue_py.ops.dependencies import apply_effects
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.outbox import take_row
+from bunqueue_py.ops.persist import restore
+from bunqueue_py.ops.tally import totals_of
+from bunqueue_py.outbox.table import DatabaseLocked, read_rows
+from bunqueue_py.postgres.connection import Address, Connection, Disconnected, ServerError
+from bunqueue_py.postgres.database import BEGIN
+from bunqueue_py.postgres.duties import ServerClock
+from bunqueue_py.postgres.schema import prepare
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import seq_of
+from bunqueue_py.shard.tally import MINUTE_MS, unpacked
+from bunqueue_py.shard.unique_keys import terms_apply
+from bunqueue_py.state import State, build_state
+from bunqueue_py.storage.base import Recovered
+from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
+from bunqueue_py.storage.sqlite.database import open_database, read_meta
+from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
+from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
+from bunqueue_py.types import JobState
 
 BATCH_ROWS = 1_000
 BATCH_BYTES = 4 * 1024 * 1024

@@ -8,18 +8,30 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ..client.job import Job
-from ..model.rows import DATA, INLINE_BYTES
-from ..model.search import ALL_JOBS, SEARCHED_BYTES, CauseCount, JobFilter, count_causes, flow_roots
-from ..model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings, StallSettings
-from ..ops import admit, control, dead_letters, expiry, flows, query, search, workers
-from ..stores.results import LogLine
-from ..types import JobCounts, JobState
-from .rows import jobs_from, record_of
-from .verbs import answers, reads_by
+from bunqueue_py.client.job import Job
+from bunqueue_py.model.rows import DATA, INLINE_BYTES
+from bunqueue_py.model.search import (
+    ALL_JOBS,
+    SEARCHED_BYTES,
+    CauseCount,
+    JobFilter,
+    count_causes,
+    flow_roots,
+)
+from bunqueue_py.model.settings import (
+    ALL_DEAD_LETTERS,
+    DeadLetterFilter,
+    DlqSettings,
+    StallSettings,
+)
+from bunqueue_py.ops import admit, control, dead_letters, expiry, flows, query, search, workers
+from bunqueue_py.postgres.rows import jobs_from, record_of
+from bunqueue_py.postgres.verbs import answers, reads_by
+from bunqueue_py.stores.results import LogLine
+from bunqueue_py.types import JobCounts, JobState
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 PAGE = 500
 ALL_DATA = 1 << 30

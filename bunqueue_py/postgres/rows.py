@@ -7,13 +7,13 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Any
 
-from ..client.job import Job
-from ..model.codec import read_extras, read_options, read_terms
-from ..model.failure import Failure
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
-from ..model.rows import DATA, record_from
-from ..state import State
-from ..types import FailureReason, JobState
+from bunqueue_py.client.job import Job
+from bunqueue_py.model.codec import read_extras, read_options, read_terms
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.model.rows import DATA, record_from
+from bunqueue_py.state import State
+from bunqueue_py.types import FailureReason, JobState
 
 _CODES = {"waiting-children": GATED, "active": ACTIVE, "completed": COMPLETED, "failed": FAILED}
 

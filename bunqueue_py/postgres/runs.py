@@ -12,24 +12,24 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cachetools import LRUCache
 
-from ..client.job import Job
-from ..errors import BunqueueError, StorageError
-from ..model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
-from ..model.failure import Failure, undecodable_of
-from ..model.hurry import hurried
-from ..model.rows import OPTIONS
-from ..model.tracebacks import trimmed
-from ..ops import admit, run_end, workers
-from ..ops.tally import note_run
-from ..types import ANY, FailureReason, GroupChoice, Outcome
-from .adding import MAX_CALL_BYTES, Unit, Units
-from .connection import LOOK_S, Rows
-from .reading import get_job
-from .rows import jobs_from, options_from, record_of
-from .verbs import answers, changes_by
+from bunqueue_py.client.job import Job
+from bunqueue_py.errors import BunqueueError, StorageError
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.failure import Failure, undecodable_of
+from bunqueue_py.model.hurry import hurried
+from bunqueue_py.model.rows import OPTIONS
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.ops import admit, run_end, workers
+from bunqueue_py.ops.tally import note_run
+from bunqueue_py.postgres.adding import MAX_CALL_BYTES, Unit, Units
+from bunqueue_py.postgres.connection import LOOK_S, Rows
+from bunqueue_py.postgres.reading import get_job
+from bunqueue_py.postgres.rows import jobs_from, options_from, record_of
+from bunqueue_py.postgres.verbs import answers, changes_by
+from bunqueue_py.types import ANY, FailureReason, GroupChoice, Outcome
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 FROM_THE_TOP_MS = 1_000
 """How often a claim begins at the head of the line, where a job may have been committed late."""

@@ -7,10 +7,10 @@ import logging
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ..client.job import Job
-from ..durations import ms_to_moment
-from ..errors import SerializationError
-from ..model.schedule import (
+from bunqueue_py.client.job import Job
+from bunqueue_py.durations import ms_to_moment
+from bunqueue_py.errors import SerializationError
+from bunqueue_py.model.schedule import (
     Definition,
     Progress,
     ScheduledJob,
@@ -20,14 +20,14 @@ from ..model.schedule import (
     planned_moments,
     scheduler_view,
 )
-from ..ops import schedule
-from ..stores.schedules import Template
-from ..types import JobState
-from .adding import Units
-from .verbs import answers, changes_by, runs_here
+from bunqueue_py.ops import schedule
+from bunqueue_py.postgres.adding import Units
+from bunqueue_py.postgres.verbs import answers, changes_by, runs_here
+from bunqueue_py.stores.schedules import Template
+from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 _log = logging.getLogger("bunqueue_py.schedules")
 

@@ -10,12 +10,12 @@ from contextlib import closing
 from importlib.resources import files
 from typing import Any, NamedTuple
 
-from ..clock import elapsed
-from ..errors import SchemaVersionError, StorageError
-from . import sequences
-from .connection import Address, Connection, Disconnected, ServerError
-from .database import BEGIN
-from .storage import PostgresStorage
+from bunqueue_py.clock import elapsed
+from bunqueue_py.errors import SchemaVersionError, StorageError
+from bunqueue_py.postgres import sequences
+from bunqueue_py.postgres.connection import Address, Connection, Disconnected, ServerError
+from bunqueue_py.postgres.database import BEGIN
+from bunqueue_py.postgres.storage import PostgresStorage
 
 VERSION = 1
 OLDEST_SERVER = 14

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from ..errors import StorageError
+from bunqueue_py.errors import StorageError
 
 _log = logging.getLogger("bunqueue_py.postgres")
 

@@ -9,18 +9,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from ..background.loop import BackgroundTask, PassResult, TaskLoop
-from ..clock import new_secret
-from ..errors import BunqueueError, ManagerClosedError
-from ..model.events import EVENT_TYPES, Inbox
-from ..model.hurry import hurried
-from ..stores.subscriptions import Subscription
-from ..stores.tasks import Alarm
-from ..stores.workers import WorkerEntry
-from .database import patience
+from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.clock import new_secret
+from bunqueue_py.errors import BunqueueError, ManagerClosedError
+from bunqueue_py.model.events import EVENT_TYPES, Inbox
+from bunqueue_py.model.hurry import hurried
+from bunqueue_py.postgres.database import patience
+from bunqueue_py.stores.subscriptions import Subscription
+from bunqueue_py.stores.tasks import Alarm
+from bunqueue_py.stores.workers import WorkerEntry
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 EVENTS_AT_ONCE = 1_000
 GATHER_MS = 50

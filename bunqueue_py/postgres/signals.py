@@ -10,14 +10,14 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 
-from ..clock import elapsed, new_secret
-from ..errors import BunqueueError
-from ..shard.waiters import Waiter
-from ..stores.faults import Faults
-from ..sync import spawn
-from .connection import Address, Connection, is_ready
-from .database import Database, patience
-from .storage import PostgresStorage
+from bunqueue_py.clock import elapsed, new_secret
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.postgres.connection import Address, Connection, is_ready
+from bunqueue_py.postgres.database import Database, patience
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.shard.waiters import Waiter
+from bunqueue_py.stores.faults import Faults
+from bunqueue_py.sync import spawn
 
 _log = logging.getLogger("bunqueue_py.postgres")
 

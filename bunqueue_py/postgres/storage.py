@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from ..durations import shown, to_ms
-from ..errors import ValidationError
-from ..model.checks import checked_bool, checked_int
-from ..types import Duration
+from bunqueue_py.durations import shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_bool, checked_int
+from bunqueue_py.types import Duration
 
 MAX_TIMEOUT_MS = 300_000
 """Well below the time for which the server keeps the receipt of a call."""

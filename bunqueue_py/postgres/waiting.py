@@ -9,21 +9,21 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ..client.job import Job
-from ..errors import BunqueueError, JobFailedError, WaitTimeoutError
-from ..model.hurry import hurried
-from ..ops import explain, wait
-from ..ops.archive import not_found_error
-from ..shard.waiters import LoopWaiter, Waiter
-from ..types import JobState
-from . import reading
-from .rows import record_of
-from .runs import Claim, release_unstarted
-from .signals import Signal
-from .verbs import answers
+from bunqueue_py.client.job import Job
+from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
+from bunqueue_py.model.hurry import hurried
+from bunqueue_py.ops import explain, wait
+from bunqueue_py.ops.archive import not_found_error
+from bunqueue_py.postgres import reading
+from bunqueue_py.postgres.rows import record_of
+from bunqueue_py.postgres.runs import Claim, release_unstarted
+from bunqueue_py.postgres.signals import Signal
+from bunqueue_py.postgres.verbs import answers
+from bunqueue_py.shard.waiters import LoopWaiter, Waiter
+from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 SOON_MS = 10
 """When to look again at a job that another call has locked."""

@@ -10,15 +10,21 @@ from functools import partial
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
-from ..background.loop import BackgroundTask, PassResult, TaskLoop
-from ..errors import ManagerClosedError, StorageError
-from ..model.webhooks import WEBHOOK_EVENTS, Webhook, WebhookSpec, checked_webhook
-from ..observe.webhooks import CLOSE_MS, SENDERS, SENDERS_PER_WEBHOOK, Webhooks, wait_after
-from ..stores.subscriptions import MAX_FAILURES, Hook
-from ..stores.tasks import Alarm
+from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.errors import ManagerClosedError, StorageError
+from bunqueue_py.model.webhooks import WEBHOOK_EVENTS, Webhook, WebhookSpec, checked_webhook
+from bunqueue_py.observe.webhooks import (
+    CLOSE_MS,
+    SENDERS,
+    SENDERS_PER_WEBHOOK,
+    Webhooks,
+    wait_after,
+)
+from bunqueue_py.stores.subscriptions import MAX_FAILURES, Hook
+from bunqueue_py.stores.tasks import Alarm
 
 if TYPE_CHECKING:
-    from .engine import PostgresEngine
+    from bunqueue_py.postgres.engine import PostgresEngine
 
 _log = logging.getLogger("bunqueue_py.webhooks")
 

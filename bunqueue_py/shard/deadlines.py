@@ -11,11 +11,11 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING
 
-from ..model.job import COMPLETED, FAILED, GATED, PENDING, Delivery, JobRecord
-from ..model.settings import StallSettings
+from bunqueue_py.model.job import COMPLETED, FAILED, GATED, PENDING, Delivery, JobRecord
+from bunqueue_py.model.settings import StallSettings
 
 if TYPE_CHECKING:
-    from .shard import Shard
+    from bunqueue_py.shard.shard import Shard
 
 
 LEASE, TIMEOUT, TTL, RETENTION, STALL, DEAD_EXPIRY, DEAD_RETRY = range(7)

@@ -9,8 +9,8 @@ from itertools import islice
 
 from sortedcontainers import SortedList
 
-from ..model.job import NOWHERE, PENDING, JobRecord
-from .ready_queue import SEQ_BITS, Stamped, stamped
+from bunqueue_py.model.job import NOWHERE, PENDING, JobRecord
+from bunqueue_py.shard.ready_queue import SEQ_BITS, Stamped, stamped
 
 _SEQ_MASK = (1 << SEQ_BITS) - 1
 _SHIFT = 4

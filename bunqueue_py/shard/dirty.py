@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ..model.job import JobRecord
-from ..model.rows import (
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.rows import (
     DATA,
     ID,
     INLINE_BYTES,
@@ -18,7 +18,7 @@ from ..model.rows import (
     stored_row,
     with_older_result,
 )
-from .ready_queue import seq_of
+from bunqueue_py.shard.ready_queue import seq_of
 
 GROUP_KIND = "group"
 HELD_KEY_KIND = "held_key"

@@ -8,11 +8,11 @@ from collections import OrderedDict, deque
 from collections.abc import Iterator
 from itertools import chain, islice
 
-from ..durations import MAX_DURATION_MS
-from ..model.job import COMPLETED, FAILED, DeadLetterInfo, JobRecord
-from ..model.settings import DlqSettings
-from ..types import FailureReason
-from .deadlines import DEAD_EXPIRY, DEAD_RETRY, Deadlines
+from bunqueue_py.durations import MAX_DURATION_MS
+from bunqueue_py.model.job import COMPLETED, FAILED, DeadLetterInfo, JobRecord
+from bunqueue_py.model.settings import DlqSettings
+from bunqueue_py.shard.deadlines import DEAD_EXPIRY, DEAD_RETRY, Deadlines
+from bunqueue_py.types import FailureReason
 
 CHUNK = 256
 

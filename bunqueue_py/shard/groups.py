@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import count
 
-from ..model.job import ACTIVE, JobRecord
-from ..model.limits import UNBOUNDED, Limits
-from ..model.options import Options
-from .ready_queue import Arrivals, ReadyQueue, seq_of
+from bunqueue_py.model.job import ACTIVE, JobRecord
+from bunqueue_py.model.limits import UNBOUNDED, Limits
+from bunqueue_py.model.options import Options
+from bunqueue_py.shard.ready_queue import Arrivals, ReadyQueue, seq_of
 
 
 class Group:

@@ -16,10 +16,10 @@ from heapq import nsmallest
 from itertools import dropwhile
 from typing import NamedTuple
 
-from ..model.job import JobRecord
-from .finished import Finished
-from .queue_state import QueueState
-from .ready_queue import SEQ_BITS, seq_of
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.shard.finished import Finished
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.ready_queue import SEQ_BITS, seq_of
 
 _ARRIVAL = (1 << SEQ_BITS) - 1
 DONE, DEAD, GATED, ACTIVE, DELAYED, ANCHORED, LANE, HIGH_LANES, LOW_LANES, HEAP = range(10)

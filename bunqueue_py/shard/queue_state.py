@@ -9,27 +9,45 @@ from datetime import timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from ..durations import MAX_DURATION_MS
-from ..model.checks import checked_bool, checked_int, checked_name
-from ..model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, REMOVED, JobRecord, extras_row
-from ..model.limits import MAX_PER_WINDOW, UNBOUNDED, Limits
-from ..model.settings import DlqSettings, StallSettings, dlq_settings, stall_settings
-from ..types import ANY, GroupChoice, JobCounts, JobState
-from .deadlines import check_stall_watch
-from .delayed import DelayedIndex
-from .dirty import GROUP_KIND, HELD_KEY_KIND, group_name, held_key_name
-from .finished import DeadLetters, Finished
-from .groups import Group, Groups
-from .ready_queue import LIMIT, Arrivals, ReadyQueue, Stamped, departed_key, merged, seq_of, stamped
-from .tally import Tally
-from .unique_keys import UniqueKeys
-from .waiters import Waiter, Waiters
+from bunqueue_py.durations import MAX_DURATION_MS
+from bunqueue_py.model.checks import checked_bool, checked_int, checked_name
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    GATED,
+    PENDING,
+    REMOVED,
+    JobRecord,
+    extras_row,
+)
+from bunqueue_py.model.limits import MAX_PER_WINDOW, UNBOUNDED, Limits
+from bunqueue_py.model.settings import DlqSettings, StallSettings, dlq_settings, stall_settings
+from bunqueue_py.shard.deadlines import check_stall_watch
+from bunqueue_py.shard.delayed import DelayedIndex
+from bunqueue_py.shard.dirty import GROUP_KIND, HELD_KEY_KIND, group_name, held_key_name
+from bunqueue_py.shard.finished import DeadLetters, Finished
+from bunqueue_py.shard.groups import Group, Groups
+from bunqueue_py.shard.ready_queue import (
+    LIMIT,
+    Arrivals,
+    ReadyQueue,
+    Stamped,
+    departed_key,
+    merged,
+    seq_of,
+    stamped,
+)
+from bunqueue_py.shard.tally import Tally
+from bunqueue_py.shard.unique_keys import UniqueKeys
+from bunqueue_py.shard.waiters import Waiter, Waiters
+from bunqueue_py.types import ANY, GroupChoice, JobCounts, JobState
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from ..model.options import Options
-    from .shard import Shard
+    from bunqueue_py.model.options import Options
+    from bunqueue_py.shard.shard import Shard
 
 MAX_PROMOTED = 512
 """Maximum number of due jobs that one pull moves to the ready queue."""

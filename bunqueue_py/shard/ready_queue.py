@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator
 from heapq import heapify, heappop, heappush, merge
 from itertools import islice
 
-from ..model.job import NOWHERE, PENDING, JobRecord
-from ..model.options import MAX_PRIORITY
+from bunqueue_py.model.job import NOWHERE, PENDING, JobRecord
+from bunqueue_py.model.options import MAX_PRIORITY
 
 SEQ_BITS = 44
 """Admission numbers and times in milliseconds fit 44 bits for the next 400 years."""

@@ -8,16 +8,16 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, TypeVar
 
-from ..errors import ForkedManagerError, ManagerClosedError
-from ..model.figures import Histogram, Totals
-from ..sync import SHARD, make_lock
-from .deadlines import CONFIRM_MS, Deadlines
-from .dirty import Dirty
-from .queue_state import QueueState
+from bunqueue_py.errors import ForkedManagerError, ManagerClosedError
+from bunqueue_py.model.figures import Histogram, Totals
+from bunqueue_py.shard.deadlines import CONFIRM_MS, Deadlines
+from bunqueue_py.shard.dirty import Dirty
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.sync import SHARD, make_lock
 
 if TYPE_CHECKING:
-    from .tally import Tally
-    from .waiters import Waiter
+    from bunqueue_py.shard.tally import Tally
+    from bunqueue_py.shard.waiters import Waiter
 
 
 OPEN, BROKEN, CLOSED, FORKED, INERT = range(5)

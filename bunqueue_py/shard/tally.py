@@ -12,7 +12,7 @@ import binascii
 import struct
 import zlib
 
-from ..model.figures import Throughput, Totals
+from bunqueue_py.model.figures import Throughput, Totals
 
 MINUTE_MS = 60_000
 TICK_MS = 1_000

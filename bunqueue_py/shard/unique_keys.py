@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING
 
-from ..model.job import ACTIVE, REMOVED, JobRecord
-from ..model.options import EXTEND, LOST, REPLACE, KeyTerms, is_held
+from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord
+from bunqueue_py.model.options import EXTEND, LOST, REPLACE, KeyTerms, is_held
 
 if TYPE_CHECKING:
-    from .queue_state import QueueState
+    from bunqueue_py.shard.queue_state import QueueState
 
 SWEEP_AT = 64
 SWEEP_STEP = 2

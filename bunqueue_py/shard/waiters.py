@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from itertools import islice
 
-from ..types import ANY, GroupChoice
+from bunqueue_py.types import ANY, GroupChoice
 
 
 class Waiter:

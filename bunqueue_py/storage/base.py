@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
-from ..clock import Clock
-from ..errors import StorageError
-from ..model.options import Options
-from ..model.rows import JobRow, Marks
+from bunqueue_py.clock import Clock
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.options import Options
+from bunqueue_py.model.rows import JobRow, Marks
 
 BeginCommit = Callable[[], list[Marks]]
 """Begins a commit: later changes are in the next one. Returns the list to which the changes of this

@@ -6,14 +6,14 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 
-from ..display import time_span
-from ..model.events import PERIOD_MS, log
-from ..model.failure import Failure, one_line
-from ..model.figures import Distribution, Histogram, distribution
-from ..model.tracebacks import as_text, group_members
-from ..sync import LEAF, make_lock
-from ..types import FailureReason
-from .tasks import DueTime
+from bunqueue_py.display import time_span
+from bunqueue_py.model.events import PERIOD_MS, log
+from bunqueue_py.model.failure import Failure, one_line
+from bunqueue_py.model.figures import Distribution, Histogram, distribution
+from bunqueue_py.model.tracebacks import as_text, group_members
+from bunqueue_py.stores.tasks import DueTime
+from bunqueue_py.sync import LEAF, make_lock
+from bunqueue_py.types import FailureReason
 
 LINES_OF_QUEUE = 10
 """Maximum number of lines in a period about one queue's retries, and about its final failures."""

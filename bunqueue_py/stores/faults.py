@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 
-from ..model.events import log
-from ..sync import LEAF, make_lock
+from bunqueue_py.model.events import log
+from bunqueue_py.sync import LEAF, make_lock
 
 _log = logging.getLogger("bunqueue_py.storage")
 

@@ -7,8 +7,8 @@ from collections import OrderedDict, deque
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..model.failure import Failure
-from ..sync import LEAF, make_lock
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.sync import LEAF, make_lock
 
 
 class ResultStore:

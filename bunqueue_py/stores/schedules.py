@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, NamedTuple
 
-from ..model.options import AnyTerms, Options, PerJobOptions
-from ..model.schedule import MAX_HISTORY, Definition, History, Progress
-from ..sync import LEAF, make_lock
-from ..types import JobState
+from bunqueue_py.model.options import AnyTerms, Options, PerJobOptions
+from bunqueue_py.model.schedule import MAX_HISTORY, Definition, History, Progress
+from bunqueue_py.sync import LEAF, make_lock
+from bunqueue_py.types import JobState
 
 SWEEP_AT = 64
 """An index with fewer stale entries than this is not swept."""

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any, Protocol
 
-from ..model.events import EVENT_TYPES, EventMailbox, Inbox, Mailbox, RawEvent
-from ..model.webhooks import Webhook, WebhookSpec, checked_webhook
-from ..sync import LEAF, make_lock
+from bunqueue_py.model.events import EVENT_TYPES, EventMailbox, Inbox, Mailbox, RawEvent
+from bunqueue_py.model.webhooks import Webhook, WebhookSpec, checked_webhook
+from bunqueue_py.sync import LEAF, make_lock
 
 Registration = tuple["str | None", "frozenset[str] | None", Inbox]
 """The queue and the event types that a listener wants (`None`: all), and where its events go."""

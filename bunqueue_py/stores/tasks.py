@@ -7,8 +7,8 @@ from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass
 
-from ..clock import Clock
-from ..sync import LEAF, make_lock
+from bunqueue_py.clock import Clock
+from bunqueue_py.sync import LEAF, make_lock
 
 NEVER = 1 << 62
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
-from ..sync import LEAF, make_lock
+from bunqueue_py.sync import LEAF, make_lock
 
 
 class HandlerStatus(Protocol):

@@ -10,24 +10,37 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from ..client.job import Job
-from ..client.queue import Queue
-from ..client.worker import Worker
-from ..config import ManagerConfig
-from ..durations import moment_to_ms, ms_to_moment, shown
-from ..errors import BunqueueError, ValidationError
-from ..manager import QueueManager
-from ..model.events import JobEvent, event_of
-from ..model.options import JobOptions, checked_bool, checked_int, checked_name, checked_queue_name
-from ..postgres.storage import PostgresStorage
-from ..storage.base import MemoryStorage, Storage
-from ..storage.sqlite.paths import PathInput
-from ..types import FailureReason, JobState
-from . import hints
-from .clock import START, SeededIds, VirtualClock
-from .history import AddedJobs, CrashReport, EventHistory, RunReport, Timeline, matches
-from .simulation import Simulation
-from .stepping import HANG, SteppedClock
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.queue import Queue
+from bunqueue_py.client.worker import Worker
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.durations import moment_to_ms, ms_to_moment, shown
+from bunqueue_py.errors import BunqueueError, ValidationError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.events import JobEvent, event_of
+from bunqueue_py.model.options import (
+    JobOptions,
+    checked_bool,
+    checked_int,
+    checked_name,
+    checked_queue_name,
+)
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.testing import hints
+from bunqueue_py.testing.clock import START, SeededIds, VirtualClock
+from bunqueue_py.testing.history import (
+    AddedJobs,
+    CrashReport,
+    EventHistory,
+    RunReport,
+    Timeline,
+    matches,
+)
+from bunqueue_py.testing.simulation import Simulation
+from bunqueue_py.testing.stepping import HANG, SteppedClock
+from bunqueue_py.types import FailureReason, JobState
 
 _PARTS = ("weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds")
 MAX_WAITS = 1_000

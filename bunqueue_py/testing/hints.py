@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from ..client.job import Job
-from ..durations import ms_to_moment
-from ..errors import BunqueueError
-from ..types import JobState
+from bunqueue_py.client.job import Job
+from bunqueue_py.durations import ms_to_moment
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
-    from .simulation import Simulation
-    from .stepping import SteppedCrew
+    from bunqueue_py.testing.simulation import Simulation
+    from bunqueue_py.testing.stepping import SteppedCrew
 
 SHOWN_JOBS = 12
 """Maximum number of jobs of one queue that are shown."""

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from ..client.engine import ManagedWorker
-from ..client.job import Job
-from ..clock import Clock, Ids
-from ..config import ManagerConfig
-from ..join.engine import JoinedEngine
-from ..join.links import MemoryLink
-from ..manager import QueueManager
-from ..storage.base import Storage
-from ..stores.workers import WorkerStatus
-from .stepping import CONFIG, SteppedCrew
+from bunqueue_py.client.engine import ManagedWorker
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.join.engine import JoinedEngine
+from bunqueue_py.join.links import MemoryLink
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.stores.workers import WorkerStatus
+from bunqueue_py.testing.stepping import CONFIG, SteppedCrew
 
 if TYPE_CHECKING:
-    from .local import SteppedLocalEngine
+    from bunqueue_py.testing.local import SteppedLocalEngine
 
 
 class SteppedJoinedEngine(JoinedEngine):

@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ..background.duties import worker_died
-from ..client.job import Job
-from ..local_engine import LocalEngine
-from ..manager import QueueManager
-from ..model.job import ACTIVE, Delivery
-from ..ops.dependents import links_of
-from ..ops.sections import check_gate
-from ..shard.deadlines import LEASE, STALL, TIMEOUT, TTL, Entry, is_stale
-from ..shard.queue_state import QueueState
-from ..shard.shard import BROKEN, CLOSED, OPEN
-from ..storage.sqlite.storage import SqliteStorage
-from ..stores.tasks import NEVER
-from ..stores.workers import WorkerEntry
-from .stepping import HeldGroup, SteppedEngine
+from bunqueue_py.background.duties import worker_died
+from bunqueue_py.client.job import Job
+from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.job import ACTIVE, Delivery
+from bunqueue_py.ops.dependents import links_of
+from bunqueue_py.ops.sections import check_gate
+from bunqueue_py.shard.deadlines import LEASE, STALL, TIMEOUT, TTL, Entry, is_stale
+from bunqueue_py.shard.queue_state import QueueState
+from bunqueue_py.shard.shard import BROKEN, CLOSED, OPEN
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.stores.tasks import NEVER
+from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.testing.stepping import HeldGroup, SteppedEngine
 
 if TYPE_CHECKING:
-    from .joined import SteppedJoinedEngine
-    from .simulation import Simulation
+    from bunqueue_py.testing.joined import SteppedJoinedEngine
+    from bunqueue_py.testing.simulation import Simulation
 
 
 class SteppedLocalEngine(SteppedEngine, LocalEngine):
@@ -180,7 +180,7 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
     # -- other processes, and trouble --------------------------------------------------------
 
     def join(self) -> QueueManager:
-        from .joined import JoinedManager
+        from bunqueue_py.testing.joined import JoinedManager
 
         manager = JoinedManager(self)
         self._joined.append(manager._engine)

@@ -6,25 +6,25 @@ import atexit
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from ..client.job import Job
-from ..clock import Clock, Ids
-from ..config import ManagerConfig
-from ..errors import BunqueueError
-from ..manager import QueueManager
-from ..model.flow_node import FlowNode, FlowPlan
-from ..model.schedule import Scheduler
-from ..postgres.storage import PostgresStorage, is_postgres_address
-from ..storage.base import Storage
-from ..storage.sqlite.storage import SqliteStorage
-from ..types import Duration, JobState
-from . import hints
-from .clock import SeededIds, VirtualClock
-from .local import SteppedLocalEngine
-from .stepping import CONFIG, EndlessWaitError, EndlessWaits, EventRecorder
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.flow_node import FlowNode, FlowPlan
+from bunqueue_py.model.schedule import Scheduler
+from bunqueue_py.postgres.storage import PostgresStorage, is_postgres_address
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.testing import hints
+from bunqueue_py.testing.clock import SeededIds, VirtualClock
+from bunqueue_py.testing.local import SteppedLocalEngine
+from bunqueue_py.testing.stepping import CONFIG, EndlessWaitError, EndlessWaits, EventRecorder
+from bunqueue_py.types import Duration, JobState
 
 if TYPE_CHECKING:
-    from .postgres import Processes, SteppedPostgresEngine
-    from .simulation import Simulation
+    from bunqueue_py.testing.postgres import Processes, SteppedPostgresEngine
+    from bunqueue_py.testing.simulation import Simulation
 
 
 _ENDED = (JobState.COMPLETED, JobState.FAILED, JobState.UNKNOWN)
@@ -45,7 +45,7 @@ class SteppedManager(QueueManager):
         self._endless_waits = EndlessWaits()
         self._processes: Processes | None = None
         if is_postgres_address(storage) or isinstance(storage, PostgresStorage):
-            from . import postgres
+            from bunqueue_py.testing import postgres
 
             self._processes = postgres.Processes(simulation, storage, ids)
             storage = self._processes.storage

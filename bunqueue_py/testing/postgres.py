@@ -6,23 +6,23 @@ from contextlib import closing
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from ..client.job import Job
-from ..clock import elapsed, new_secret
-from ..errors import StorageError, ValidationError
-from ..manager import QueueManager
-from ..postgres.connection import Address, Disconnected, ServerError
-from ..postgres.engine import PostgresEngine
-from ..postgres.reading import group_of, is_paused, limits_of
-from ..postgres.storage import PostgresStorage
-from ..shard.waiters import LoopWaiter
-from ..stores.tasks import NEVER
-from ..stores.workers import WorkerEntry
-from ..types import ANY, GroupChoice
-from .clock import SeededIds
-from .stepping import CONFIG, HeldGroup, SteppedEngine
+from bunqueue_py.client.job import Job
+from bunqueue_py.clock import elapsed, new_secret
+from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.postgres.connection import Address, Disconnected, ServerError
+from bunqueue_py.postgres.engine import PostgresEngine
+from bunqueue_py.postgres.reading import group_of, is_paused, limits_of
+from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.shard.waiters import LoopWaiter
+from bunqueue_py.stores.tasks import NEVER
+from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.testing.clock import SeededIds
+from bunqueue_py.testing.stepping import CONFIG, HeldGroup, SteppedEngine
+from bunqueue_py.types import ANY, GroupChoice
 
 if TYPE_CHECKING:
-    from .simulation import Simulation
+    from bunqueue_py.testing.simulation import Simulation
 
 DROP_LOCK_MS = 5_000
 """How long dropping a schema waits for a transaction that uses it."""

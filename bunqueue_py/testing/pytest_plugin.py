@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from ..errors import BunqueueError
-from ..postgres.storage import is_postgres_address
-from .harness import Harness
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.postgres.storage import is_postgres_address
+from bunqueue_py.testing.harness import Harness
 
 _GRACE = 1.0
 """Seconds for threads to end after the test."""

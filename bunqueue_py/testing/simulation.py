@@ -7,26 +7,26 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ..client.engine import ManagedWorker
-from ..client.job import Job
-from ..client.listeners import Listeners
-from ..client.worker import Worker
-from ..errors import (
+from bunqueue_py.client.engine import ManagedWorker
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.listeners import Listeners
+from bunqueue_py.client.worker import Worker
+from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
     JobNotFoundError,
     JobStateError,
     StorageLockedError,
 )
-from ..model.failure import describe
-from ..ops import control, query
-from ..stores.tasks import NEVER
-from ..types import JobState
-from . import hints
-from .clock import SeededIds
-from .history import EventHistory, JobHistory
-from .manager import SteppedManager
-from .stepping import EndlessWaitError, SteppedClock, SteppedCrew, SteppedEngine
+from bunqueue_py.model.failure import describe
+from bunqueue_py.ops import control, query
+from bunqueue_py.stores.tasks import NEVER
+from bunqueue_py.testing import hints
+from bunqueue_py.testing.clock import SeededIds
+from bunqueue_py.testing.history import EventHistory, JobHistory
+from bunqueue_py.testing.manager import SteppedManager
+from bunqueue_py.testing.stepping import EndlessWaitError, SteppedClock, SteppedCrew, SteppedEngine
+from bunqueue_py.types import JobState
 
 RUNAWAY = 100_000
 """More runs than this at one moment, or in one call of `drain`, count as endless."""

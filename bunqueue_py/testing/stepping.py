@@ -10,25 +10,25 @@ from dataclasses import replace
 from inspect import iscoroutine
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from ..client.crew import Crew
-from ..client.crew_base import CrewSetup, Slot
-from ..client.engine import ManagedWorker
-from ..client.job import Job
-from ..client.worker_options import Handler
-from ..config import ManagerConfig
-from ..engine_base import EngineBase
-from ..errors import BunqueueError
-from ..manager import QueueManager
-from ..model.events import Inbox, Mailbox, RawEvent
-from ..model.rows import CURRENT_JOB
-from ..stores.workers import WorkerEntry, WorkerStatus
-from ..sync import join_thread, spawn
-from .clock import VirtualClock
+from bunqueue_py.client.crew import Crew
+from bunqueue_py.client.crew_base import CrewSetup, Slot
+from bunqueue_py.client.engine import ManagedWorker
+from bunqueue_py.client.job import Job
+from bunqueue_py.client.worker_options import Handler
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engine_base import EngineBase
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.events import Inbox, Mailbox, RawEvent
+from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.stores.workers import WorkerEntry, WorkerStatus
+from bunqueue_py.sync import join_thread, spawn
+from bunqueue_py.testing.clock import VirtualClock
 
 if TYPE_CHECKING:
-    from .local import SteppedLocalEngine
-    from .postgres import SteppedPostgresEngine
-    from .simulation import Simulation
+    from bunqueue_py.testing.local import SteppedLocalEngine
+    from bunqueue_py.testing.postgres import SteppedPostgresEngine
+    from bunqueue_py.testing.simulation import Simulation
 
 
 def run_coroutine(coroutine: Coroutine[Any, Any, Any]) -> Any:

@@ -1,5 +1,5 @@
 """A dashboard that an application mounts. Needs the extra `web`."""
 
-from .dashboard import Dashboard
+from bunqueue_py.web.dashboard import Dashboard
 
 __all__ = ["Dashboard"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from ..client.calls import ManagerCalls
-from ..durations import ms_to_moment
-from ..errors import ValidationError
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.durations import ms_to_moment
+from bunqueue_py.errors import ValidationError
 
 Query = Mapping[str, str]
 

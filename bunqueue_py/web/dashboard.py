@@ -16,20 +16,20 @@ from importlib import import_module
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
-from ..client.calls import ManagerCalls
-from ..durations import shown
-from ..errors import (
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import (
     BunqueueError,
     JobNotFoundError,
     ManagerClosedError,
     StorageError,
     ValidationError,
 )
-from ..readonly import ReadonlyManager
-from .actions import act
-from .hiding import Hider
-from .pages import PAGES, Visit
-from .render import HEADERS, ICON, link, render
+from bunqueue_py.readonly import ReadonlyManager
+from bunqueue_py.web.actions import act
+from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.pages import PAGES, Visit
+from bunqueue_py.web.render import HEADERS, ICON, link, render
 
 _log = logging.getLogger("bunqueue_py.web")
 

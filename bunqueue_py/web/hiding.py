@@ -13,14 +13,14 @@ from functools import cached_property
 from json.encoder import encode_basestring
 from typing import Any, NamedTuple
 
-from ..client.job import Job
-from ..display import HIDDEN, as_json_value, with_error_type
-from ..durations import shown
-from ..errors import BunqueueError, SerializationError, ValidationError
-from ..model.failure import bounded
-from ..model.rows import DATA, RESULT_SIZE
-from ..model.search import SEARCHED_BYTES
-from ..types import Attempt, LogEntry
+from bunqueue_py.client.job import Job
+from bunqueue_py.display import HIDDEN, as_json_value, with_error_type
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
+from bunqueue_py.model.failure import bounded
+from bunqueue_py.model.rows import DATA, RESULT_SIZE
+from bunqueue_py.model.search import SEARCHED_BYTES
+from bunqueue_py.types import Attempt, LogEntry
 
 MAX_CHARACTERS = 20_000
 PREVIEW_CHARACTERS = 100

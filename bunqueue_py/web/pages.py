@@ -11,18 +11,18 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeVar
 
-from ..client.calls import ManagerCalls
-from ..client.job import Job, SearchResult
-from ..display import counted
-from ..durations import moment_to_ms, shown
-from ..errors import JobNotFoundError, ValidationError
-from ..manager import QueueManager
-from ..model.figures import QueueOverview
-from ..model.flow_node import MAX_LEVELS
-from ..model.search import SearchTerms
-from .actions import ACTIONS, Query, letter_filters, number_in
-from .hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
-from .render import link
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.job import Job, SearchResult
+from bunqueue_py.display import counted
+from bunqueue_py.durations import moment_to_ms, shown
+from bunqueue_py.errors import JobNotFoundError, ValidationError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.model.figures import QueueOverview
+from bunqueue_py.model.flow_node import MAX_LEVELS
+from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.web.actions import ACTIONS, Query, letter_filters, number_in
+from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
+from bunqueue_py.web.render import link
 
 T = TypeVar("T")
 Values = dict[str, Any]

@@ -12,8 +12,8 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from ..display import counted, time_span, visible_lines
-from ..types import TimelineEntry
+from bunqueue_py.display import counted, time_span, visible_lines
+from bunqueue_py.types import TimelineEntry
 
 try:
     import jinja2

@@ -10,9 +10,9 @@ from socketserver import ThreadingMixIn
 from typing import Any
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from ..client.calls import ManagerCalls
-from ..clock import new_secret
-from .dashboard import Dashboard
+from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.clock import new_secret
+from bunqueue_py.web.dashboard import Dashboard
 
 IDLE_TIMEOUT = 60
 """Seconds after which a silent connection is closed, since each one holds a thread."""

@@ -10,9 +10,16 @@ from contextlib import suppress
 from itertools import chain, islice
 from typing import Any
 
-from ...model.rows import DATA, RESULT, Marks
-from .connection import Connection, code_of, sqlite3
-from .rows import RowEncoder, Statement, Statements, bindable, to_json, variable_limit
+from bunqueue_py.model.rows import DATA, RESULT, Marks
+from bunqueue_py.storage.sqlite.connection import Connection, code_of, sqlite3
+from bunqueue_py.storage.sqlite.rows import (
+    RowEncoder,
+    Statement,
+    Statements,
+    bindable,
+    to_json,
+    variable_limit,
+)
 
 _log = logging.getLogger("bunqueue_py.storage")
 

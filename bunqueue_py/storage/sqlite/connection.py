@@ -15,9 +15,9 @@ from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 
-from ...durations import shown
-from ...errors import StorageCorruptError, StorageError, StorageFullError
-from .paths import may_be_in_use
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageCorruptError, StorageError, StorageFullError
+from bunqueue_py.storage.sqlite.paths import may_be_in_use
 
 try:
     import sqlite3 as sqlite3

@@ -13,9 +13,14 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from typing import NamedTuple
 
-from ...durations import shown
-from ...errors import SchemaVersionError, StorageCorruptError, StorageError, StorageFullError
-from .connection import (
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import (
+    SchemaVersionError,
+    StorageCorruptError,
+    StorageError,
+    StorageFullError,
+)
+from bunqueue_py.storage.sqlite.connection import (
     CORRUPT,
     READONLY,
     SQLITE_ERRORS,
@@ -33,7 +38,7 @@ from .connection import (
     read_transaction,
     sqlite3,
 )
-from .paths import remove_file, replace_file, sync_file, sync_folder
+from bunqueue_py.storage.sqlite.paths import remove_file, replace_file, sync_file, sync_folder
 
 _log = logging.getLogger("bunqueue_py.storage")
 

@@ -6,13 +6,12 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
 
-from ...clock import Clock
-from ...durations import shown
-from ...errors import StorageCorruptError, StorageError, ValidationError
-from ...model.job import COMPLETED, FAILED
-from ...types import JobCounts, Report
-from . import database
-from .connection import (
+from bunqueue_py.clock import Clock
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
+from bunqueue_py.model.job import COMPLETED, FAILED
+from bunqueue_py.storage.sqlite import database
+from bunqueue_py.storage.sqlite.connection import (
     BUSY,
     SQLITE_ERRORS,
     Connection,
@@ -24,9 +23,10 @@ from .connection import (
     read_transaction,
     sqlite3,
 )
-from .ownership import Ownership
-from .paths import PathInput, absolute, remove_file, usable_path
-from .reader import StoredRow, check_database, count_jobs, iterate_rows
+from bunqueue_py.storage.sqlite.ownership import Ownership
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute, remove_file, usable_path
+from bunqueue_py.storage.sqlite.reader import StoredRow, check_database, count_jobs, iterate_rows
+from bunqueue_py.types import JobCounts, Report
 
 MAX_PROBLEMS = 100
 _BATCH = 500

@@ -11,8 +11,8 @@ import struct
 import sys
 from contextlib import suppress
 
-from ... import forks
-from ...durations import shown
+from bunqueue_py import forks
+from bunqueue_py.durations import shown
 
 if sys.platform == "linux":
     import fcntl

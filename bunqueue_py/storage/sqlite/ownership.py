@@ -19,11 +19,11 @@ import threading
 from contextlib import suppress
 from typing import NamedTuple
 
-from ...clock import Clock
-from ...durations import shown
-from ...errors import StorageLockedError
-from .connection import explained
-from .mounts import FileLock
+from bunqueue_py.clock import Clock
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageLockedError
+from bunqueue_py.storage.sqlite.connection import explained
+from bunqueue_py.storage.sqlite.mounts import FileLock
 
 if sys.platform == "win32":
     import msvcrt

@@ -12,8 +12,8 @@ from contextlib import suppress
 from os import PathLike
 from typing import TypeVar
 
-from ...durations import shown
-from ...errors import StorageError, ValidationError
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageError, ValidationError
 
 if sys.platform != "win32":
     import fcntl

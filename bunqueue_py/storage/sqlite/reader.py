@@ -14,15 +14,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
-from ...durations import shown
-from ...errors import StorageError
-from ...model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING
-from ...model.options import Options
-from ...model.rows import INLINE_BYTES, RESULT, RESULT_SIZE, JobRow, Marks
-from ...sync import CONNECTION, make_lock
-from ...types import JobCounts, JobState
-from . import database
-from .connection import (
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING
+from bunqueue_py.model.options import Options
+from bunqueue_py.model.rows import INLINE_BYTES, RESULT, RESULT_SIZE, JobRow, Marks
+from bunqueue_py.storage.sqlite import database
+from bunqueue_py.storage.sqlite.connection import (
     SQLITE_ERRORS,
     Connection,
     connect_readonly,
@@ -31,7 +29,9 @@ from .connection import (
     read_header,
     read_transaction,
 )
-from .rows import JOB_QUERY, RowDecoder, bindable, text_or_bytes, to_json
+from bunqueue_py.storage.sqlite.rows import JOB_QUERY, RowDecoder, bindable, text_or_bytes, to_json
+from bunqueue_py.sync import CONNECTION, make_lock
+from bunqueue_py.types import JobCounts, JobState
 
 T = TypeVar("T")
 

@@ -34,9 +34,9 @@ from json.encoder import encode_basestring
 from operator import itemgetter
 from typing import Any
 
-from ...durations import shown
-from ...errors import StorageError
-from ...model.codec import (
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.codec import (
     LIMIT,
     encode,
     extras_text,
@@ -45,9 +45,9 @@ from ...model.codec import (
     read_options,
     read_terms,
 )
-from ...model.job import FAILED, STILL_GATED, ExtrasRow
-from ...model.options import MAX_PRIORITY, Options
-from ...model.rows import (
+from bunqueue_py.model.job import FAILED, STILL_GATED, ExtrasRow
+from bunqueue_py.model.options import MAX_PRIORITY, Options
+from bunqueue_py.model.rows import (
     ATTEMPTS_MADE,
     CREATED,
     CUSTOM_ID,
@@ -61,7 +61,7 @@ from ...model.rows import (
     TermsRow,
     keeps_result,
 )
-from .connection import SQLITE_ERRORS, Connection, explained, sqlite3
+from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, Connection, explained, sqlite3
 
 COLUMNS = ("id", "queue", "seq", "state", "priority", "run_at", "entered", "meta", "data", "result")
 

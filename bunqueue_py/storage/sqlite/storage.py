@@ -9,25 +9,55 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
-from ...clock import Clock, SystemClock
-from ...durations import shown, timeout_to_ms, to_ms
-from ...errors import StorageError, StorageLockedError, ValidationError
-from ...model.options import Options, checked_int
-from ...model.rows import JobRow, Marks
-from ...sync import LEAF, make_lock
-from ...types import Duration, Report
-from ..base import Changed, Collect, CommitWait, Count, Recovered, Storage, StorageHealth
-from . import maintenance
-from .commits import Committer
-from .connection import SQLITE_ERRORS, connect_writable, explained, leak, sqlite3
-from .database import check_serializer, close_database, open_database, write_meta
-from .mounts import mount_problem
-from .ownership import Ownership
-from .paths import PathInput, absolute, join_current_folder, path_text, usable_path
-from .reader import OwnerReader
-from .rows import RowDecoder, stored_jobs, stored_rest
-from .unflushed import UnflushedFile, UnflushedPaths, apply_unflushed, rename_files
-from .writer import Writer
+from bunqueue_py.clock import Clock, SystemClock
+from bunqueue_py.durations import shown, timeout_to_ms, to_ms
+from bunqueue_py.errors import StorageError, StorageLockedError, ValidationError
+from bunqueue_py.model.options import Options, checked_int
+from bunqueue_py.model.rows import JobRow, Marks
+from bunqueue_py.storage.base import (
+    Changed,
+    Collect,
+    CommitWait,
+    Count,
+    Recovered,
+    Storage,
+    StorageHealth,
+)
+from bunqueue_py.storage.sqlite import maintenance
+from bunqueue_py.storage.sqlite.commits import Committer
+from bunqueue_py.storage.sqlite.connection import (
+    SQLITE_ERRORS,
+    connect_writable,
+    explained,
+    leak,
+    sqlite3,
+)
+from bunqueue_py.storage.sqlite.database import (
+    check_serializer,
+    close_database,
+    open_database,
+    write_meta,
+)
+from bunqueue_py.storage.sqlite.mounts import mount_problem
+from bunqueue_py.storage.sqlite.ownership import Ownership
+from bunqueue_py.storage.sqlite.paths import (
+    PathInput,
+    absolute,
+    join_current_folder,
+    path_text,
+    usable_path,
+)
+from bunqueue_py.storage.sqlite.reader import OwnerReader
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
+from bunqueue_py.storage.sqlite.unflushed import (
+    UnflushedFile,
+    UnflushedPaths,
+    apply_unflushed,
+    rename_files,
+)
+from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.sync import LEAF, make_lock
+from bunqueue_py.types import Duration, Report
 
 _log = logging.getLogger("bunqueue_py.storage")
 

@@ -18,13 +18,19 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import IO, Any, NamedTuple
 
-from ...durations import shown
-from ...errors import StorageCorruptError, StorageError
-from ...model.rows import Marks
-from . import database
-from .connection import Connection, sqlite3
-from .paths import remove_file, replace_file, sync_file, sync_folder
-from .rows import RowEncoder, Statements, bindable, to_json, variable_limit
+from bunqueue_py.durations import shown
+from bunqueue_py.errors import StorageCorruptError, StorageError
+from bunqueue_py.model.rows import Marks
+from bunqueue_py.storage.sqlite import database
+from bunqueue_py.storage.sqlite.connection import Connection, sqlite3
+from bunqueue_py.storage.sqlite.paths import remove_file, replace_file, sync_file, sync_folder
+from bunqueue_py.storage.sqlite.rows import (
+    RowEncoder,
+    Statements,
+    bindable,
+    to_json,
+    variable_limit,
+)
 
 _log = logging.getLogger("bunqueue_py.storage")
 

@@ -11,9 +11,9 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 
-from ....errors import BunqueueError
-from ....sync import end_on_sigterm_as_process_1
-from ...backend import Backend
+from bunqueue_py.django.backend import Backend
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.sync import end_on_sigterm_as_process_1
 
 
 class Command(BaseCommand):
