@@ -232,6 +232,6 @@ class JobInterrupted(BunqueueError):
 
 
 def _delay_ms(delay: Duration, *, zero: bool) -> int:
-    from bunqueue_py.durations import to_ms
+    from bunqueue_py._util.durations import to_ms
 
     return to_ms(delay, "delay", zero=zero)

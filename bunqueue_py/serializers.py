@@ -1,7 +1,7 @@
 """Encodes the data and results of jobs as bytes, and decodes them.
 
 `JsonSerializer` writes values that are plain JSON with Python's C encoder. All others, and those
-that the encoder refuses, go through `_json_tags.py`, which tags them or names the part at fault.
+that the encoder refuses, go through `json_tags`, which tags them or names the part at fault.
 Tagged JSON begins with a space.
 """
 
@@ -16,8 +16,8 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
-from bunqueue_py._json_tags import MAX_DEPTH, Tags, brief, type_text
-from bunqueue_py.durations import shown
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.json_tags import MAX_DEPTH, Tags, brief, type_text
 from bunqueue_py.errors import SerializationError, ValidationError
 
 __all__ = ["MAX_DEPTH", "JsonSerializer", "PickleSerializer", "Serializer"]

@@ -15,15 +15,13 @@ from typing import Any, Generic, Literal, ParamSpec, Protocol, overload
 
 from typing_extensions import Self, TypeVar, Unpack
 
-from bunqueue_py.client.job import Job
+from bunqueue_py._util.durations import shown
+from bunqueue_py.client.default_manager import LazyManager, get_default_manager
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue, check_defaults, merged_options
-from bunqueue_py.client.worker import Worker, close_together, run_until_closed
-from bunqueue_py.client.worker_options import checked_executor
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.default_manager import LazyManager, get_default_manager
-from bunqueue_py.durations import shown
 from bunqueue_py.errors import UnrecoverableError, ValidationError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.job import Job
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
 from bunqueue_py.model.options import (
@@ -35,10 +33,12 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.model.schedule import option_parts
 from bunqueue_py.model.timing import checked_timing
-from bunqueue_py.postgres.storage import PostgresStorage
 from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.types import Duration
+from bunqueue_py.workers.options import checked_executor
+from bunqueue_py.workers.worker import Worker, close_together, run_until_closed
 
 _log = logging.getLogger("bunqueue_py.schedules")
 

@@ -11,11 +11,11 @@ from typing import Any
 
 from bunqueue_py import BunqueueError
 from bunqueue_py.clock import SystemClock as SystemClock
-from bunqueue_py.ops import cleanup
-from bunqueue_py.ops.sections import check_gate
-from bunqueue_py.shard.shard import BROKEN, Shard
-from bunqueue_py.state import State
-from bunqueue_py.stores.tasks import NEVER
+from bunqueue_py.engines.memory.ops import cleanup
+from bunqueue_py.engines.memory.ops.locking import check_gate
+from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.alarms import NEVER
 from bunqueue_py.testing import VirtualClock
 
 
@@ -77,7 +77,10 @@ def engine_verb(name: str) -> Any:
     """What `manager.backend.do` runs under that name ("leases.release"): for what workers ask of
     the engine, and users have no call for."""
     module, function = name.split(".")
-    return getattr(import_module(f"bunqueue_py.ops.{module}"), function)
+    return getattr(
+        import_module(f"bunqueue_py.engines.memory.ops.{module.replace('run_end', 'ack')}"),
+        function,
+    )
 
 
 def next_wake(manager: Any) -> int | None:

@@ -7,6 +7,29 @@ from contextlib import closing
 from typing import Any
 
 from bunqueue_py import QueueManager
+from bunqueue_py.engines.memory.ops.archive import file_keeps_completed
+from bunqueue_py.engines.memory.ops.counters import MINUTES_KIND
+from bunqueue_py.engines.memory.ops.dependents import (
+    EDGES_KIND,
+    PROOF_KIND,
+    edges_name,
+    links_of,
+    proof_body,
+)
+from bunqueue_py.engines.memory.ops.effects import LOG_KIND, QUEUE_KIND, held_key_body
+from bunqueue_py.engines.memory.registries.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
+from bunqueue_py.engines.memory.registries.results import LINES
+from bunqueue_py.engines.memory.shard.dirty import (
+    GROUP_KIND,
+    HELD_KEY_KIND,
+    group_name,
+    held_key_name,
+    minutes_name,
+)
+from bunqueue_py.engines.memory.shard.queue_state import group_body, settings_body
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
 from bunqueue_py.model.codec import options_text
 from bunqueue_py.model.job import COMPLETED, ExtrasRow
 from bunqueue_py.model.links import INLINE_EDGES
@@ -31,24 +54,7 @@ from bunqueue_py.model.schedule import (
     definition_body,
     schedule_name,
 )
-from bunqueue_py.ops.archive import file_keeps_completed
-from bunqueue_py.ops.dependents import EDGES_KIND, PROOF_KIND, edges_name, links_of, proof_body
-from bunqueue_py.ops.effects import LOG_KIND, QUEUE_KIND, held_key_body
-from bunqueue_py.ops.tally import MINUTES_KIND
-from bunqueue_py.shard.dirty import (
-    GROUP_KIND,
-    HELD_KEY_KIND,
-    group_name,
-    held_key_name,
-    minutes_name,
-)
-from bunqueue_py.shard.queue_state import group_body, settings_body
-from bunqueue_py.shard.ready_queue import seq_of
-from bunqueue_py.state import State
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
-from bunqueue_py.stores.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
-from bunqueue_py.stores.results import LINES
-from bunqueue_py.stores.subscriptions import WEBHOOK_KIND
 
 
 def check_storage(manager: QueueManager, path: str) -> None:

@@ -10,12 +10,12 @@ from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
+from bunqueue_py._util.display import visible
+from bunqueue_py._util.sync import end_on_sigterm_as_process_1
 from bunqueue_py.cli import commands, services
 from bunqueue_py.cli.output import NO, UNAVAILABLE, WRONG_USE, say
-from bunqueue_py.default_manager import DATA_PATH
-from bunqueue_py.display import visible
+from bunqueue_py.client.default_manager import DATA_PATH
 from bunqueue_py.errors import BunqueueError, SerializationError, StorageError, ValidationError
-from bunqueue_py.sync import end_on_sigterm_as_process_1
 
 INTERRUPTED = 130
 # not the example "user:password@" of our own messages

@@ -11,6 +11,9 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, NoReturn
 
+from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py._util.sync import wait_for_event
 from bunqueue_py.cli.output import (
     DONE,
     NO,
@@ -23,10 +26,7 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.cli.place import Place, database_at, find_place
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.client.job import Job
-from bunqueue_py.display import as_json_value, counted, time_span, with_error_type
-from bunqueue_py.durations import to_ms
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.errors import (
     BunqueueError,
     DuplicateJobError,
@@ -36,12 +36,12 @@ from bunqueue_py.errors import (
     SerializationError,
     ValidationError,
 )
+from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.tracebacks import as_text, has_details
-from bunqueue_py.postgres.storage import is_postgres_address
-from bunqueue_py.sync import wait_for_event
+from bunqueue_py.storage.postgres import is_postgres_address
 
 WATCH_SECONDS = 2
 MAX_FOUND = 1_000_000
@@ -462,7 +462,7 @@ def move_queues(given: Namespace) -> int:
     if is_postgres_address(given.file) or not is_postgres_address(given.address):
         raise ValidationError("move goes from a file to a database: move jobs.db postgresql://...")
     storage = database_at(given.address)
-    from bunqueue_py.postgres.moving import move
+    from bunqueue_py.engines.postgres.move import move
 
     moved = move(given.file, storage)
     if given.json:

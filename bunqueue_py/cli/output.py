@@ -11,8 +11,8 @@ from collections.abc import Container, Sequence
 from typing import Any, TextIO
 from unicodedata import combining, east_asian_width
 
-from bunqueue_py import windows
-from bunqueue_py.display import as_json_value, visible
+from bunqueue_py._util import windows
+from bunqueue_py._util.display import as_json_value, visible
 from bunqueue_py.errors import BunqueueError, ValidationError
 
 DONE, NO, WRONG_USE, UNAVAILABLE = range(4)

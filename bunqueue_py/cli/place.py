@@ -9,14 +9,14 @@ from importlib import import_module
 from typing import Any, NoReturn
 
 from bunqueue_py.cli.output import say
+from bunqueue_py.client.default_manager import DATA_PATH
+from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.default_manager import DATA_PATH
 from bunqueue_py.errors import SerializationError, StorageError, ValidationError
-from bunqueue_py.manager import QueueManager
 from bunqueue_py.model.import_path import import_object
-from bunqueue_py.postgres.storage import PostgresStorage, is_postgres_address
-from bunqueue_py.readonly import ReadonlyManager
 from bunqueue_py.serializers import JsonSerializer, Serializer
+from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
 from bunqueue_py.storage.sqlite.connection import read_header
 from bunqueue_py.storage.sqlite.database import VERSION, read_meta
 from bunqueue_py.storage.sqlite.ownership import read_owner
@@ -90,7 +90,7 @@ def find_place(given: Namespace) -> Place:
 def database_at(address: str) -> PostgresStorage:
     """Without duties: they go by the application's settings, which a command does not know."""
     try:
-        import_module("..postgres.connection", __package__)
+        import_module("bunqueue_py.engines.postgres.connection")
     except ImportError as error:
         raise ValidationError(str(error)) from None
     return PostgresStorage(address, timeout=ANSWER_TIMEOUT, duties=False)
@@ -107,8 +107,8 @@ class DatabasePlace:
 
     def _require_schema(self) -> str:
         """Returns the name of its serializer."""
-        from bunqueue_py.postgres.connection import Address
-        from bunqueue_py.postgres.schema import stored_serializer
+        from bunqueue_py.engines.postgres.connection import Address
+        from bunqueue_py.engines.postgres.schema import stored_serializer
 
         name = stored_serializer(self._storage)
         if name is None:

@@ -6,12 +6,12 @@ from argparse import Namespace
 from contextlib import suppress
 from functools import partial
 
+from bunqueue_py._util.durations import shown
 from bunqueue_py.cli.output import DONE, print_json, print_lines, say
 from bunqueue_py.cli.place import find_place, import_from_here
-from bunqueue_py.client.worker import Worker
-from bunqueue_py.durations import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
+from bunqueue_py.workers.worker import Worker
 
 
 def run_workers(given: Namespace) -> int:

@@ -1,1 +1,1 @@
-"""What users hold: queues, jobs, workers."""
+"""What applications call: `QueueManager`, `Queue`, flows, schedulers, events and transactions."""

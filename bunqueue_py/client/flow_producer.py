@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.client.job import Job, SearchResult
-from bunqueue_py.durations import shown
+from bunqueue_py._util.durations import shown
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.errors import JobNotFoundError, ValidationError
+from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.checks import checked_int, read_past
 from bunqueue_py.model.flow_node import MAX_LEVELS, MAX_NODES, FlowNode, FlowPlan, plan_flow
 from bunqueue_py.types import JobState
@@ -103,7 +103,7 @@ class FlowProducer:
 
     def __init__(self, manager: ManagerCalls | None = None) -> None:
         if manager is None:
-            from bunqueue_py.default_manager import get_default_manager
+            from bunqueue_py.client.default_manager import get_default_manager
 
             manager = get_default_manager()
         if not hasattr(manager, "add_flows"):

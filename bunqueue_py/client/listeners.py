@@ -12,10 +12,11 @@ from types import BuiltinMethodType, MethodType
 from typing import Any, Generic, TypeVar, overload
 from weakref import WeakSet
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.client.engine import Engine
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.clock import Clock
-from bunqueue_py.durations import shown
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_choices, checked_listener
 from bunqueue_py.model.events import (
@@ -27,7 +28,6 @@ from bunqueue_py.model.events import (
     Mailbox,
 )
 from bunqueue_py.model.options import checked_queue_name
-from bunqueue_py.sync import WORKER, AnyLock, make_lock
 
 ALL = "*"
 Name = TypeVar("Name", bound=str)

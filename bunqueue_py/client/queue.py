@@ -8,11 +8,11 @@ from typing import Any, Literal
 
 from typing_extensions import Unpack
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.client.job import DlqEntry, Job, SearchResult
+from bunqueue_py._util.durations import MAX_DURATION_MS, shown
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.client.schedulers import QueueSchedulers
-from bunqueue_py.durations import MAX_DURATION_MS, shown
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import DlqEntry, Job, SearchResult
 from bunqueue_py.model.checks import checked_iterable
 from bunqueue_py.model.figures import MinuteCount
 from bunqueue_py.model.options import (
@@ -355,7 +355,7 @@ class Queue:
         self._defaults: dict[str, Any] = dict(defaults or {})
         check_known(self._defaults)
         if manager is None:
-            from bunqueue_py.default_manager import get_default_manager
+            from bunqueue_py.client.default_manager import get_default_manager
 
             manager = get_default_manager()
         if not hasattr(manager, "push_batch"):

@@ -12,11 +12,12 @@ from typing import Any, Literal
 
 from typing_extensions import Self
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.client.engine import Engine, EventSubscription
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import LEAF, WORKER, make_lock
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.client.listeners import ALL, Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
-from bunqueue_py.durations import shown
+from bunqueue_py.engines.interface import Engine, EventSubscription
 from bunqueue_py.errors import BunqueueError, ValidationError
 from bunqueue_py.model.events import (
     BUFFER_SIZE,
@@ -28,7 +29,6 @@ from bunqueue_py.model.events import (
     event_of,
 )
 from bunqueue_py.model.options import checked_queue_name
-from bunqueue_py.sync import LEAF, WORKER, make_lock
 
 _log = logging.getLogger("bunqueue_py.events")
 
@@ -66,7 +66,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
             manager = queue.manager
         name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
         if manager is None:
-            from bunqueue_py.default_manager import get_default_manager
+            from bunqueue_py.client.default_manager import get_default_manager
 
             manager = get_default_manager()
         if not hasattr(manager, "backend"):

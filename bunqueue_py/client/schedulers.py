@@ -11,8 +11,8 @@ from bunqueue_py.model.schedule import ScheduledJob, Scheduler
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.calls import ManagerCalls
-    from bunqueue_py.client.job import Job
+    from bunqueue_py.client.base_manager import ManagerCalls
+    from bunqueue_py.job import Job
 
 # defined here, since `list` is a method in the classes below
 Moments = list[datetime]

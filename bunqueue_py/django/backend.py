@@ -18,18 +18,18 @@ from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils import timezone
 
-from bunqueue_py.client.job import Job
+from bunqueue_py.client.default_manager import LazyManager
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue, check_defaults, merged_options
-from bunqueue_py.client.worker import Worker
-from bunqueue_py.default_manager import LazyManager
 from bunqueue_py.django.misconfiguration import check_overlap, warn_if_testing
 from bunqueue_py.django.results import finished, import_task, result_of, through_json
 from bunqueue_py.errors import ResultExpiredError, UnrecoverableError, ValidationError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.job import Job
 from bunqueue_py.model.failure import RemoteError, describe, remote_of
 from bunqueue_py.model.options import checked_queue_name
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.tasks import TaskWorkers
+from bunqueue_py.workers.worker import Worker
 
 _OPTIONS = ("path", "share", "config", "manager", "job", "tasks", "worker", "warn_in_tests")
 

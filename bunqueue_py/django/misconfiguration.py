@@ -14,9 +14,9 @@ from django.conf import settings
 from django.core import checks
 from django.tasks.backends.base import BaseTaskBackend
 
+from bunqueue_py.client.manager import checked_storage
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.manager import checked_storage
-from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 

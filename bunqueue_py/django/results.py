@@ -18,8 +18,8 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
-from bunqueue_py.client.job import Job
-from bunqueue_py.display import with_error_type
+from bunqueue_py._util.display import with_error_type
+from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error
 from bunqueue_py.model.tracebacks import as_text
 from bunqueue_py.types import Attempt, JobState

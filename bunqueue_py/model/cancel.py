@@ -5,10 +5,10 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
+from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.clock import Clock
-from bunqueue_py.durations import timeout_to_ms
 from bunqueue_py.errors import JobInterrupted
-from bunqueue_py.sync import LEAF, make_lock
 from bunqueue_py.types import Duration
 
 CANCELLED, TIMEOUT, LOCK_LOST, CLOSING = "cancelled", "timeout", "lock_lost", "closing"

@@ -15,8 +15,8 @@ from typing import Any, Literal, Protocol, get_args
 
 from cachetools import TTLCache
 
-from bunqueue_py.durations import ms_to_moment, optional_moment
-from bunqueue_py.sync import (
+from bunqueue_py._util.durations import ms_to_moment, optional_moment
+from bunqueue_py._util.sync import (
     LEAF,
     ExitForkedChild,
     check_no_lock_held,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from bunqueue_py.durations import optional_moment, shown
+from bunqueue_py._util.durations import optional_moment, shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import JobCounts
 

@@ -10,11 +10,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from bunqueue_py.durations import MAX_DURATION_MS, moment_to_ms, shown, to_ms
+from bunqueue_py._util.durations import MAX_DURATION_MS, moment_to_ms, shown, to_ms
+from bunqueue_py._util.sync import on_main_thread
 from bunqueue_py.errors import CronError, ValidationError
 from bunqueue_py.model.checks import checked_int
 from bunqueue_py.model.cron import CronExpression
-from bunqueue_py.sync import on_main_thread
 from bunqueue_py.types import Duration, Repeat
 
 _log = logging.getLogger("bunqueue_py.backoff")

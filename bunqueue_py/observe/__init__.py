@@ -1,1 +1,1 @@
-"""How users see what a manager does: health, figures, Prometheus, tracing and webhooks."""
+"""Metrics for Prometheus, and tracing with OpenTelemetry."""

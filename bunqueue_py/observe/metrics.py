@@ -8,7 +8,13 @@ from itertools import islice
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from bunqueue_py.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py.engines.memory.ops.counters import sum_totals, totals_of
+from bunqueue_py.engines.memory.ops.locking import check_gate, check_open
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.alarms import TaskStats
 from bunqueue_py.model.figures import (
     Distribution,
     Latency,
@@ -22,12 +28,6 @@ from bunqueue_py.model.figures import (
     Totals,
     distribution,
 )
-from bunqueue_py.ops.sections import check_gate, check_open
-from bunqueue_py.ops.tally import sum_totals, totals_of
-from bunqueue_py.shard.queue_state import QueueState
-from bunqueue_py.shard.shard import Shard
-from bunqueue_py.state import State
-from bunqueue_py.stores.tasks import TaskStats
 from bunqueue_py.types import JobCounts
 
 if TYPE_CHECKING:

@@ -10,13 +10,12 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from bunqueue_py.client.job import Job
+from bunqueue_py._util.durations import moment_to_ms, ms_to_moment, shown
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
-from bunqueue_py.client.worker import Worker
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.durations import moment_to_ms, ms_to_moment, shown
 from bunqueue_py.errors import BunqueueError, ValidationError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.job import Job
 from bunqueue_py.model.events import JobEvent, event_of
 from bunqueue_py.model.options import (
     JobOptions,
@@ -25,8 +24,8 @@ from bunqueue_py.model.options import (
     checked_name,
     checked_queue_name,
 )
-from bunqueue_py.postgres.storage import PostgresStorage
 from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import START, SeededIds, VirtualClock
@@ -41,6 +40,7 @@ from bunqueue_py.testing.history import (
 from bunqueue_py.testing.simulation import Simulation
 from bunqueue_py.testing.stepping import HANG, SteppedClock
 from bunqueue_py.types import FailureReason, JobState
+from bunqueue_py.workers.worker import Worker
 
 _PARTS = ("weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds")
 MAX_WAITS = 1_000

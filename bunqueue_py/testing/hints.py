@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.client.job import Job
-from bunqueue_py.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_moment
 from bunqueue_py.errors import BunqueueError
+from bunqueue_py.job import Job
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:

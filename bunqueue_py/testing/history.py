@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from bunqueue_py.client.job import Job
+from bunqueue_py.job import Job
 from bunqueue_py.model.events import JobEvent, RawEvent
 from bunqueue_py.model.rows import CUSTOM_ID, DATA, EXTRAS, NAME, OPTIONS, QUEUE, SEQ, TERMS
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.client.engine import ManagedWorker
-from bunqueue_py.client.job import Job
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.join.engine import JoinedEngine
-from bunqueue_py.join.links import MemoryLink
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.engines.interface import ManagedWorker
+from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
+from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.shared.links import MemoryLink
+from bunqueue_py.job import Job
 from bunqueue_py.storage.base import Storage
-from bunqueue_py.stores.workers import WorkerStatus
 from bunqueue_py.testing.stepping import CONFIG, SteppedCrew
 
 if TYPE_CHECKING:

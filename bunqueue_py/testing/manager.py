@@ -6,15 +6,15 @@ import atexit
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.client.job import Job
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import BunqueueError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.job import Job
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan
 from bunqueue_py.model.schedule import Scheduler
-from bunqueue_py.postgres.storage import PostgresStorage, is_postgres_address
 from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import SeededIds, VirtualClock

@@ -6,17 +6,17 @@ from contextlib import closing
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.client.job import Job
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import elapsed, new_secret
+from bunqueue_py.engines.postgres.connection import Address, Disconnected, ServerError
+from bunqueue_py.engines.postgres.engine import PostgresEngine
+from bunqueue_py.engines.postgres.query import group_of, is_paused, limits_of
+from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.engines.runtime.waiters import LoopWaiter
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import StorageError, ValidationError
-from bunqueue_py.manager import QueueManager
-from bunqueue_py.postgres.connection import Address, Disconnected, ServerError
-from bunqueue_py.postgres.engine import PostgresEngine
-from bunqueue_py.postgres.reading import group_of, is_paused, limits_of
-from bunqueue_py.postgres.storage import PostgresStorage
-from bunqueue_py.shard.waiters import LoopWaiter
-from bunqueue_py.stores.tasks import NEVER
-from bunqueue_py.stores.workers import WorkerEntry
+from bunqueue_py.job import Job
+from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.testing.clock import SeededIds
 from bunqueue_py.testing.stepping import CONFIG, HeldGroup, SteppedEngine
 from bunqueue_py.types import ANY, GroupChoice

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py.errors import BunqueueError
-from bunqueue_py.postgres.storage import is_postgres_address
+from bunqueue_py.storage.postgres import is_postgres_address
 from bunqueue_py.testing.harness import Harness
 
 _GRACE = 1.0

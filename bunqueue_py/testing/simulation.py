@@ -7,10 +7,10 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from bunqueue_py.client.engine import ManagedWorker
-from bunqueue_py.client.job import Job
 from bunqueue_py.client.listeners import Listeners
-from bunqueue_py.client.worker import Worker
+from bunqueue_py.engines.interface import ManagedWorker
+from bunqueue_py.engines.memory.ops import control, query
+from bunqueue_py.engines.runtime.alarms import NEVER
 from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
@@ -18,15 +18,15 @@ from bunqueue_py.errors import (
     JobStateError,
     StorageLockedError,
 )
+from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe
-from bunqueue_py.ops import control, query
-from bunqueue_py.stores.tasks import NEVER
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import SeededIds
 from bunqueue_py.testing.history import EventHistory, JobHistory
 from bunqueue_py.testing.manager import SteppedManager
 from bunqueue_py.testing.stepping import EndlessWaitError, SteppedClock, SteppedCrew, SteppedEngine
 from bunqueue_py.types import JobState
+from bunqueue_py.workers.worker import Worker
 
 RUNAWAY = 100_000
 """More runs than this at one moment, or in one call of `drain`, count as endless."""

@@ -10,20 +10,20 @@ from dataclasses import replace
 from inspect import iscoroutine
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from bunqueue_py.client.crew import Crew
-from bunqueue_py.client.crew_base import CrewSetup, Slot
-from bunqueue_py.client.engine import ManagedWorker
-from bunqueue_py.client.job import Job
-from bunqueue_py.client.worker_options import Handler
+from bunqueue_py._util.sync import join_thread, spawn
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.engine_base import EngineBase
+from bunqueue_py.engines.base import EngineBase
+from bunqueue_py.engines.interface import ManagedWorker
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
 from bunqueue_py.errors import BunqueueError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.job import Job
 from bunqueue_py.model.events import Inbox, Mailbox, RawEvent
 from bunqueue_py.model.rows import CURRENT_JOB
-from bunqueue_py.stores.workers import WorkerEntry, WorkerStatus
-from bunqueue_py.sync import join_thread, spawn
 from bunqueue_py.testing.clock import VirtualClock
+from bunqueue_py.workers.executor import CrewSetup, Slot
+from bunqueue_py.workers.options import Handler
+from bunqueue_py.workers.threads import Crew
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.local import SteppedLocalEngine

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.errors import ValidationError
 
 Query = Mapping[str, str]

@@ -16,8 +16,9 @@ from importlib import import_module
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.durations import shown
+from bunqueue_py._util.durations import shown
+from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.errors import (
     BunqueueError,
     JobNotFoundError,
@@ -25,7 +26,6 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
-from bunqueue_py.readonly import ReadonlyManager
 from bunqueue_py.web.actions import act
 from bunqueue_py.web.hiding import Hider
 from bunqueue_py.web.pages import PAGES, Visit

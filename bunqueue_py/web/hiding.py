@@ -13,10 +13,10 @@ from functools import cached_property
 from json.encoder import encode_basestring
 from typing import Any, NamedTuple
 
-from bunqueue_py.client.job import Job
-from bunqueue_py.display import HIDDEN, as_json_value, with_error_type
-from bunqueue_py.durations import shown
+from bunqueue_py._util.display import HIDDEN, as_json_value, with_error_type
+from bunqueue_py._util.durations import shown
 from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
+from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded
 from bunqueue_py.model.rows import DATA, RESULT_SIZE
 from bunqueue_py.model.search import SEARCHED_BYTES

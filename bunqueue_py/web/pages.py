@@ -11,12 +11,12 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeVar
 
-from bunqueue_py.client.calls import ManagerCalls
-from bunqueue_py.client.job import Job, SearchResult
-from bunqueue_py.display import counted
-from bunqueue_py.durations import moment_to_ms, shown
+from bunqueue_py._util.display import counted
+from bunqueue_py._util.durations import moment_to_ms, shown
+from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.search import SearchTerms

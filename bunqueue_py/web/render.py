@@ -12,7 +12,7 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from bunqueue_py.display import counted, time_span, visible_lines
+from bunqueue_py._util.display import counted, time_span, visible_lines
 from bunqueue_py.types import TimelineEntry
 
 try:

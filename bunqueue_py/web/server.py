@@ -10,7 +10,7 @@ from socketserver import ThreadingMixIn
 from typing import Any
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from bunqueue_py.client.calls import ManagerCalls
+from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.clock import new_secret
 from bunqueue_py.web.dashboard import Dashboard
 

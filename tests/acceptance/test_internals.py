@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import sync
+from bunqueue_py._util import sync
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
@@ -55,7 +55,7 @@ def test_every_file_on_a_page_exists(page: str) -> None:
 def test_a_name_before_a_file_is_defined_there(page: str) -> None:
     """As in: `Queue.add` (`client/queue.py`)."""
     for name, path in re.findall(r"`([\w.]+)`\s+\(`([\w/]+)\.py`", PROSE[page]):
-        if path.startswith("postgres/") and not has_driver():
+        if path.startswith("engines/postgres/") and not has_driver():
             pytest.skip("psycopg cannot be imported")
         module = import_module(f"bunqueue_py.{path.replace('/', '.')}")
         try:

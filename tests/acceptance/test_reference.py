@@ -33,7 +33,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.observe.health import ENDS
+from bunqueue_py.engines.rules.health import ENDS
 from bunqueue_py.testing import Harness, VirtualClock
 
 ROOT = Path(__file__).resolve().parents[2]

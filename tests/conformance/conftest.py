@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage
-from bunqueue_py import manager as manager_module
+from bunqueue_py.client import manager as manager_module
 from tests.checks import is_open
 from tests.storage_check import check_storage
 from tests.unit_suite import thin_out

@@ -24,9 +24,9 @@ from bunqueue_py import (
     ManagerConfig,
     QueueManager,
 )
-from bunqueue_py.ops import persist
-from bunqueue_py.shard import tally
-from bunqueue_py.shard.dirty import Dirty
+from bunqueue_py.engines.memory.ops import persist
+from bunqueue_py.engines.memory.shard import counters
+from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.storage.sqlite.commits import Committer
 from tests.crash.books import ACTIVE, COMPLETED, FAILED, PENDING, Ledger, Op, line_of, payload
 from tests.processes import SIGKILL
@@ -424,7 +424,7 @@ def main(plan: dict[str, Any]) -> None:
     journal = Journal(plan["journal"])
     inject(journal, Killer(journal, plan, plan["seed"]))
     # so that counts are kept more than once in a round
-    tally.TICK_MS = 20
+    counters.TICK_MS = 20
     config = ManagerConfig(shards=4, allow_private_webhooks=True)
     manager = QueueManager(plan["path"], config=config)
     actors = [

@@ -7,6 +7,9 @@ from collections import Counter
 from pathlib import Path
 
 from bunqueue_py import QueueManager
+from bunqueue_py.engines.memory.ops.dependencies import dependency_status
+from bunqueue_py.engines.memory.ops.dependents import links_of
+from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
 from bunqueue_py.model.job import COMPLETED, FAILED, GATED, JobRecord
 from bunqueue_py.model.links import (
     FAIL,
@@ -18,9 +21,6 @@ from bunqueue_py.model.links import (
     policy_of,
     status_of,
 )
-from bunqueue_py.ops.dependencies import dependency_status
-from bunqueue_py.ops.dependents import links_of
-from bunqueue_py.stores.dependencies import DEAD, DONE, GONE, LIVE
 from tests.checks import check
 from tests.crash.books import Journal
 from tests.crash.flow_child import BIG

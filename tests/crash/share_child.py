@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, Worker
-from bunqueue_py.join import takeover
+from bunqueue_py.engines.shared import takeover
 
 QUEUE = "jobs"
 

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.join.engine import JoinedEngine
-from bunqueue_py.join.links import MemoryLink, SocketLink
-from bunqueue_py.join.server import PROTOCOL, Greeting, Server
-from bunqueue_py.join.takeover import Takeover
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.shared.links import MemoryLink, SocketLink
+from bunqueue_py.engines.shared.server import PROTOCOL, Greeting, Server
+from bunqueue_py.engines.shared.takeover import Takeover
 from tests.threads.waiting import TIMEOUT
 from tests.unit_suite import thin_out
 

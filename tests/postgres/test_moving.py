@@ -25,7 +25,7 @@ from bunqueue_py import (
     StorageLockedError,
     Worker,
 )
-from bunqueue_py.postgres.moving import move
+from bunqueue_py.engines.postgres.move import move
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.postgres import tools
 from tests.released.test_released import FILES, STORIES, assert_same, copied, program_of

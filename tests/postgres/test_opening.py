@@ -24,7 +24,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.postgres import connection
+from bunqueue_py.engines.postgres import connection
 from tests.postgres.proxy import Proxy
 from tests.postgres.server import Server, needs_programs
 from tests.threads.waiting import TIMEOUT, Gate, until
@@ -316,7 +316,7 @@ def test_two_processes_open_an_empty_database_at_once(server):
     server.sql("create database empty")
     address = server.address.replace("/postgres?", "/empty?")
     program = """
-import sys, bunqueue_py, bunqueue_py.postgres.engine
+import sys, bunqueue_py, bunqueue_py.engines.postgres.engine
 print(flush=True)
 sys.stdin.read()
 with bunqueue_py.QueueManager(sys.argv[1]) as manager:

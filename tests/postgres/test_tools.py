@@ -104,7 +104,7 @@ def test_no_message_has_the_password(run, tmp_path, form):
 
 def test_without_psycopg_a_command_names_the_extra(run, url, monkeypatch):
     monkeypatch.setitem(sys.modules, "psycopg", None)
-    monkeypatch.delitem(sys.modules, "bunqueue_py.postgres.connection", raising=False)
+    monkeypatch.delitem(sys.modules, "bunqueue_py.engines.postgres.connection", raising=False)
     for arguments in (["status", "--at", url], ["move", "jobs.db", url]):
         code, _, err = run(*arguments)
         assert (code, "[postgres]" in err) == (2, True)

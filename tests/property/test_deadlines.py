@@ -13,11 +13,18 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from bunqueue_py import FailureReason, KeepJobs, QueueManager
+from bunqueue_py.engines.memory.shard import deadlines as module
+from bunqueue_py.engines.memory.shard.deadlines import (
+    LEASE,
+    RETENTION,
+    TIMEOUT,
+    TTL,
+    Deadlines,
+    is_stale,
+)
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import JobRecord, new_delivery
 from bunqueue_py.model.options import Options
-from bunqueue_py.shard import deadlines as module
-from bunqueue_py.shard.deadlines import LEASE, RETENTION, TIMEOUT, TTL, Deadlines, is_stale
 from bunqueue_py.testing import VirtualClock
 from tests.checks import check, engine_verb
 

@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from bunqueue_py.engines.memory.shard.delayed import AdmissionOrder, DelayedIndex
+from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import Options
-from bunqueue_py.shard.delayed import AdmissionOrder, DelayedIndex
-from bunqueue_py.shard.ready_queue import SEQ_BITS
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 

@@ -6,10 +6,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from bunqueue_py.engines.memory.registries.results import Proof, ProofStore
+from bunqueue_py.engines.memory.shard.finished import CHUNK, Finished
 from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
-from bunqueue_py.shard.finished import CHUNK, Finished
-from bunqueue_py.stores.results import Proof, ProofStore
 
 PLAIN = Options()
 

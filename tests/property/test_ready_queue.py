@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from bunqueue_py.engines.memory.shard.ready_queue import MAX_LANES, SPARE_LANES, ReadyQueue, seq_of
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import Options
-from bunqueue_py.shard.ready_queue import MAX_LANES, SPARE_LANES, ReadyQueue, seq_of
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 

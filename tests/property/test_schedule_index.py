@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from bunqueue_py.engines.memory.registries import schedules
+from bunqueue_py.engines.memory.registries.schedules import Schedule, Schedules
 from bunqueue_py.model.timing import Timing
-from bunqueue_py.stores import schedules
-from bunqueue_py.stores.schedules import Schedule, Schedules
 
 OFFSET = 1_000
 STEPS = st.lists(

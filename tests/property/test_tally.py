@@ -7,7 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bunqueue_py import Totals
-from bunqueue_py.shard.tally import COMPLETED, FAILED, MINUTE_MS, TICK_MS, Tally, packed, unpacked
+from bunqueue_py.engines.memory.shard.counters import (
+    COMPLETED,
+    FAILED,
+    MINUTE_MS,
+    TICK_MS,
+    Tally,
+    packed,
+    unpacked,
+)
 
 HOUR_MS = 60 * MINUTE_MS
 STEPS = st.lists(
@@ -30,7 +38,7 @@ def test_every_finished_job_is_counted_once_in_its_minute(
     for wait, kind, n in steps:
         now += wait
         for _ in range(n):
-            # what ops/tally.record_minute does
+            # what `record_minute` does
             if now >= tally_due_ms:
                 tally_due_ms = (now // TICK_MS + 1) * TICK_MS
                 if now >= tally.next_ms:

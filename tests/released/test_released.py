@@ -24,6 +24,8 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from dataclasses import is_dataclass
+from enum import Enum
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -124,6 +126,15 @@ def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None
         module, _, attribute = name.rpartition(".")
         if has_django_tasks or module != "bunqueue_py.django":
             assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
+
+
+@pytest.mark.parametrize("path", sorted(HERE.glob("*/public.pickle")), ids=lambda p: p.parent.name)
+def test_value_classes_keep_the_module_name_that_json_payloads_store(path: Path) -> None:
+    for name, pickled in pickle.loads(path.read_bytes()).items():
+        if name.count(".") == 1:
+            cls = pickle.loads(pickled)
+            if isinstance(cls, type) and (is_dataclass(cls) or issubclass(cls, (tuple, Enum))):
+                assert pickle.dumps(cls, protocol=pickled[1]) == pickled, name
 
 
 @pytest.mark.slow

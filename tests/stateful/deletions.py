@@ -32,13 +32,13 @@ import pytest
 
 PACKAGE = Path(__file__).resolve().parents[2] / "bunqueue_py"
 ROAD = (
-    "ops/push.py",
-    "ops/admit.py",
-    "ops/pull.py",
-    "ops/finish.py",
-    "ops/run_end.py",
-    "ops/dependents.py",
-    "shard/dirty.py",
+    "engines/memory/ops/push.py",
+    "engines/memory/ops/admit.py",
+    "engines/memory/ops/pull.py",
+    "engines/memory/ops/finish.py",
+    "engines/memory/ops/ack.py",
+    "engines/memory/ops/dependents.py",
+    "engines/memory/shard/dirty.py",
     "model/job.py",
 )
 """The modules that a job passes through."""
@@ -108,10 +108,10 @@ OUT = os.dup(2)
 
 _REBUILD = "only a rebuild reads it, after an exception before the job has its next place"
 KEPT: dict[str, str] = {
-    "ops/finish.py complete: shard.completions += 1": "tells how often an ack looks for jobs that "
-    "must make room, and without it each does",
-    "ops/pull.py _wake_at: queue.waiters.timer_ms = due": "spares the first in line a look at "
-    "each job that comes in with a later moment",
+    "engines/memory/ops/finish.py complete: shard.completions += 1": "tells how often an ack "
+    "looks for jobs that must make room, and without it each does",
+    "engines/memory/ops/pull.py _wake_at: queue.waiters.timer_ms = due": "spares the first in "
+    "line a look at each job that comes in with a later moment",
     "model/job.py JobRecord.requeue: self.key = NOWHERE": _REBUILD,
     "model/job.py JobRecord.revive: self.key = NOWHERE": _REBUILD,
     "model/job.py JobRecord.park: self.key = NOWHERE": _REBUILD,

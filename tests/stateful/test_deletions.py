@@ -63,5 +63,7 @@ def test_a_line_whose_deletion_no_test_notices_is_named(tests: str, missed: bool
         text=True,
         check=False,
     )
-    assert ("ops/pull.py start_run: queue.started_ms = now" not in done.stderr) is missed
+    assert (
+        "engines/memory/ops/pull.py start_run: queue.started_ms = now" not in done.stderr
+    ) is missed
     assert (done.returncode == 0) is missed, done.stderr

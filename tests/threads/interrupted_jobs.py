@@ -15,7 +15,7 @@ from bunqueue_py import (
     KeepJobs,
     Queue,
 )
-from bunqueue_py.background.duties import LatePasses, judge_deadlines
+from bunqueue_py.engines.memory.maintenance import LatePasses, judge_deadlines
 from tests.checks import check, sweep_deadlines
 from tests.threads.interruption import DAY, LEASE, Verb, World, scenario
 

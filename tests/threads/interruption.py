@@ -27,7 +27,12 @@ from tests.checks import check
 PACKAGE = str(Path(bunqueue_py.__file__).parent)
 SWEPT = tuple(
     os.path.join(PACKAGE, *part.split("/"))
-    for part in ("ops/", "shard/", "model/", "stores/", "state.py")
+    for part in (
+        *(f"engines/memory/{part}" for part in ("ops/", "shard/", "registries/", "state.py")),
+        "engines/rules/",
+        "engines/runtime/",
+        "model/",
+    )
 )
 ALL_STATES = (
     "waiting",

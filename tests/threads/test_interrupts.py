@@ -34,8 +34,8 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.ops import persist
-from bunqueue_py.state import State
+from bunqueue_py.engines.memory.ops import persist
+from bunqueue_py.engines.memory.state import State
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.checks import check
 from tests.threads.interrupted_groups import OF_FLOWS, groups_to_spare

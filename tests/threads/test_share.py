@@ -36,7 +36,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.join import channel, links, sharing, sockets, takeover
+from bunqueue_py.engines.shared import channel, links, sharing, sockets, takeover
 from tests.threads.freezing import frozen
 from tests.threads.waiting import TIMEOUT, Gate, until
 
@@ -678,7 +678,7 @@ def test_a_call_outlasts_an_owner_of_another_version(
         first.close()
         adds = pool.submit(joined.push, "q", 1)
         with monkeypatch.context() as patch:
-            patch.setattr("bunqueue_py.join.server.PROTOCOL", 999)
+            patch.setattr("bunqueue_py.engines.shared.server.PROTOCOL", 999)
             with QueueManager(path, share=True):
                 until(lambda: "versions are incompatible" in caplog.text, "it is refused")
         with QueueManager(path, share=True) as last:

@@ -33,7 +33,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.join import engine, links, server, sockets
+from bunqueue_py.engines.shared import engine, links, server, sockets
 from tests.threads.test_share import Program, impatient, program
 from tests.threads.waiting import TIMEOUT, Gate, until
 

@@ -20,8 +20,8 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageError, StorageLockedError
-from bunqueue_py.join import channel, links, pipes, server, sockets
-from bunqueue_py.join.transport import Stream
+from bunqueue_py.engines.shared import channel, links, pipes, server, sockets
+from bunqueue_py.engines.shared.transport import Stream
 from tests.threads.test_share import impatient, program
 from tests.threads.test_share_faults import OWNER, address_file, problems
 from tests.threads.waiting import TIMEOUT, until

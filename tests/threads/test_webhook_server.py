@@ -35,8 +35,8 @@ def server() -> Iterator[HookServer]:
 
 @pytest.fixture
 def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.FIRST_RETRY_MS", 1)
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.TIMEOUT", 0.15)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.FIRST_RETRY_MS", 1)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.15)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
     assert not [t for t in threading.enumerate() if "webhook" in t.name], "threads that stay"
@@ -54,7 +54,7 @@ def test_the_events_of_a_job_are_sent_signed_and_as_json(
     manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # or a slow machine would have a request sent again
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.TIMEOUT", 60.0)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 60.0)
     events = ["job.pushed", "job.started", "job.completed", "job.failed", "job.progress"]
     hook = manager.webhooks.add(
         server.url("/ok?from=here"), events, secret=SECRET, headers={"Authorization": "Bearer t"}
@@ -211,7 +211,7 @@ def test_the_connection_uses_the_address_that_was_checked(
 def test_the_next_address_of_a_host_is_tried_if_the_first_does_not_answer(
     server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.observe.http.NEXT_ADDRESS", 0.05)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.http.NEXT_ADDRESS", 0.05)
     with ExitStack() as stack:
         # once its backlog is full, a socket that accepts nothing leaves others without an answer
         dead = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
@@ -290,7 +290,7 @@ def test_tls_is_checked_against_the_known_certificates(
     with HookServer(context) as server:
         address = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", server.port))
         manager.webhooks._resolve = lambda *given: [address]
-        monkeypatch.setattr("bunqueue_py.observe.webhooks.TIMEOUT", 5.0)
+        monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 5.0)
         good = manager.webhooks.add(f"https://hook.example:{server.port}/ok", "job.pushed")
         other = manager.webhooks.add(f"https://other.example:{server.port}/ok", "job.pushed")
         refused = manager.webhooks.test(good)
@@ -310,7 +310,7 @@ def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
         for _ in range(5):
             manager.push("q")
     assert len(server.requests) == 5
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.CLOSE_MS", 50)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.CLOSE_MS", 50)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/hang"), "job.pushed")
         manager.push("q")
@@ -323,7 +323,7 @@ def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
 def test_a_hanging_webhook_does_not_block_the_others(
     server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.TIMEOUT", 30.0)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 30.0)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/hang"), "job.pushed")
         for n in range(8):
@@ -349,9 +349,9 @@ def test_a_hanging_webhook_does_not_block_the_others(
 def test_requests_beyond_the_bound_are_dropped_and_counted(
     server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.MAX_DELIVERIES", 3)
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.TIMEOUT", 0.5)
-    monkeypatch.setattr("bunqueue_py.observe.webhooks.CLOSE_MS", 50)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.MAX_DELIVERIES", 3)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.5)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.CLOSE_MS", 50)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/hang"), "job.pushed")
         for _ in range(20):

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Job, JobEvent, KeepJobs, ManagerConfig, Queue, QueueManager, ValidationError
-from bunqueue_py.background.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
-from bunqueue_py.stores.tasks import NEVER, Alarm, DueTime, TaskRegistry
+from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime, TaskRegistry
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.testing import VirtualClock
 from tests.checks import engine_verb
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-import bunqueue_py.local_engine as engine_module
-import bunqueue_py.ops.persist as persist_module
+import bunqueue_py.engines.memory.engine as engine_module
+import bunqueue_py.engines.memory.ops.persist as persist_module
 import bunqueue_py.storage.sqlite.storage as storage_module
 from bunqueue_py import (
     ManagerConfig,

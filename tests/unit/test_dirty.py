@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from bunqueue_py.engines.memory.shard.dirty import MAX_CHANGED, Dirty
 from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import (
@@ -20,7 +21,6 @@ from bunqueue_py.model.rows import (
     row_of,
     without_data,
 )
-from bunqueue_py.shard.dirty import MAX_CHANGED, Dirty
 
 BIG = b"x" * (INLINE_BYTES + 1)
 OPTIONS = Options()

@@ -8,7 +8,7 @@ from fractions import Fraction
 import pytest
 
 from bunqueue_py import BunqueueError, ValidationError
-from bunqueue_py.durations import (
+from bunqueue_py._util.durations import (
     MAX_DURATION_MS,
     moment_to_ms,
     ms_to_moment,

@@ -217,7 +217,7 @@ def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
             path = crash_copy(tmp_path / "a.db", tmp_path / "b.db")
         return judge(*args)
 
-    monkeypatch.setattr("bunqueue_py.ops.expiry.fail_lost_run", judge_and_copy)
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.expiry.fail_lost_run", judge_and_copy)
     manager.run_pending()
     assert judged == 20
     assert path is not None

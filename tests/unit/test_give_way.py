@@ -9,8 +9,8 @@ from threading import Lock
 import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueManager
-from bunqueue_py.background.loop import GiveWay
 from bunqueue_py.clock import SystemClock
+from bunqueue_py.engines.runtime.loop import GiveWay
 from bunqueue_py.testing import VirtualClock
 from tests.checks import between_bites, check, late_pass, pass_time
 

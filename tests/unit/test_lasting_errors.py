@@ -12,7 +12,10 @@ def broken(*_):
 
 @pytest.mark.parametrize(
     ("function", "subject"),
-    [("stores.schedules.Schedules.due", "'schedules'"), ("ops.schedule.plan_firing", "'often'")],
+    [
+        ("registries.schedules.Schedules.due", "'schedules'"),
+        ("ops.schedule.plan_firing", "'often'"),
+    ],
 )
 def test_a_lasting_error_is_logged_once_and_ends_with_the_next_success(
     function, subject, monkeypatch, caplog
@@ -26,7 +29,7 @@ def test_a_lasting_error_is_logged_once_and_ends_with_the_next_success(
     with QueueManager(clock=clock, background=False) as manager:
         Queue("q", manager).schedulers.upsert("often", every=60)
         with monkeypatch.context() as patch:
-            patch.setattr(f"bunqueue_py.{function}", broken)
+            patch.setattr(f"bunqueue_py.engines.memory.{function}", broken)
             pass_minutes(4)
         (problem,) = manager.health().problems
         assert subject in problem

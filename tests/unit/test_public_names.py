@@ -5,6 +5,7 @@
 
 import types
 from importlib import import_module
+from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
 
@@ -52,16 +53,24 @@ def test_a_star_import_gives_only_the_public_names() -> None:
     ("module", "name"),
     [
         ("bunqueue_py.aio", "AsyncCalls"),
+        ("bunqueue_py.client.job", "Job"),
         ("bunqueue_py.client.job_log_filter", "JobLogFilter"),
+        ("bunqueue_py.client.worker", "Worker"),
         ("bunqueue_py.event_hub", "EventHub"),
+        ("bunqueue_py.manager", "Workers"),
         ("bunqueue_py.model.backoff", "Backoff"),
         ("bunqueue_py.model.health", "HealthReport"),
         ("bunqueue_py.model.job_logs", "LogEntry"),
+        ("bunqueue_py.observe.webhooks", "Webhooks"),
+        ("bunqueue_py.postgres.storage", "PostgresStorage"),
+        ("bunqueue_py.readonly", "ReadonlyManager"),
         ("bunqueue_py.storage.memory", "MemoryStorage"),
     ],
 )
 def test_a_moved_class_can_be_imported_from_its_old_module(module: str, name: str) -> None:
-    assert isinstance(getattr(import_module(module), name), type)
+    found = getattr(import_module(module), name)
+    assert isinstance(found, type)
+    assert attrgetter(f"{module.removeprefix('bunqueue_py.')}.{name}")(bunqueue_py) is found
 
 
 if __name__ == "__main__":

@@ -197,7 +197,7 @@ def test_iter_jobs_yields_the_same_jobs_as_the_manager(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     later()
-    monkeypatch.setattr("bunqueue_py.readonly._PAGE", 3)
+    monkeypatch.setattr("bunqueue_py.engines.readonly._PAGE", 3)
     for states in EVERY_STATE:
         found = list(view.iter_jobs("mail", states))
         expected = sorted(manager.get_jobs("mail", states), key=lambda job: job.id)
@@ -766,7 +766,7 @@ def test_a_missing_result_reads_as_expired(path: Path) -> None:
 
 
 def test_a_damaged_id_does_not_end_iter_jobs(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bunqueue_py.readonly._PAGE", 2)
+    monkeypatch.setattr("bunqueue_py.engines.readonly._PAGE", 2)
     view, ids = damaged(path, "UPDATE jobs SET id = CAST(id || x'ff' AS TEXT) WHERE id = ?")
     assert [job.id for job in view.iter_jobs("emails")] == [ids[0], ids[2]]
     change(path, "UPDATE jobs SET id = CAST(id || x'ff' AS TEXT)")

@@ -576,7 +576,7 @@ def test_a_failed_recovery_changes_nothing_and_frees_the_file(
         def fails(*arguments: object) -> None:
             raise MemoryError
 
-        patched.setattr("bunqueue_py.ops.persist._remember_starts", fails)
+        patched.setattr("bunqueue_py.engines.memory.ops.persist._remember_starts", fails)
         with pytest.raises(MemoryError):
             bench.open()
     again = bench.open()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.stores.results import Proof, ProofStore, ResultStore
+from bunqueue_py.engines.memory.registries.results import Proof, ProofStore, ResultStore
 
 
 class Watched:

@@ -14,10 +14,11 @@ from typing import Any
 import pytest
 
 from bunqueue_py import StorageError, StorageFullError, WaitTimeoutError
+from bunqueue_py._util.sync import SHARD, LockOrderError, make_lock, spawn
+from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import INLINE_BYTES, Marks
-from bunqueue_py.shard.dirty import Dirty
 from bunqueue_py.storage.sqlite import commits
 from bunqueue_py.storage.sqlite import writer as writer_module
 from bunqueue_py.storage.sqlite.commits import Committer
@@ -26,7 +27,6 @@ from bunqueue_py.storage.sqlite.database import open_database
 from bunqueue_py.storage.sqlite.rows import MAX_ROWS
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from bunqueue_py.storage.sqlite.writer import WRITE, Writer
-from bunqueue_py.sync import SHARD, LockOrderError, make_lock, spawn
 from tests.unit.sqlite_files import HurriedClock
 
 BIG = b"x" * (INLINE_BYTES + 1)

@@ -22,9 +22,9 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
-from bunqueue_py.background.duties import LatePasses, judge_deadlines
-from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
-from bunqueue_py.stores.tasks import Alarm
+from bunqueue_py.engines.memory.maintenance import LatePasses, judge_deadlines
+from bunqueue_py.engines.runtime.alarms import Alarm
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.checks import check, engine_verb
 

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from bunqueue_py.sync import (
+from bunqueue_py._util.sync import (
     CONNECTION,
     LEAF,
     MANAGER,

@@ -20,10 +20,10 @@ from bunqueue_py import (
     QueueManager,
     StorageError,
 )
-from bunqueue_py.join.engine import JoinedEngine
-from bunqueue_py.join.links import MemoryLink
-from bunqueue_py.join.takeover import Takeover
-from bunqueue_py.join.transport import Disconnected
+from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.shared.links import MemoryLink
+from bunqueue_py.engines.shared.takeover import Takeover
+from bunqueue_py.engines.shared.transport import Disconnected
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
 
@@ -288,7 +288,7 @@ def test_an_owner_that_ends_while_it_hears_of_listeners_is_given_up(sharers: Sha
 
 def test_a_repeated_batch_names_the_runs_that_were_handed_on(sharers: Sharers) -> None:
     job, calls = sharers.joined.push("q", 1), sharers.joined._engine.calls
-    batch = ["ops.run_end:ack_batch", [[(job.id, "of an earlier run", None)]], {}]
+    batch = ["engines.memory.ops.ack:ack_batch", [[(job.id, "of an earlier run", None)]], {}]
     outcomes, _ = calls.ask(calls.link, "repeat", "", "do", *batch)
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
 

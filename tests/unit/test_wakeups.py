@@ -11,14 +11,16 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py.background.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py._util.sync import spawn
 from bunqueue_py.clock import SystemClock
+from bunqueue_py.engines.runtime.alarms import Alarm
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.model.events import Mailbox
 from bunqueue_py.storage.sqlite.writer import CommitCoordinator
-from bunqueue_py.stores.tasks import Alarm
-from bunqueue_py.sync import spawn
 
-HERE = tuple(map(os.path.normpath, ("stores/tasks.py", "model/events.py", "sqlite/writer.py")))
+HERE = tuple(
+    map(os.path.normpath, ("engines/runtime/alarms.py", "model/events.py", "sqlite/writer.py"))
+)
 
 
 def broken_off_at(n: int, call: Callable[[], object]) -> bool:

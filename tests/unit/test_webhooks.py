@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from bunqueue_py import ManagerClosedError, QueueManager, ValidationError
+from bunqueue_py.engines.runtime.webhooks import signature
 from bunqueue_py.model.webhooks import Target, is_public
-from bunqueue_py.observe.webhooks import signature
 from bunqueue_py.testing import VirtualClock
 
 URL = "https://hook.example/"
@@ -241,7 +241,7 @@ def test_without_threads_run_pending_sends_the_requests(monkeypatch: pytest.Monk
         posted.append(json.loads(body))
         return 200 if len(posted) > 2 else 503
 
-    monkeypatch.setattr("bunqueue_py.observe.http.post", post)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
     with QueueManager(clock=clock, background=False) as manager:
         manager.webhooks.add(URL, "job.pushed", queue="mail")
         manager.push("mail")
@@ -272,7 +272,7 @@ def test_a_result_that_is_too_long_or_not_json_is_left_out_of_the_request(
 
     posted: list[Any] = []
     monkeypatch.setattr(
-        "bunqueue_py.observe.http.post", lambda t, body, h, **o: posted.append(body) or 200
+        "bunqueue_py.engines.runtime.http.post", lambda t, body, h, **o: posted.append(body) or 200
     )
     with QueueManager(clock=VirtualClock(), background=False) as manager:
         manager.webhooks.add(URL, "job.completed")
@@ -300,7 +300,7 @@ def test_retries_ignore_wall_clock_jumps_and_are_signed_with_their_own_time(
         tries.append({**headers, "now": stamp, "signed": signature("hush", stamp, body)})
         return 503
 
-    monkeypatch.setattr("bunqueue_py.observe.http.post", post)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
     with QueueManager(clock=clock, background=False) as manager:
         manager.webhooks.add(URL, "job.pushed", secret="hush")
         manager.push("q")
@@ -332,7 +332,7 @@ def test_pending_requests_of_a_disabled_or_removed_webhook_are_dropped(
         posted.append(target.path)
         return 500
 
-    monkeypatch.setattr("bunqueue_py.observe.http.post", post)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         bad = manager.webhooks.add(f"{URL}bad", "job.pushed", queue="q")
@@ -371,8 +371,8 @@ def test_a_closed_manager_refuses_changes_of_webhooks() -> None:
 def test_without_its_extra_adding_a_webhook_names_what_to_install(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delitem(sys.modules, "bunqueue_py.observe.http", raising=False)
-    monkeypatch.delattr("bunqueue_py.observe.http", raising=False)
+    monkeypatch.delitem(sys.modules, "bunqueue_py.engines.runtime.http", raising=False)
+    monkeypatch.delattr("bunqueue_py.engines.runtime.http", raising=False)
     monkeypatch.setitem(sys.modules, "urllib3.connection", None)
     with pytest.raises(ImportError, match=r"pip install 'bunqueue-py\[webhooks\]'"):
         manager.webhooks.add(URL, "job.completed")

@@ -31,7 +31,7 @@ def public_objects() -> dict[str, Any]:
     pages = "".join(page.read_text("utf-8") for page in ROOT.glob("docs/reference/*.md"))
     names = {f"bunqueue_py.{name}" for name in bunqueue_py.__all__}
     names |= set(re.findall(r"^::: (\S+)$", pages, re.MULTILINE))
-    names |= {"bunqueue_py", "bunqueue_py.testing", "bunqueue_py.readonly.ReadonlyManager"}
+    names |= {"bunqueue_py", "bunqueue_py.testing", "bunqueue_py.client.readonly.ReadonlyManager"}
     found = {name: pkgutil.resolve_name(name) for name in sorted(names)}
     for name, owner in list(found.items()):
         if inspect.isclass(owner):

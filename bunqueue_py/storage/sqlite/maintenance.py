@@ -6,8 +6,8 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
 
+from bunqueue_py._util.durations import shown
 from bunqueue_py.clock import Clock
-from bunqueue_py.durations import shown
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
 from bunqueue_py.model.job import COMPLETED, FAILED
 from bunqueue_py.storage.sqlite import database

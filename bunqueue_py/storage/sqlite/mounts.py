@@ -11,8 +11,8 @@ import struct
 import sys
 from contextlib import suppress
 
-from bunqueue_py import forks
-from bunqueue_py.durations import shown
+from bunqueue_py._util import forks
+from bunqueue_py._util.durations import shown
 
 if sys.platform == "linux":
     import fcntl

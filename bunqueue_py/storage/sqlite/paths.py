@@ -12,7 +12,7 @@ from contextlib import suppress
 from os import PathLike
 from typing import TypeVar
 
-from bunqueue_py.durations import shown
+from bunqueue_py._util.durations import shown
 from bunqueue_py.errors import StorageError, ValidationError
 
 if sys.platform != "win32":

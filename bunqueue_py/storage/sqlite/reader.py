@@ -14,7 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
-from bunqueue_py.durations import shown
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import CONNECTION, make_lock
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING
 from bunqueue_py.model.options import Options
@@ -30,7 +31,6 @@ from bunqueue_py.storage.sqlite.connection import (
     read_transaction,
 )
 from bunqueue_py.storage.sqlite.rows import JOB_QUERY, RowDecoder, bindable, text_or_bytes, to_json
-from bunqueue_py.sync import CONNECTION, make_lock
 from bunqueue_py.types import JobCounts, JobState
 
 T = TypeVar("T")

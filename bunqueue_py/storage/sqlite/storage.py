@@ -9,8 +9,9 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
+from bunqueue_py._util.durations import shown, timeout_to_ms, to_ms
+from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.clock import Clock, SystemClock
-from bunqueue_py.durations import shown, timeout_to_ms, to_ms
 from bunqueue_py.errors import StorageError, StorageLockedError, ValidationError
 from bunqueue_py.model.options import Options, checked_int
 from bunqueue_py.model.rows import JobRow, Marks
@@ -56,7 +57,6 @@ from bunqueue_py.storage.sqlite.unflushed import (
     rename_files,
 )
 from bunqueue_py.storage.sqlite.writer import Writer
-from bunqueue_py.sync import LEAF, make_lock
 from bunqueue_py.types import Duration, Report
 
 _log = logging.getLogger("bunqueue_py.storage")

@@ -13,15 +13,15 @@ from functools import partial
 from math import ceil, inf
 from time import monotonic  # noqa: TID251 - the lag is real, whatever clock the engine was given
 
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import LEAF, STORAGE, make_lock, running_loop, spawn, wait_for_event
 from bunqueue_py.clock import Clock
-from bunqueue_py.durations import shown
 from bunqueue_py.errors import StorageCorruptError, StorageError, StorageFullError, WaitTimeoutError
 from bunqueue_py.model.rows import Marks, no_marks
 from bunqueue_py.storage.base import Changed, Collect, CommitWait, Count, StorageHealth
 from bunqueue_py.storage.sqlite.commits import Committer
 from bunqueue_py.storage.sqlite.connection import explained, sqlite3
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, save_unflushed
-from bunqueue_py.sync import LEAF, STORAGE, make_lock, running_loop, spawn, wait_for_event
 
 COMMIT_ROWS = 1000
 """With this many changes, the writer commits before `flush_interval` is over."""

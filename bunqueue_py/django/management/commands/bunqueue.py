@@ -11,9 +11,9 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
 
+from bunqueue_py._util.sync import end_on_sigterm_as_process_1
 from bunqueue_py.django.backend import Backend
 from bunqueue_py.errors import BunqueueError
-from bunqueue_py.sync import end_on_sigterm_as_process_1
 
 
 class Command(BaseCommand):

@@ -1,0 +1,1 @@
+"""Small helpers that know nothing about jobs: locks and threads, forks, durations, Windows."""

@@ -1,0 +1,461 @@
+"""Tagged JSON: values that JSON does not have, such as tuples and dates, written as arrays that
+begin with a tag.
+
+In tagged JSON every array begins with a tag, a list with `"list"`. So user data cannot be mistaken
+for a tag, and each container of a value is one level of JSON. Encoding and decoding keep their own
+stack, so deeply nested values do not need recursion.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Collection, Iterator
+from datetime import date, datetime, time, timedelta, timezone, tzinfo
+from decimal import Decimal
+from enum import Enum, Flag
+from functools import cached_property, partial
+from inspect import getattr_static
+from itertools import repeat
+from math import isfinite
+from types import GeneratorType
+from typing import Any, NoReturn
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+from bunqueue_py._util.durations import find_zone
+from bunqueue_py.errors import SerializationError, ValidationError
+
+MAX_DEPTH = 500
+"""How deeply the containers of a value may be nested."""
+
+_MICROSECOND = timedelta(microseconds=1)
+_SEQUENCES: dict[type, str] = {list: "list", tuple: "tuple", set: "set", frozenset: "frozenset"}
+_COPYABLE = (str, int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
+
+
+class _Refusal(Exception):
+    """Says why a value cannot be stored. `Tags.encode` adds where the value is."""
+
+
+class _OpenContainer:
+    """A container that is being encoded: its remaining items, and its encoded form so far."""
+
+    __slots__ = ("items", "key", "out", "source")
+
+    def __init__(self, source: Any, items: Iterator[tuple[Any, Any]], out: Any) -> None:
+        self.source = source
+        self.items = items
+        self.out = out
+        self.key: Any = None
+
+    def put(self, encoded: Any) -> None:
+        """Adds the encoded form of the current item."""
+        if type(self.source) is dict:
+            self.out[self.key] = encoded
+            return
+        if type(self.source) not in _SEQUENCES:
+            self.out.append(self.key)
+        self.out.append(encoded)
+
+    def path_step(self) -> str:
+        """The part of a path that leads to the current item, such as `[3]`."""
+        kind = type(self.source)
+        if kind is list or kind is tuple:
+            return f"[{self.key}]"
+        if kind is set or kind is frozenset:
+            return "{*}"
+        return _path_step_to_key(self.key)
+
+
+class Tags:
+    """Encodes and decodes tagged JSON. Knows the classes that were registered with a serializer."""
+
+    __slots__ = ("_classes", "_names")
+
+    def __init__(self) -> None:
+        self._classes: dict[str, type] = {}
+        self._names: dict[type, str] = {}
+
+    def declare(self, cls: type) -> None:
+        """Allows instances of `cls`, which are stored with its module and qualified name."""
+        name = f"{cls.__module__}.{cls.__qualname__}"
+        if self._classes.setdefault(name, cls) is not cls:
+            raise ValidationError(
+                f"Another class is registered as {name}; stored data could not tell the two "
+                "apart. Give one of them another name."
+            )
+        self._names[cls] = name
+
+    def parts_of(self, value: Any) -> Collection[Any]:
+        """The values directly inside a sequence, a set or a registered dataclass."""
+        kind = type(value)
+        if kind in _SEQUENCES:
+            return value  # type: ignore[no-any-return]
+        if kind not in self._names or issubclass(kind, Enum):
+            return ()
+        try:
+            return [part for _, part in _stored_fields(value)]
+        except Exception:  # a property may raise anything; `encode` says where
+            return ()
+
+    def encode(self, value: object) -> Any:
+        """Returns a copy of `value` that consists of JSON types. Raises `SerializationError` if a
+        part of it cannot be stored."""
+        out: list[Any] = []
+        stack = [_OpenContainer([value], iter([(0, value)]), out)]
+        inside: set[int] = set()
+        while stack:
+            top = stack[-1]
+            try:
+                opened = self._advance(top)
+                if opened is None:
+                    inside.discard(id(top.source))
+                    stack.pop()
+                    continue
+                if id(opened.source) in inside:
+                    depth = next(i for i, o in enumerate(stack) if o.source is opened.source)
+                    raise _Refusal(
+                        f"it is a cycle, the same object as {brief(_path_to(stack[:depth]))}. "
+                        "Break it, for example by storing an id in its place."
+                    )
+                if len(stack) > MAX_DEPTH:
+                    raise _Refusal(
+                        f"it is nested more than {MAX_DEPTH} levels deep. Flatten it, for "
+                        "example into a list of entries that refer to each other by id."
+                    )
+            except _Refusal as refusal:
+                _refuse(stack, str(refusal), refusal.__cause__)
+            except (RecursionError, MemoryError):
+                raise
+            except Exception as fault:  # raised by user code: a tzinfo, a metaclass or a property
+                _refuse(stack, f"inspecting it raised {type(fault).__name__}.", fault)
+            top.put(opened.out)
+            inside.add(id(opened.source))
+            stack.append(opened)
+        return out[0]
+
+    def decode(self, tree: Any) -> Any:
+        """Returns the value that `encode` has converted into `tree`, and changes `tree` on the way.
+        Raises `SerializationError` for an unknown tag or class."""
+        holder = [tree]
+        arrays: list[tuple[Any, Any]] = []
+        pending: list[tuple[Any, Any]] = [(holder, 0)]
+        while pending:
+            parent, key = pending.pop()
+            node = parent[key]
+            if type(node) is dict:
+                pending.extend((node, k) for k, v in node.items() if type(v) in (dict, list))
+            elif type(node) is list:
+                arrays.append((parent, key))
+                pending.extend((node, i) for i, v in enumerate(node) if type(v) in (dict, list))
+        for parent, key in reversed(arrays):  # inner arrays first
+            parent[key] = self._build(parent[key])
+        return holder[0]
+
+    def _advance(self, top: _OpenContainer) -> _OpenContainer | None:
+        """Encodes the items of `top` up to the next container, and returns that; `None` at the
+        end."""
+        for key, child in top.items:
+            top.key = key
+            if type(top.source) is dict:
+                _check_key(key)
+            kind = type(child)
+            leaf = _LEAVES.get(kind)
+            if leaf is not None:
+                top.put(leaf(child))
+            elif kind is dict:
+                return _OpenContainer(child, iter(child.items()), {})
+            elif kind is list or kind is tuple:
+                return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
+            elif kind is set or kind is frozenset:
+                return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
+            elif kind not in self._names:
+                base = _base_of(kind)
+                if base is not None:
+                    top.put(_LEAVES[base](_as_base(child, base)))
+                    continue
+                raise _Refusal(
+                    f"a value of {type_text(kind)} would not come back as it is. {_advice(kind)}"
+                )
+            elif issubclass(kind, Enum):
+                top.put(["enum", self._names[kind], _member_key(child)])
+            else:
+                return _OpenContainer(
+                    child, _stored_fields(child), ["dataclass", self._names[kind]]
+                )
+        return None
+
+    def _build(self, node: list[Any]) -> Any:
+        """Decodes one tagged array, whose items are decoded already."""
+        tag = node[0] if node else None
+        try:
+            if tag == "enum":
+                return _member(self._class(node[1], Enum), node[2])
+            if tag == "dataclass":
+                return _instance(self._class(node[1], object), node)
+            if type(tag) is str and tag in _BUILDERS:
+                return _BUILDERS[tag](*node[1:])
+        except (SerializationError, RecursionError, MemoryError):
+            raise
+        except Exception as fault:  # malformed parts, or user code: a __hash__ or a default
+            what = " ".join(map(str, node[:2])) if tag in ("enum", "dataclass") else str(tag)
+            raise SerializationError(
+                f"The payload cannot be read: its {brief(what)} is malformed "
+                f"({type(fault).__name__}: {brief(str(fault))})."
+            ) from fault
+        raise SerializationError(
+            f"The payload cannot be read: {brief(repr(tag))} is not a tag that this version "
+            "knows. Was it written by another serializer, or by a newer version?"
+        )
+
+    def _class(self, name: str, base: type) -> type:
+        cls = self._classes.get(name)
+        if cls is None:
+            raise SerializationError(
+                f"The payload holds {brief(str(name))}, which is not registered. Declare the "
+                "class with serializer.register before reading."
+            )
+        if issubclass(cls, Enum) is not (base is Enum):
+            was = "an enum" if base is Enum else "a dataclass"
+            raise SerializationError(
+                f"The payload holds {brief(name)} as {was}, which it no longer is. Register {was} "
+                "of that name to read it."
+            )
+        return cls
+
+
+def _refuse(stack: list[_OpenContainer], reason: str, cause: BaseException | None) -> NoReturn:
+    path = _path_to(stack)
+    raise SerializationError(f"Cannot store {brief(path)}: {reason}", path=path) from cause
+
+
+def _path_to(stack: list[_OpenContainer]) -> str:
+    return "$" + "".join(opened.path_step() for opened in stack[1:])
+
+
+def brief(text: str) -> str:
+    """Returns text for an error message: cut at 200 characters, and valid Unicode."""
+    if len(text) > 200:
+        text = f"{text[:120]} ... {text[-60:]}"
+    return text.encode("utf-8", "backslashreplace").decode()
+
+
+def _path_step_to_key(key: object) -> str:
+    if type(key) is str:
+        return f".{key}" if key.isidentifier() else f"[{json.dumps(key)}]"
+    short = key is None or (isinstance(key, (int, float)) and -1e9 < key < 1e9)
+    return f"[{key!r}]" if short else f"[<{type(key).__qualname__}>]"
+
+
+def type_text(kind: type) -> str:
+    module = "" if kind.__module__ == "builtins" else f"{kind.__module__}."
+    return f"the type {module}{kind.__qualname__}"
+
+
+def _base_of(kind: type) -> type | None:
+    """For a subclass of datetime, date, time or timedelta: the base class as which its values are
+    stored."""
+    if issubclass(kind, Enum) or "__dataclass_fields__" in vars(kind):
+        return None
+    return next((base for base in _PARTS if issubclass(kind, base)), None)
+
+
+def _as_base(value: Any, base: Any) -> Any:
+    """Converts a value of a subclass, such as a `pandas.Timestamp`, to the base class."""
+    try:
+        plain = base(*(getattr(value, part) for part in _PARTS[base]))
+        if hasattr(plain, "fold"):
+            plain = plain.replace(fold=value.fold)
+    except (TypeError, ValueError) as fault:  # pandas.NaT, or a year beyond 9999
+        raise _Refusal(
+            f"{type_text(type(value))} holds no {base.__name__} here. Store None or a string."
+        ) from fault
+    if value == plain:
+        return plain
+    raise _Refusal(
+        f"{type_text(type(value))} holds more than a {base.__name__} here. Round it to "
+        "microseconds, or store a string."
+    )
+
+
+def _advice(kind: type) -> str:
+    if issubclass(kind, Enum) or "__dataclass_fields__" in vars(kind):
+        return f"Declare it with serializer.register({kind.__name__})."
+    if issubclass(kind, (bytearray, memoryview)):
+        return "Convert it with bytes(...)."
+    if kind is GeneratorType:
+        return "Convert it with list(...)."
+    for base in _COPYABLE:
+        if issubclass(kind, base):
+            return f"Convert it with {base.__name__}(...)."
+    return "Convert it to JSON types or a registered dataclass, or store its id."
+
+
+def _check_key(key: object) -> None:
+    if type(key) is not str:
+        raise _Refusal(f"the key has {type_text(type(key))}. Convert it with str(...).")
+    _text(key, "key")
+
+
+def _text(value: str, what: str = "text") -> str:
+    if not value.isascii():
+        try:
+            value.encode()
+        except UnicodeEncodeError as fault:
+            raise _Refusal(
+                f"the {what} has a lone surrogate at index {fault.start}, which is not a Unicode "
+                "character. Remove it, or store bytes."
+            ) from fault
+    return value
+
+
+def _integer(value: int) -> int:
+    if value.bit_length() > 2000:  # Python refuses nothing below 640 digits
+        try:
+            repr(value)
+        except ValueError as fault:
+            raise _Refusal(
+                "the integer has more digits than Python turns into text "
+                "(sys.set_int_max_str_digits). Store it as bytes."
+            ) from fault
+    return value
+
+
+def _float(value: float) -> float:
+    if not isfinite(value):
+        raise _Refusal(f"{value!r} is not a JSON number. Store None or a string instead.")
+    return value
+
+
+def _decimal(value: Decimal) -> list[Any]:
+    if not value.is_finite():
+        raise _Refusal(f"Decimal {value} is not a number. Store None or a string instead.")
+    return ["decimal", str(value)]
+
+
+def _zone(value: datetime | time) -> list[Any]:
+    """The key of a `ZoneInfo`; otherwise the offset in microseconds, and its name if it has one."""
+    zone = value.tzinfo
+    if zone is None:
+        return []
+    if type(zone) is ZoneInfo and zone.key:
+        return [zone.key]
+    offset = value.utcoffset()
+    if offset is None:
+        raise _Refusal("its time zone has no UTC offset. Use a datetime.timezone or a ZoneInfo.")
+    name = zone.tzname(None) if type(zone) is timezone else None
+    if name is None or name == timezone(offset).tzname(None):
+        return [offset // _MICROSECOND]
+    return [offset // _MICROSECOND, _text(name)]
+
+
+def _datetime_or_time(kind: Any, text: str, fold: int, *zone: Any) -> Any:
+    info: tzinfo | None = None
+    if zone:
+        named = type(zone[0]) is str
+        info = find_zone(zone[0]) if named else timezone(zone[0] * _MICROSECOND, *zone[1:])
+    return kind.fromisoformat(text).replace(fold=fold, tzinfo=info)
+
+
+def _member_key(member: Any) -> Any:
+    """The name of an enum member, or the value of a combination of flags, which has no name."""
+    if type(member).__members__.get(member._name_) is member:
+        return _text(member._name_)
+    if isinstance(member, Flag):
+        return int(member._value_)
+    raise _Refusal(f"it is not among the members of {type(member).__qualname__}. Use one of them.")
+
+
+def _member(cls: Any, key: Any) -> Any:
+    try:
+        return cls(key) if type(key) is int and issubclass(cls, Flag) else cls.__members__[key]
+    except (KeyError, ValueError) as fault:
+        raise SerializationError(
+            f"The payload holds {cls.__qualname__} {brief(repr(key))}, which the class no longer "
+            "has. Add that member again, as an alias if it was renamed, to read it."
+        ) from fault
+
+
+def _stored_fields(value: Any) -> Iterator[tuple[str, Any]]:
+    names = [field.name for field in dataclasses.fields(value)]
+    for extra in getattr(value, "__dict__", {}):
+        if extra not in names and not isinstance(
+            getattr_static(type(value), extra, None), cached_property
+        ):
+            raise _Refusal(f"its attribute {extra!a} is not a field and would be lost.")
+    try:
+        return iter([(name, getattr(value, name)) for name in names])
+    except AttributeError as fault:
+        raise _Refusal(f"a field of it has no value ({brief(str(fault))}).") from fault
+
+
+def _instance(cls: Any, node: list[Any]) -> Any:
+    """Creates an instance of a dataclass from its stored fields, without calling `__init__`."""
+    stored = dict(zip(node[2::2], node[3::2], strict=True))
+    missing = []
+    known = {field.name: field for field in dataclasses.fields(cls)}
+    for name, field in known.items():
+        if name in stored:
+            continue
+        if field.default is not dataclasses.MISSING:
+            stored[name] = field.default
+        elif field.default_factory is not dataclasses.MISSING:
+            stored[name] = field.default_factory()
+        else:
+            missing.append(name)
+    gone = [name for name in stored if name not in known]
+    if gone or missing:
+        raise SerializationError(
+            f"The payload holds a {cls.__qualname__} of another shape. Fields that no longer "
+            f"exist: {brief(repr(gone))}; without a value or default: {brief(repr(missing))}."
+        )
+    instance = object.__new__(cls)
+    for name, item in stored.items():
+        object.__setattr__(instance, name, item)
+    return instance
+
+
+def _distinct(kind: Callable[[Any], Any], *items: Any) -> Any:
+    built = kind(items)
+    if len(built) != len(items):
+        raise ValueError("some of its elements are equal")
+    return built
+
+
+_LEAVES: dict[type, Callable[[Any], Any]] = {
+    type(None): lambda v: v,
+    bool: lambda v: v,
+    str: _text,
+    int: _integer,
+    float: _float,
+    datetime: lambda v: ["datetime", v.replace(tzinfo=None).isoformat(), v.fold, *_zone(v)],
+    date: lambda v: ["date", v.isoformat()],
+    time: lambda v: ["time", v.replace(tzinfo=None).isoformat(), v.fold, *_zone(v)],
+    timedelta: lambda v: ["timedelta", v.days, v.seconds, v.microseconds],
+    Decimal: _decimal,
+    UUID: lambda v: ["uuid", str(v)],
+    bytes: lambda v: ["bytes", b64encode(v).decode()],
+}
+# The classes themselves, not their names: freezegun replaces `datetime` and `date` in all modules.
+_PARTS: dict[type, tuple[str, ...]] = {
+    datetime: ("year", "month", "day", "hour", "minute", "second", "microsecond", "tzinfo"),
+    date: ("year", "month", "day"),
+    time: ("hour", "minute", "second", "microsecond", "tzinfo"),
+    timedelta: ("days", "seconds", "microseconds"),
+}
+"""The attributes that make up a value of these types, except `fold`. Subclasses come first."""
+_BUILDERS: dict[str, Callable[..., Any]] = {
+    "list": lambda *items: list(items),
+    "tuple": lambda *items: items,
+    "set": partial(_distinct, set),
+    "frozenset": partial(_distinct, frozenset),
+    "datetime": partial(_datetime_or_time, datetime),
+    "date": date.fromisoformat,
+    "time": partial(_datetime_or_time, time),
+    "timedelta": timedelta,
+    "decimal": Decimal,
+    "uuid": UUID,
+    "bytes": lambda text: b64decode(text, validate=True),
+}

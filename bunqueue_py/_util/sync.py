@@ -1,0 +1,413 @@
+"""Locks with a fixed order, and the start of threads.
+
+A thread that holds a lock may only take one of a higher rank:
+
+| rank  | lock                                  | may be held while taking          |
+| ----- | ------------------------------------- | --------------------------------- |
+| 10    | manager lifecycle                     | all below                         |
+| 20    | one worker's own state                | leaves only                       |
+| 40    | loading jobs that only the file has   | shards, leaves, a connection      |
+| 50    | the storage writer's commit           | shards, leaves, a connection      |
+| 100+i | shard i                               | shards of a higher number, leaves |
+| 1000  | leaves: stores, buffers, loops        | nothing                           |
+| 1020  | an SQLite connection, a child's pipe  | nothing; taken under 10, 40, 50   |
+
+A lock that is created while the environment variable `BUNQUEUE_CHECK_LOCKS` is 1 checks this at
+every use, and raises `LockOrderError`. Otherwise it is a plain `threading.Lock`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import signal
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import Context, copy_context
+from functools import partial
+from itertools import repeat
+from queue import SimpleQueue
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from bunqueue_py._util import forks
+from bunqueue_py.clock import wait_in_steps
+
+if TYPE_CHECKING:
+    import asyncio
+
+
+MANAGER = 10
+WORKER = 20
+RECALL = 40
+STORAGE = 50
+SHARD = 100
+LEAF = 1000
+CONNECTION = 1020
+
+
+class LockOrderError(RuntimeError):
+    """A lock was taken against the table above, or twice by one thread."""
+
+
+class AnyLock(Protocol):
+    """A `threading.Lock` or a `CheckingLock`."""
+
+    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool: ...
+    def release(self) -> None: ...
+    def locked(self) -> bool: ...
+    def __enter__(self) -> bool: ...
+    def __exit__(self, *args: Any, **options: Any) -> None: ...
+
+
+class _Held(threading.local):
+    def __init__(self) -> None:
+        self.locks: list[CheckingLock] = []
+
+
+_held = _Held()
+
+
+class CheckingLock:
+    """A lock that raises `LockOrderError` when it is taken in the wrong order."""
+
+    __slots__ = ("_inner", "name", "rank")
+
+    def __init__(self, name: str, rank: int) -> None:
+        self._inner = threading.Lock()
+        self.name = name
+        self.rank = rank
+
+    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+        held = _held.locks
+        if held and blocking:
+            last = max(held, key=lambda lock: lock.rank)
+            if any(lock is self for lock in held):
+                raise LockOrderError(f"{self.name} (rank {self.rank}) is taken twice by one thread")
+            if self.rank <= last.rank:
+                raise LockOrderError(
+                    f"{self.name} (rank {self.rank}) is taken while {last.name} "
+                    f"(rank {last.rank}) is held"
+                )
+            if self.rank >= CONNECTION and last.rank not in (MANAGER, RECALL, STORAGE):
+                raise LockOrderError(
+                    f"{self.name} is taken while {last.name} (rank {last.rank}) is held: SQLite "
+                    "waits for the disk, and nobody may have to wait for that"
+                )
+            if last.rank == WORKER and self.rank < LEAF:
+                raise LockOrderError(
+                    f"{self.name} (rank {self.rank}) is taken while {last.name} is held: "
+                    "under a worker's own lock only leaves may be taken"
+                )
+        taken = self._inner.acquire(blocking, timeout)
+        if taken:
+            held.append(self)
+        return taken
+
+    def release(self) -> None:
+        held = _held.locks
+        if self in held:
+            held.remove(self)
+        self._inner.release()
+
+    def locked(self) -> bool:
+        return self._inner.locked()
+
+    def __enter__(self) -> bool:
+        return self.acquire()
+
+    def __exit__(self, *error: object) -> None:
+        self.release()
+
+    def __repr__(self) -> str:
+        return f"<CheckingLock {self.name} rank {self.rank}>"
+
+
+@contextmanager
+def collector_paused() -> Iterator[None]:
+    """Stops the garbage collector while very many objects are created that will stay. It would
+    examine all of them again and again, which takes longer than creating them."""
+    ran = gc.isenabled()
+    try:
+        # In here, so that Ctrl-C cannot leave it stopped. Only if it ran: the thread that had
+        # stopped it may have started it again by now, and this one would not.
+        if ran:
+            gc.disable()
+        yield
+    finally:
+        if ran:
+            gc.enable()
+
+
+_full_runs = -1
+
+
+def age_objects() -> None:
+    """Moves all objects into the garbage collector's oldest generation, so that its next runs do
+    not examine very many new objects that will stay. Garbage among them is only found by a full
+    run, so this does nothing unless there was one since the last call."""
+    global _full_runs
+    runs = gc.get_stats()[-1]["collections"]
+    if runs != _full_runs and not gc.get_freeze_count():
+        _full_runs = runs
+        gc.freeze()
+        gc.unfreeze()
+
+
+def make_lock(name: str, rank: int) -> AnyLock:
+    """Creates a lock: a plain one, or with `BUNQUEUE_CHECK_LOCKS=1` a `CheckingLock`."""
+    if os.environ.get("BUNQUEUE_CHECK_LOCKS") == "1":
+        return CheckingLock(name, rank)
+    return threading.Lock()
+
+
+def contention(lock: AnyLock) -> Callable[[], bool]:
+    """Returns a function that says, without blocking, whether some thread has the lock.
+
+    `lock.locked()` would miss a thread that has just got the lock and still waits for the GIL.
+    """
+    plain: Any = lock._inner if isinstance(lock, CheckingLock) else lock
+    acquire, leave, without_blocking, none = plain.acquire, plain.__exit__, (False,), repeat(None)
+
+    def contended() -> bool:
+        # all in C, so that no exception such as Ctrl-C can come between acquire and release. The
+        # three arguments of `__exit__` matter with the locks of gevent and eventlet
+        return not list(map(leave, filter(acquire, without_blocking), none, none))
+
+    return contended
+
+
+def check_no_lock_held() -> None:
+    """Raises `LockOrderError` if this thread holds a `CheckingLock`. Called before user code runs,
+    which could wait for a thread that needs that lock."""
+    if _held.locks:
+        names = ", ".join(lock.name for lock in _held.locks)
+        raise LockOrderError(f"foreign code is about to run while {names} is held")
+
+
+def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
+    """Starts a daemon thread named `bunqueue-<name>` and returns it.
+
+    If this raises, because of Ctrl-C for example, `target` is not called: the caller has no thread
+    to join then, and a second attempt would start a second one.
+    """
+    wanted: list[bool] = []
+    gate = threading.Lock()
+    gate.acquire()
+
+    def run() -> None:
+        gate.acquire()
+        if wanted:
+            # a free-threaded Python would pass on the caller's context, and so its transaction
+            Context().run(target)
+
+    thread = threading.Thread(target=run, name=f"bunqueue-{name}", daemon=True)
+    try:
+        thread.start()
+        wanted.append(True)
+    except BaseException:
+        wanted.clear()
+        gate.release()
+        raise
+    gate.release()
+    return thread
+
+
+class ExitForkedChild:
+    """Context manager around the call of a handler or listener. If that forks, and the child
+    returns from the call too, the child exits here: it would go on as a copy of its parent, and
+    report the job's outcome a second time."""
+
+    __slots__ = ("_before",)
+
+    def __enter__(self) -> None:
+        self._before = forks.generation
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        # GeneratorExit: the child of another fork collects the coroutine as garbage, and goes on
+        if forks.generation == self._before or kind is GeneratorExit:
+            return
+        # the exit status that Python itself would use
+        status = 0 if error is None else 1
+        if isinstance(error, SystemExit):
+            status = error.code if isinstance(error.code, int) else int(error.code is not None)
+        elif error is not None:
+            traceback.print_exception(kind, error, trace)
+        for stream in (sys.stdout, sys.stderr):
+            # the application may have replaced it, or set it to None
+            with contextlib.suppress(Exception):
+                stream.flush()
+        os._exit(status & 0xFF)
+
+
+def wait_for_event(event: threading.Event, timeout_s: float | None) -> bool:
+    """Like `event.wait`, but Ctrl-C always interrupts it."""
+    return wait_in_steps(event.wait, timeout_s)
+
+
+def join_thread(thread: threading.Thread, timeout_s: float | None) -> bool:
+    """Like `thread.join`, but Ctrl-C always interrupts it. Returns whether the thread has ended."""
+
+    def join(seconds: float) -> bool:
+        thread.join(seconds)
+        return not thread.is_alive()
+
+    return wait_in_steps(join, timeout_s)
+
+
+def on_main_thread() -> bool:
+    """Whether this is the main thread, the only one that Ctrl-C interrupts."""
+    return threading.current_thread() is threading.main_thread()
+
+
+def end_on_sigterm_as_process_1() -> None:
+    """The kernel drops a signal for a container's first process unless it has a handler. This one
+    does what the default action does for other processes, until workers install their own."""
+    if os.getpid() == 1 and on_main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+
+
+CHILD_NAME = "bunqueue-child"
+"""The names of the processes of workers begin with this."""
+
+
+child_is_ready = threading.Event()
+"""Set in a worker's process when it has imported its handlers."""
+
+
+def in_child_of_worker() -> bool:
+    """Whether this process belongs to a worker with `executor="process"`. Its name tells, which is
+    set before the process imports modules of the application."""
+    process = sys.modules.get("multiprocessing.process")
+    return process is not None and process.current_process().name.startswith(CHILD_NAME)
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    """The event loop that runs on this thread, if any. Never imports asyncio: that takes long, and
+    Ctrl-C in between leaves it broken. Another thread may be importing it at this moment."""
+    ask = getattr(sys.modules.get("asyncio.events"), "_get_running_loop", None)
+    return None if ask is None else ask()
+
+
+def in_multiprocessing_child() -> bool:
+    """Whether `multiprocessing` has started this process. It may then end without `atexit`."""
+    process = sys.modules.get("multiprocessing.process")
+    return process is not None and process.parent_process() is not None
+
+
+def in_daemonic_child() -> bool:
+    """Whether the parent terminates this process without warning, as `multiprocessing.Pool` does.
+    Jobs that it adds must be on disk when the call returns."""
+    # getattr: another thread may be importing the module
+    current = getattr(sys.modules.get("multiprocessing.process"), "_current_process", None)
+    return current is not None and current.daemon
+
+
+MAX_THREADS = 32
+AIO_THREAD = "aio"
+"""The threads that make blocking calls for coroutines are named `bunqueue-aio-<n>`. Such a call
+waits for a storage that is behind, like a call on a thread of the application; calls on other
+threads of the library do not."""
+
+_T = TypeVar("_T")
+_Call = tuple["asyncio.AbstractEventLoop", "asyncio.Future[Any]", Callable[[], Any]]
+
+
+class ThreadPool:
+    """Makes blocking calls for coroutines, on up to `limit` threads that it starts when needed.
+
+    `concurrent.futures` has no daemon threads, and `asyncio.to_thread()` shares its threads with
+    the application.
+    """
+
+    def __init__(self, name: str = AIO_THREAD, limit: int = MAX_THREADS) -> None:
+        self._name = name
+        self._limit = limit
+        self._lock = make_lock("aio threads", LEAF)
+        self._calls: SimpleQueue[_Call | None] = SimpleQueue()
+        self._threads: list[threading.Thread] = []
+        #: the idents of its threads
+        self._idents: set[int] = set()
+        self._idle = 0
+        self._closed = False
+
+    async def __call__(self, fn: Callable[[], _T]) -> _T:
+        """Returns or raises what `fn()` does. If the caller is cancelled, the call goes on."""
+        import asyncio
+
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[_T] = loop.create_future()
+        with self._lock:
+            closed = self._closed
+            if not closed:
+                # with the caller's context variables
+                self._calls.put((loop, future, partial(copy_context().run, fn)))
+                if self._idle > 0:
+                    self._idle -= 1
+                elif len(self._threads) < self._limit:
+                    number = len(self._threads) + 1
+                    self._threads.append(spawn(f"{self._name}-{number}", self._serve))
+        if closed:
+            # the manager is closed, so the call raises at once instead of blocking the loop
+            return fn()
+        return await future
+
+    @property
+    def runs_caller(self) -> bool:
+        """Whether this is called on one of its threads."""
+        return threading.get_ident() in self._idents
+
+    def close(self, timeout: float | None = None) -> bool:
+        """Ends the threads after the calls that were requested. Waits up to `timeout` for each
+        thread; returns whether all have ended."""
+        with self._lock:
+            first, self._closed = not self._closed, True
+        if first:
+            for _ in self._threads:
+                self._calls.put(None)
+        me = threading.current_thread()
+        for thread in self._threads:
+            if thread is not me:
+                join_thread(thread, timeout)
+        return not any(t.is_alive() and t is not me for t in self._threads)
+
+    def _serve(self) -> None:
+        self._idents.add(threading.get_ident())
+        while True:
+            item = self._calls.get()
+            if item is None:
+                return
+            loop, future, fn = item
+            try:
+                result, error = fn(), None
+            except BaseException as raised:
+                result, error = None, raised
+            with self._lock:
+                self._idle += 1
+            # RuntimeError: the loop was closed meanwhile
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(_set_outcome, future, result, error)
+            item = loop = future = fn = result = error = None  # type: ignore[assignment]
+
+
+def _set_outcome(future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
+    if future.done():  # its caller was cancelled
+        return
+    if error is None:
+        future.set_result(result)
+    elif issubclass(type(error), StopIteration):
+        # neither a future nor a coroutine can raise StopIteration
+        problem = RuntimeError(f"a call on another thread raised {error!r}")
+        problem.__cause__ = error
+        future.set_exception(problem)
+    else:
+        future.set_exception(error)

@@ -1,1 +1,0 @@
-"""What happens by itself in the background: the loop, and the tasks that it runs."""

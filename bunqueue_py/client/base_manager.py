@@ -1,0 +1,783 @@
+"""`ManagerCalls`: the calls of a manager. Each checks its arguments, has the engine run one verb of
+`ops`, and converts the result."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from typing_extensions import Unpack
+
+from bunqueue_py._util.durations import ms_to_moment, shown, timeout_to_ms, to_ms
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.client.queue_operations import PartCalls, identify, name_of_queue
+from bunqueue_py.client.schedulers import ManagerSchedulers
+from bunqueue_py.engines.memory.ops import ack as run_end
+from bunqueue_py.engines.memory.ops import (
+    change,
+    control,
+    flows,
+    locking,
+    query,
+    search,
+    wait,
+    workers,
+)
+from bunqueue_py.engines.memory.ops.push import encode, push_batch
+from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
+from bunqueue_py.job import Ack, Job, SearchResult
+from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
+from bunqueue_py.model.failure import bounded, describe, type_of_error
+from bunqueue_py.model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
+from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
+from bunqueue_py.model.import_path import Tracing
+from bunqueue_py.model.options import (
+    MAX_BATCH,
+    MAX_PRIORITY,
+    JobSpec,
+    OtherOptions,
+    checked_bool,
+    checked_int,
+    checked_name,
+    checked_queue_name,
+)
+from bunqueue_py.model.search import SearchTerms, job_filter
+from bunqueue_py.observe.metrics import manager_stats, minute_counts
+from bunqueue_py.types import (
+    ANY,
+    Deduplication,
+    Duration,
+    GroupChoice,
+    JobCounts,
+    JobState,
+    LogEntry,
+    LogPage,
+    Outcome,
+    StateName,
+)
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.interface import Engine, EngineUser, Transaction
+
+
+DEFAULT_LOCK = 30
+_AT_ONCE: int = 0
+_STATE_NAMES = ", ".join(query.ALL_STATES)
+
+_JOINED: ContextVar[tuple[dict[ManagerCalls, Transaction], ...]] = ContextVar(
+    "bunqueue_py transactions", default=()
+)
+"""The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
+asyncio task that was created inside keeps a copy of this tuple."""
+
+
+class ManagerCalls(PartCalls):
+    """The methods that all managers have, regardless of their storage."""
+
+    decode: Callable[[bytes], Any]
+    """Decodes data. This is the serializer's own function, since every `job.data` calls it."""
+
+    _tracing = Tracing()
+
+    _in_memory: Engine | None = None
+    """The engine, if it uses no file or connection. The most frequent calls look here first, since
+    `QueueManager._engine` is a property that checks for a fork."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine_users: WeakSet[EngineUser] = WeakSet()
+        self._engine_lock = make_lock("engine of a manager", LEAF)
+        self._switch_engine(engine)
+
+    def _switch_engine(self, engine: Engine) -> None:
+        """Has this engine run all further calls, also those of workers and listeners."""
+        with self._engine_lock:
+            self._engine = engine
+            self.decode = engine.decode
+            users = list(self._engine_users)
+        for user in users:
+            user._switch_engine(engine)
+
+    def _add_engine_user(self, user: EngineUser, engine: Engine) -> None:
+        """Has `user` follow each switch of the engine. `engine` is the one that it has now."""
+        with self._engine_lock:
+            self._engine_users.add(user)
+            current = self._engine
+        if current is not engine:
+            user._switch_engine(current)
+
+    @property
+    def backend(self) -> Engine:
+        """The engine, for workers and the testing kit. Applications do not need it."""
+        return self._engine
+
+    @property
+    def now(self) -> datetime:
+        """The current time of the manager's clock."""
+        return ms_to_moment(self._engine.clock.timeline_ms())
+
+    @contextmanager
+    def _adding_to(self, transaction: Transaction) -> Iterator[None]:
+        block = {self: transaction}
+        _JOINED.set((block, *_JOINED.get()))
+        try:
+            yield
+        finally:
+            block.clear()
+            # not `reset`: a framework may end the block in another context
+            _JOINED.set(tuple(filter(None, _JOINED.get())))
+
+    def _transaction(self) -> Transaction | None:
+        return next(filter(None, (block.get(self) for block in _JOINED.get())), None)
+
+    # -- jobs in and out ---------------------------------------------------------------------
+
+    def push(
+        self,
+        queue: Any,
+        data: Any = None,
+        *,
+        name: str = "default",
+        custom_id: str | None = None,
+        deduplication: Deduplication | None = None,
+        **options: Unpack[OtherOptions],
+    ) -> Job:
+        """Adds a job and returns it. If an unfinished job has its `custom_id`, or owns its
+        `deduplication` key, returns that job instead, with `duplicate=True`. See `Queue.add` for
+        the options.
+
+        Raises `ValidationError`, `SerializationError`, `ManagerClosedError`, and `TypeError` for an
+        unknown option. In these cases, nothing is changed.
+        """
+        if custom_id is not None:
+            options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
+        if deduplication is not None:
+            options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
+        taker = (_JOINED.get() and self._transaction()) or self._in_memory or self._engine
+        add = taker.push
+        return add(
+            queue if queue.__class__ is str else name_of_queue(queue),
+            data,
+            name,
+            options,  # type: ignore[arg-type]
+        )
+
+    def push_batch(self, queue: Any, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        """Adds up to 100,000 jobs at once and returns them in order. If one is invalid, none is
+        added; the error names it as `jobs[i]`."""
+        if transaction := self._transaction():
+            return transaction.push_batch(name_of_queue(queue), specs)
+        return self._do(push_batch, name_of_queue(queue), specs)  # type: ignore[arg-type]
+
+    def pull(
+        self,
+        queue: Any,
+        timeout: Duration | None = _AT_ONCE,
+        *,
+        lock_duration: Duration | None = DEFAULT_LOCK,
+        owner: str | None = None,
+        group: GroupChoice = ANY,
+    ) -> Job | None:
+        """Takes the next job, waiting for one up to `timeout` (`None`: without limit). Returns
+        `None` if there is none.
+
+        The job is locked for `lock_duration` (`None`: without a lock), and has the `token` that
+        `ack` and `fail` need. `owner`: a name for the caller, shown if the lock expires. `group`:
+        takes only jobs of that group, with `None` only ungrouped jobs.
+        """
+        take = (self._in_memory or self._engine).pull
+        found = take(
+            queue if queue.__class__ is str else name_of_queue(queue),
+            1,
+            0 if timeout is _AT_ONCE else timeout_to_ms(timeout),
+            30_000 if lock_duration is DEFAULT_LOCK else _lease_ms(lock_duration),
+            owner if owner is None else checked_name(owner, "owner"),
+            group if group is ANY else _checked_group(group),
+        )
+        return found[0] if found else None
+
+    def pull_batch(
+        self,
+        queue: Any,
+        max_jobs: int,
+        timeout: Duration | None = 0,
+        *,
+        lock_duration: Duration | None = 30,
+        owner: str | None = None,
+        group: GroupChoice = ANY,
+    ) -> list[Job]:
+        """Takes up to `max_jobs` (1 to 100,000) jobs, as `pull` does. Waits only for the first."""
+        checked_int(max_jobs, "max_jobs", 1, MAX_BATCH)
+        return self._engine.pull(
+            name_of_queue(queue),
+            max_jobs,
+            timeout_to_ms(timeout),
+            _lease_ms(lock_duration),
+            owner if owner is None else checked_name(owner, "owner"),
+            group if group is ANY else _checked_group(group),
+        )
+
+    def ack(self, job: Job | str, result: Any = None, *, token: str | None = None) -> Outcome:
+        """Completes a pulled job and stores its result.
+
+        The outcome has `applied=False`, and a `reason`, if the lock was lost, or the job is
+        finished or was removed. If the result cannot be encoded, the job fails permanently
+        (`reason="unserializable"`). Raises `LockError` if the token is missing or was never issued
+        for this job.
+        """
+        if job.__class__ is Job and token is None:
+            job_id, token = job._id, job.token
+        else:
+            job_id, token = identify(job, token)
+        engine, data = self._in_memory or self._engine, None
+        if result is not None:
+            try:
+                data = engine.encode(result)
+            except Exception as error:  # the application's own serializer may raise anything
+                return self._unserializable(job_id, token, error)
+        ack = engine.ack
+        return ack(job_id, token, data)
+
+    def ack_batch(self, items: Iterable[Ack]) -> list[Outcome]:
+        """Completes up to 100,000 jobs, and returns their outcomes in order. One bad item does not
+        stop the others: a token that was never issued gives the reason `not_issued`.
+
+        Raises `StorageError` with `accepted=True` if all jobs are completed, but a durable one
+        could not be written yet.
+        """
+        settled: list[tuple[str, str | None, bytes | None]] = []
+        broken: list[tuple[int, str, str | None, Exception]] = []
+        engine = self._engine
+        for item in _checked_items(items):
+            if not isinstance(item, tuple) or len(item) != 3:
+                raise ValidationError(f"items must be Ack(job, result), not {shown(item)}")
+            job, result, token = item
+            if job.__class__ is Job and token is None:
+                job_id, token = job._id, job.token
+            else:
+                job_id, token = identify(job, token)
+            data = None
+            if result is not None:
+                try:
+                    data = engine.encode(result)
+                except Exception as raised:  # as in ack
+                    broken.append((len(settled), job_id, token, raised))
+                    continue
+            settled.append((job_id, token, data))
+        outcomes, problem = self._do(run_end.ack_batch, settled)
+        for shift, (i, job_id, token, error) in enumerate(broken):
+            try:
+                outcome = self._unserializable_in_batch(job_id, token, error)
+            except StorageError as raised:
+                outcome, problem = Outcome(False, "unserializable"), problem or raised
+            outcomes.insert(i + shift, outcome)
+        if problem is not None:
+            raise problem
+        return outcomes
+
+    def _unserializable(self, job_id: str, token: str | None, error: Exception) -> Outcome:
+        text, stack = describe(error)
+        outcome, _ = self._do(
+            run_end.fail,
+            job_id,
+            token,
+            text,
+            stack,
+            error,
+            unrecoverable=True,
+            work_done=True,
+            error_type=type_of_error(error),
+        )
+        return Outcome(False, "unserializable") if outcome.applied else outcome
+
+    def _unserializable_in_batch(self, job_id: str, token: str | None, error: Exception) -> Outcome:
+        try:
+            return self._unserializable(job_id, token, error)
+        except LockError:
+            return run_end.NOT_ISSUED
+
+    def fail(
+        self,
+        job: Job | str,
+        error: BaseException | str,
+        *,
+        token: str | None = None,
+        unrecoverable: bool = False,
+    ) -> Outcome:
+        """Ends the run of a pulled job with an error. The job is retried if it has attempts left,
+        unless `unrecoverable` is set or the error is an `UnrecoverableError`. Raises `LockError` as
+        `ack` does."""
+        job_id, token = identify(job, token)
+        if not isinstance(error, (str, BaseException)):
+            raise ValidationError(f"error must be text or an exception, not {shown(error)}")
+        checked_bool(unrecoverable, "unrecoverable")
+        unrecoverable = unrecoverable or isinstance(error, UnrecoverableError)
+        text, stack = describe(error)
+        return self._do(
+            run_end.fail,
+            job_id,
+            token,
+            text,
+            stack,
+            error,
+            unrecoverable=unrecoverable,
+            error_type=type_of_error(error),
+        ).outcome
+
+    def release(self, job: Job | str, *, token: str | None = None, delay: Duration = 0) -> bool:
+        """Requeues a pulled job: at its previous position in the queue, or to run after `delay`.
+        Does not count as an attempt. Returns False if the lock was lost."""
+        job_id, token = identify(job, token)
+        return self._do(workers.release, job_id, token, to_ms(delay, "delay"))
+
+    def release_owner(self, owner: str) -> int:
+        """Requeues all active jobs that were pulled with that `owner`. For a worker's jobs, the
+        owner is the worker's name. The handlers lose their locks, and the runs do not count as
+        attempts. Returns the number of requeued jobs."""
+        return self._do(workers.release_owner, checked_name(owner, "owner"))
+
+    def heartbeat(self, job: Job | str, *, token: str | None = None) -> bool:
+        """Renews the lock of a pulled job, or shows that a run without a lock is still alive.
+        Returns False if the lock was lost."""
+        return self._do(workers.renew, *identify(job, token), None)
+
+    def heartbeat_batch(self, jobs: Iterable[Job | str]) -> list[bool]:
+        """`heartbeat` for up to 100,000 pulled jobs."""
+        return self._do(workers.renew_batch, [identify(job, None) for job in _checked_items(jobs)])
+
+    def extend_lock(self, job: Job | str, duration: Duration, *, token: str | None = None) -> bool:
+        """Locks a pulled job for `duration` from now, and again for that long at each heartbeat.
+        Returns False if the lock was lost."""
+        job_id, token = identify(job, token)
+        return self._do(workers.renew, job_id, token, to_ms(duration, "duration", zero=False))
+
+    def update_progress(
+        self,
+        job: Job | str,
+        percent: float,
+        message: str | None = None,
+        *,
+        token: str | None = None,
+    ) -> None:
+        """Stores the progress of a pulled job, 0 to 100. Raises `LockError` if its lock was
+        lost."""
+        job_id, token = identify(job, token)
+        if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
+            raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
+        if message is not None:
+            if not isinstance(message, str):
+                raise ValidationError(f"message must be text, not {shown(message)}")
+            message = bounded(message)
+        self._do(workers.update_progress, job_id, token, percent, message)
+
+    def add_log(
+        self, job: Job | str, text: str, level: str = "info", *, token: str | None = None
+    ) -> None:
+        """Adds a line to the log of a pulled job; see `Job.log`. Raises `LockError` if its lock was
+        lost, `JobNotFoundError`, `ValidationError`."""
+        job_id, token = identify(job, token)
+        self._do(workers.add_log, job_id, token, *checked_log_line(text, level))
+
+    def flush(self, timeout: Duration | None = None) -> None:
+        """Waits until everything accepted so far is on disk; in memory mode returns at once. Raises
+        `WaitTimeoutError`, and `StorageError` if a write has failed; the write is retried later."""
+        self._do_if_open(locking.flush, timeout_to_ms(timeout))
+
+    # -- reading -----------------------------------------------------------------------------
+
+    def get_job(
+        self,
+        job_id: Job | str | None = None,
+        *,
+        queue: Any = None,
+        custom_id: str | None = None,
+    ) -> Job | None:
+        """Returns the job with that id, or with that custom id in that queue; `None` if there is
+        none."""
+        if (job_id is None) == (custom_id is None) or (job_id is None) == (queue is None):
+            raise ValidationError("give job_id alone, or queue and custom_id")
+        if job_id is not None:
+            found = self._do(query.get_job, identify(job_id, None)[0])
+        else:
+            name, known = name_of_queue(queue), checked_name(custom_id, "custom_id")
+            found = self._do_if_open(query.get_by_custom_id, name, known)
+        if found is None:
+            self._engine.check_open()
+        return found  # type: ignore[return-value]
+
+    def get_state(self, job_id: Job | str) -> JobState:
+        """Returns the job's state; `JobState.UNKNOWN` if there is no such job."""
+        return self._do_if_open(query.get_state, identify(job_id, None)[0])
+
+    def get_result(self, job_id: Job | str) -> Any:
+        """Returns the result of a completed job; `None` in any other state. Raises
+        `ResultExpiredError` if the result was deleted."""
+        return self._do_if_open(query.get_result, identify(job_id, None)[0])
+
+    def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
+        """Waits until the job has completed, and returns its result. Raises `JobFailedError`,
+        `JobNotFoundError`, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`."""
+        return self._do_if_open(
+            wait.wait_for_result, identify(job_id, None)[0], timeout_to_ms(timeout)
+        )
+
+    async def wait_for_async(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
+        """`wait_for` as a coroutine. `await job` calls it."""
+        timeout_ms = timeout_to_ms(timeout)
+        return await self._do_if_open(
+            wait.wait_for_result_async, identify(job_id, None)[0], timeout_ms
+        )
+
+    async def _pull_async(
+        self,
+        queue: Any,
+        max_jobs: int,
+        timeout: Duration | None,
+        *,
+        lock_duration: Duration | None,
+        owner: str | None,
+        group: GroupChoice,
+    ) -> list[Job]:
+        checked_int(max_jobs, "max_jobs", 1, MAX_BATCH)
+        waiter = self._engine.async_handle(group if group is ANY else _checked_group(group))
+        return await self._engine.claim_async(
+            name_of_queue(queue),
+            max_jobs,
+            _lease_ms(lock_duration),
+            owner if owner is None else checked_name(owner, "owner"),
+            waiter,
+            timeout_to_ms(timeout),
+        )
+
+    def job_logs(self, job_id: Job | str, offset: int = 0, limit: int = 100) -> LogPage:
+        """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
+        checked_int(offset, "offset", 0, 1 << 40)
+        checked_int(limit, "limit", 0, 1_000_000)
+        lines, total = self._do(workers.log_page, identify(job_id, None)[0], offset, limit)
+        return LogPage([LogEntry(x.level, ms_to_moment(x.at_ms), x.text) for x in lines], total)
+
+    def stats(self) -> ManagerStats:
+        """Returns the manager's metrics: jobs by state, totals, throughput, latencies, storage and
+        memory. The queues are read one after the other, so their metrics may be from slightly
+        different times.
+
+        >>> from bunqueue_py import QueueManager
+        >>> with QueueManager() as manager:
+        ...     job = manager.push("sums", [1, 2, 3])
+        ...     stats = manager.stats()
+        >>> stats.counts.waiting, stats.queues["sums"].totals.added
+        (1, 1)
+        """
+        return self._do(manager_stats)
+
+    def minute_counts(self, queue: Any, kind: str) -> list[MinuteCount]:
+        """Returns how many jobs of the queue "completed" or "failed" in each minute; see
+        `Queue.metrics`."""
+        which = ending_index(kind)
+        return self._do(minute_counts, name_of_queue(queue), which)
+
+    def get_jobs(
+        self,
+        queue: Any,
+        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        *,
+        offset: int = 0,
+        limit: int = 100,
+        newest_first: bool = False,
+        with_data: bool = True,
+    ) -> list[Job]:
+        """Returns a page of the queue's jobs in those states (`None`: all); see
+        `Queue.get_jobs`."""
+        checked_int(offset, "offset", 0, 1 << 40)
+        checked_int(limit, "limit", 0, 1_000_000)
+        return self._do_if_open(
+            query.get_jobs,  # type: ignore[arg-type]
+            name_of_queue(queue),
+            _checked_states(states),
+            offset,
+            limit,
+            newest_first=checked_bool(newest_first, "newest_first"),
+            with_data=checked_bool(with_data, "with_data"),
+        )
+
+    def find_jobs(
+        self,
+        queue: Any,
+        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        *,
+        offset: int = 0,
+        limit: int = 100,
+        look_at: int = 10_000,
+        **terms: Unpack[SearchTerms],
+    ) -> SearchResult:
+        """Searches the queue's jobs; see `Queue.find`."""
+        found = self._do(
+            search.find_jobs,
+            name_of_queue(queue),
+            _checked_states(states),
+            job_filter(terms),
+            checked_int(offset, "offset", 0, 1 << 40),
+            checked_int(limit, "limit", 0, 1_000_000),
+            checked_int(look_at, "look_at", 1, 1_000_000),
+        )
+        return SearchResult(*found)  # type: ignore[arg-type]
+
+    def iter_jobs(
+        self,
+        queue: Any,
+        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+    ) -> Iterator[Job]:
+        """Iterates over all jobs of the queue in those states (`None`: all); see
+        `Queue.iter_jobs`."""
+        name, wanted = name_of_queue(queue), _checked_states(states)
+        return self._do_if_open(query.iter_jobs, name, wanted)  # type: ignore[arg-type]
+
+    def counts_per_priority(self, queue: Any) -> dict[int, int]:
+        """Returns the number of pending jobs by priority; see `Queue.counts_per_priority`."""
+        return self._do_if_open(query.counts_per_priority, name_of_queue(queue))
+
+    def queues(self) -> list[str]:
+        """Returns the names of all queues, sorted."""
+        return self._do_if_open(query.queue_names)
+
+    def counts(self, queue: Any = None) -> JobCounts:
+        """Returns how many jobs are in each state, in one queue or in all. `completed` counts those
+        in memory; with `keep_completed=None` the file may have more."""
+        if queue is None:
+            return self._do_if_open(query.total_counts)
+        return self._do_if_open(query.counts, name_of_queue(queue))
+
+    def overview(self) -> list[QueueOverview]:
+        """Returns all queues, sorted by name: their counts, how long jobs have waited, when they
+        were paused, and their activity in the last hour.
+
+        >>> from bunqueue_py import QueueManager
+        >>> with QueueManager() as manager:
+        ...     job = manager.push("sums", [1, 2, 3])
+        ...     [(queue.name, queue.ready, queue.paused) for queue in manager.overview()]
+        [('sums', 1, False)]
+        """
+        return self._do(search.overview)
+
+    def known_queue(self, name: str) -> str:
+        """Creates the queue if it does not exist, and returns its name."""
+        checked_queue_name(name)
+        # not in a worker's process, which may import modules that create queues
+        if not self._engine.is_inert:
+            self._do(query.make_queue, name)
+        return name
+
+    # -- control: called by `Queue` ----------------------------------------------------------
+    # With both a job and a queue, a job of another queue is not found.
+
+    def pause(self, queue: Any) -> None:
+        """See `Queue.pause`."""
+        self._do(control.set_paused, name_of_queue(queue), True)
+
+    def resume(self, queue: Any) -> None:
+        """See `Queue.resume`."""
+        self._do(control.set_paused, name_of_queue(queue), False)
+
+    def is_paused(self, queue: Any) -> bool:
+        """See `Queue.is_paused`."""
+        return self._do_if_open(query.is_paused, name_of_queue(queue))
+
+    def drain(self, queue: Any, delayed: bool = True) -> int:
+        """See `Queue.drain`."""
+        checked_bool(delayed, "delayed")
+        return self._do(control.drain, name_of_queue(queue), delayed=delayed)
+
+    def obliterate(self, queue: Any, force: bool = False) -> int:
+        """See `Queue.obliterate`."""
+        checked_bool(force, "force")
+        return self._do(control.obliterate, name_of_queue(queue), force=force)
+
+    def remove(self, job: Job | str, queue: str | None = None) -> bool:
+        """See `Queue.remove`."""
+        self._do(change.remove, identify(job, None)[0], queue)
+        return True
+
+    def retry(self, job: Job | str, queue: str | None = None) -> bool:
+        """See `Queue.retry`."""
+        self._do(change.retry, identify(job, None)[0], queue)
+        return True
+
+    def clean(
+        self, queue: Any, older_than: Duration, *, state: JobState | StateName, limit: int = 1000
+    ) -> list[str]:
+        """See `Queue.clean`."""
+        return self._do(
+            control.clean,
+            name_of_queue(queue),
+            to_ms(older_than, "older_than"),
+            _checked_state(state, control.CLEANABLE),
+            checked_int(limit, "limit", 0, MAX_BATCH),
+        )
+
+    def retry_all(
+        self, queue: Any, state: JobState | StateName = JobState.FAILED, limit: int | None = None
+    ) -> int:
+        """See `Queue.retry_all`."""
+        finished = _checked_state(state, (JobState.COMPLETED, JobState.FAILED))
+        return self._do(change.retry_all, name_of_queue(queue), finished, _checked_limit(limit))
+
+    def promote(self, job: Job | str, queue: str | None = None) -> bool:
+        """See `Queue.promote`."""
+        return self._do(change.promote, identify(job, None)[0], queue)
+
+    def promote_all(self, queue: Any, limit: int | None = None) -> int:
+        """See `Queue.promote_all`."""
+        return self._do(change.promote_all, name_of_queue(queue), _checked_limit(limit))
+
+    def discard(self, job: Job | str, queue: str | None = None) -> bool:
+        """See `Queue.discard`."""
+        return self._do(change.discard, identify(job, None)[0], queue)
+
+    def cancel(self, job: Job | str, reason: str | None = None, queue: str | None = None) -> bool:
+        """Permanently fails an active job, whichever worker or process runs it; see
+        `Worker.cancel`."""
+        if reason is not None and not isinstance(reason, str):
+            raise ValidationError(f"reason must be text, not {shown(reason)}")
+        return self._do(workers.cancel, identify(job, None)[0], queue, reason)
+
+    def update_data(
+        self, job: Job | str, data: Any, queue: str | None = None, *, token: str | None = None
+    ) -> bool:
+        """See `Queue.update_data`. `token`: needed for an active job, if `job` is an id."""
+        job_id, token = identify(job, token)
+        encoded = self._do(encode, data, "data")
+        return self._do(change.update_data, job_id, queue, token, encoded)
+
+    def change_priority(
+        self,
+        job: Job | str,
+        priority: int,
+        lifo: bool | None = None,
+        queue: str | None = None,
+    ) -> bool:
+        """See `Queue.change_priority`."""
+        priority = checked_int(priority, "priority", -MAX_PRIORITY, MAX_PRIORITY)
+        if lifo is not None:
+            checked_bool(lifo, "lifo")
+        job_id, _ = identify(job, None)
+        return self._do(change.change_priority, job_id, queue, priority, lifo)
+
+    def change_delay(self, job: Job | str, delay: Duration, queue: str | None = None) -> bool:
+        """See `Queue.change_delay`."""
+        job_id, _ = identify(job, None)
+        return self._do(change.change_delay, job_id, queue, to_ms(delay, "delay"))
+
+    def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
+        """See `Queue.wait_until_empty`."""
+        self._do(wait.wait_until_empty, name_of_queue(queue), timeout_to_ms(timeout))
+
+    @property
+    def schedulers(self) -> ManagerSchedulers:
+        """The schedulers of all queues."""
+        return ManagerSchedulers(self)
+
+    cron = schedulers
+    """An alias of `schedulers`."""
+
+    # -- flows: called by `FlowProducer` and `Job` -------------------------------------------
+
+    def add_flows(self, plan: FlowPlan, *, chain: bool = False) -> list[Job]:
+        """Adds the jobs of a flow atomically; see `FlowProducer`."""
+        self._engine.check_open()
+        if not len(plan):
+            return []
+        if transaction := self._transaction():
+            return transaction.add_flows(plan, chain=chain)
+        return self._do(flows.add_flows, plan, chain=chain)  # type: ignore[arg-type]
+
+    def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
+        """See `FlowProducer.recent`."""
+        checked_int(limit, "limit", 0, 1_000_000)
+        checked_int(look_at, "look_at", 1, 1_000_000)
+        return SearchResult(*self._do(search.recent_flows, limit, look_at))  # type: ignore[arg-type]
+
+    def add_child(self, job: Job | str, node: FlowNode) -> Job:
+        """See `Job.add_child`."""
+        self._engine.check_open()
+        if self._transaction():
+            raise ValidationError(
+                "add_child changes a job that is in the queue, which no rollback could undo: "
+                "call it outside of joining(), after the commit"
+            )
+        job_id, token = identify(job, None)
+        parent = flows.FlowParent(job_id, token, token is not None)
+        found = self._do(flows.add_flows, plan_flow([node], "node"), parent=parent)
+        return found[-1]  # type: ignore[return-value]
+
+    def children_values(
+        self, job: Job | str, offset: int = 0, limit: int | None = None
+    ) -> dict[str, Any]:
+        """See `Job.children_values`."""
+        checked_int(offset, "offset", 0, 1 << 40)
+        if limit is not None:
+            checked_int(limit, "limit", 0, 1 << 40)
+        return self._do(flows.dependency_results, identify(job, None)[0], offset, limit)
+
+    def failed_children(self, job: Job | str) -> dict[str, str]:
+        """See `Job.failed_children`."""
+        return self._do(flows.failed_dependencies, identify(job, None)[0])
+
+    def ignored_failures(self, job: Job | str) -> dict[str, str]:
+        """See `Job.ignored_failures`."""
+        return self._do(flows.ignored_failures, identify(job, None)[0])
+
+    def unprocessed_children(self, job: Job | str) -> list[str]:
+        """See `Job.unprocessed_children`."""
+        return self._do(flows.unprocessed_children, identify(job, None)[0])
+
+    def remove_dependency(self, job: Job | str, other: Job | str) -> bool:
+        """See `Job.remove_dependency`."""
+        return self._do(flows.remove_dependency, identify(job, None)[0], identify(other, None)[0])
+
+    def remove_unprocessed_children(self, job: Job | str) -> list[str]:
+        """See `Job.remove_unprocessed_children`."""
+        return self._do(flows.remove_unprocessed_children, identify(job, None)[0])
+
+
+def _checked_group(group: GroupChoice) -> GroupChoice:
+    return group if group is None or group is ANY else checked_name(group, "group")
+
+
+def _lease_ms(duration: Duration | None) -> int | None:
+    if duration.__class__ is int and 0 < duration <= 86_400:
+        return duration * 1000
+    return None if duration is None else to_ms(duration, "lock_duration", zero=False)
+
+
+def _checked_items(items: Iterable[Any]) -> list[Any]:
+    found = read_past(MAX_BATCH, items, "items")
+    if len(found) > MAX_BATCH:
+        raise ValidationError(f"a batch takes at most {MAX_BATCH:,} items")
+    return found
+
+
+def _checked_states(states: Any) -> tuple[JobState, ...]:
+    if states is None:
+        return query.ALL_STATES
+    if isinstance(states, str):
+        states = (states,)
+    wanted: list[JobState] = []
+    for state in checked_iterable(states, "states"):
+        if state not in query.ALL_STATES:
+            raise ValidationError(f"states must be among {_STATE_NAMES}, not {shown(state)}")
+        if JobState(state) not in wanted:
+            wanted.append(JobState(state))
+    return tuple(wanted)
+
+
+def _checked_state(state: Any, allowed: tuple[JobState, ...]) -> JobState:
+    if not isinstance(state, str) or state not in allowed:
+        raise ValidationError(f"state must be among {', '.join(allowed)}, not {shown(state)}")
+    return JobState(state)
+
+
+def _checked_limit(limit: int | None) -> int | None:
+    return None if limit is None else checked_int(limit, "limit", 0, 1 << 40)

@@ -1,0 +1,174 @@
+"""Managers that are opened on first use: the default manager, for programs that need only one,
+and `LazyManager`."""
+
+from __future__ import annotations
+
+import os
+import threading
+from typing import Any, Literal
+
+from bunqueue_py._util import forks
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import child_is_ready, in_child_of_worker
+from bunqueue_py.client.manager import QueueManager, checked_storage
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
+from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.types import Duration
+
+DATA_PATH = "BUNQUEUE_DATA_PATH"
+SHARE = "BUNQUEUE_SHARE"
+
+_lock = threading.Lock()
+_manager: QueueManager | None = None
+_settings: tuple[Any, Any, ManagerConfig] | None = None
+
+declared_files: dict[str, str] = {}
+"""The files of lazy managers: absolute path -> the relative one that the program gave."""
+files_of_parent: dict[str, str] = {}
+"""In a worker process: the parent's `declared_files`."""
+
+
+def _declared(given: object) -> Storage | PostgresStorage | None:
+    storage = checked_storage(given)
+    if isinstance(storage, SqliteStorage) and not os.path.isabs(storage._given_path):
+        declared_files[storage._path] = storage._given_path
+    return storage
+
+
+def _as_in_parent(storage: Storage | PostgresStorage | None) -> Storage | PostgresStorage | None:
+    """A worker's process imports the program in the parent's current folder. If the parent has
+    changed folder since its own import, a relative path must still name the parent's file."""
+    if isinstance(storage, SqliteStorage) and storage._path not in files_of_parent:
+        for path, given in files_of_parent.items():
+            if given == storage._given_path:
+                storage._path = path
+    return storage
+
+
+def get_default_manager() -> QueueManager:
+    """Returns the default manager of this process, and opens it on first use.
+
+    Its settings are those given to `configure()`. Without that call, the manager keeps its jobs in
+    the file or database that the environment variable `BUNQUEUE_DATA_PATH` names, or if that is
+    unset or empty, in memory. `BUNQUEUE_SHARE` sets its `share`: `1`, or `join`. Raises the same
+    errors as `QueueManager`.
+    """
+    global _manager
+    if _manager is None or _manager._in_memory is None:
+        forks.notice()
+    with _lock:
+        # in a worker's process, the one that an import has opened refuses all calls
+        if _manager is None or (child_is_ready.is_set() and _manager.backend.is_inert):
+            if _settings is not None:
+                storage, share, config = _settings
+                _manager = QueueManager(_as_in_parent(storage), config=config, share=share)
+            else:
+                _manager = _from_environment()
+        return _manager
+
+
+def _from_environment() -> QueueManager:
+    path = os.environ.get(DATA_PATH)
+    if not path:
+        return QueueManager()
+    try:
+        return QueueManager(
+            _as_in_parent(_declared(path)), share=_share_from(os.environ.get(SHARE))
+        )
+    except (StorageError, ValidationError) as error:
+        # names the variable, since the caller has given no path
+        hint = (
+            f". In the environment, share=True is {SHARE}=1" if "share=True" in str(error) else ""
+        )
+        error.args = (f"{DATA_PATH}: {error}{hint}", *error.args[1:])
+        raise
+
+
+def _share_from(text: str | None) -> bool | Literal["join"]:
+    if text in (None, "", "0"):
+        return False
+    if text == "1":
+        return True
+    if text == "join":
+        return "join"
+    raise ValidationError(f'{SHARE} must be 1, or "join", not {shown(text)}')
+
+
+def configure(
+    storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
+    *,
+    share: bool | Literal["join"] = False,
+    **config: Any,
+) -> None:
+    """Sets the storage of the default manager, and its `share` (see `QueueManager` for both), and
+    fields of its `ManagerConfig`. The environment variables are then ignored.
+
+    Raises `BunqueueError` if the default manager is open already, `ValidationError` for a bad
+    argument.
+    """
+    global _settings
+    settings = (_declared(storage), share, ManagerConfig(**config))
+    forks.notice()
+    with _lock:
+        if _manager is not None:
+            raise BunqueueError(
+                "the default manager is open already; call configure() before its first use"
+            )
+        _settings = settings
+
+
+def _reset_in_child() -> None:
+    """A forked child opens its own default manager, since its parent's would refuse every call;
+    one that shares its file or uses PostgreSQL goes on by itself."""
+    global _lock, _manager
+    _lock = threading.Lock()
+    if _manager is not None and _manager._sharing is None and _manager._postgres is None:
+        _manager = None
+
+
+forks.on_fork(_reset_in_child)
+
+
+class LazyManager:
+    """Opens a manager at its first use, so that a module can name a file and open nothing when it
+    is imported. Takes the arguments of `QueueManager`."""
+
+    def __init__(
+        self,
+        storage: MemoryStorage | Storage | PostgresStorage | PathInput,
+        config: ManagerConfig | None,
+        share: bool | Literal["join"],
+    ) -> None:
+        self._storage = _declared(storage)
+        self._config = config
+        self._share = self._storage is not None and share
+        self._manager: QueueManager | None = None
+        self._closed = False
+        #: by process, since a fork may happen while another thread holds the lock
+        self._locks: dict[int, threading.Lock] = {}
+
+    def get(self) -> QueueManager:
+        """Returns the manager. Raises like `QueueManager`."""
+        if self._manager is not None:
+            return self._manager
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
+            if self._closed:
+                raise ManagerClosedError("this manager was closed before its first use")
+            # a worker's process may be killed at any time, and its parent has the file open
+            share = "join" if self._share and in_child_of_worker() else self._share
+            manager = self._manager or QueueManager(
+                _as_in_parent(self._storage), config=self._config, share=share
+            )
+            if not manager.backend.is_inert:
+                self._manager = manager
+            return manager
+
+    def close(self, timeout: Duration | None) -> bool:
+        """See `QueueManager.close`."""
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
+            self._closed = True
+        return self._manager is None or self._manager.close(timeout)

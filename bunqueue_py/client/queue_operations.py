@@ -1,0 +1,365 @@
+"""`PartCalls`: the calls of a manager behind `queue.dlq`, `queue.limits`, `queue.schedulers` and
+the other parts of a queue. `ManagerCalls` adds those about jobs and whole queues."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+
+from typing_extensions import Unpack
+
+from bunqueue_py._util.durations import ms_to_moment, optional_moment, shown, to_ms
+from bunqueue_py.engines.memory.ops import admit, control, dead_letters, expiry, schedule
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import DlqEntry, Job, UncommittedJob, dlq_entry
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.options import (
+    JobSpec,
+    checked_bool,
+    checked_int,
+    checked_name,
+    checked_queue_name,
+)
+from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.settings import (
+    dead_letter_filter,
+    dlq_config,
+    dlq_settings,
+    stall_config,
+    stall_settings,
+)
+from bunqueue_py.model.timing import MAX_RUNS, checked_timing
+from bunqueue_py.types import (
+    DlqCause,
+    DlqConfig,
+    DlqStats,
+    Duration,
+    LimitStatus,
+    RateLimit,
+    StallConfig,
+)
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.interface import Engine
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+MAX_PREVIEW = 1_000
+
+
+class PartCalls:
+    """Dead letters, deduplication keys, stalls, limits, groups and schedulers."""
+
+    _engine: Engine
+
+    def _do(
+        self, verb: Callable[Concatenate[State, P], T], /, *args: P.args, **options: P.kwargs
+    ) -> T:
+        return self._engine.do(verb, *args, **options)
+
+    def _do_if_open(
+        self, verb: Callable[Concatenate[State, P], T], /, *args: P.args, **options: P.kwargs
+    ) -> T:
+        """`_do` for verbs that do not notice by themselves that the manager is closed."""
+        self._engine.check_open()
+        return self._engine.do(verb, *args, **options)
+
+    def dlq_configure(
+        self,
+        queue: Any,
+        auto_retry: bool = False,
+        retry_interval: Duration = 3600,
+        max_retries: int = 3,
+        max_age: Duration | None = 604_800,
+        max_entries: int = 10_000,
+    ) -> None:
+        """See `DeadLetterQueue.configure`."""
+        given = dlq_settings(auto_retry, retry_interval, max_retries, max_age, max_entries)
+        self._do(dead_letters.configure_dead_letters, name_of_queue(queue), given)
+
+    def dlq_config(self, queue: Any) -> DlqConfig:
+        """See `DeadLetterQueue.config`."""
+        return dlq_config(self._do_if_open(dead_letters.get_dlq_settings, name_of_queue(queue)))
+
+    def dlq_entries(
+        self,
+        queue: Any,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        offset: int = 0,
+        limit: int = 100,
+        **terms: Unpack[SearchTerms],
+    ) -> list[DlqEntry]:
+        """See `DeadLetterQueue.entries`."""
+        checked_int(offset, "offset", 0, 1 << 40)
+        checked_int(limit, "limit", 0, 1_000_000)
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        jobs = self._do(dead_letters.list_dead_letters, name_of_queue(queue), wanted, offset, limit)
+        return [dlq_entry(job) for job in jobs]  # type: ignore[arg-type]
+
+    def dlq_causes(
+        self,
+        queue: Any,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
+    ) -> list[DlqCause]:
+        """See `DeadLetterQueue.causes`."""
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return [
+            DlqCause(
+                name=group.name,
+                cause=group.cause,
+                count=group.count,
+                oldest=ms_to_moment(group.oldest_ms),
+                newest=ms_to_moment(group.newest_ms),
+                newest_id=group.newest_id,
+                error=group.error,
+            )
+            for group in self._do(dead_letters.dead_letter_causes, name_of_queue(queue), wanted)
+        ]
+
+    def dlq_len(self, queue: Any) -> int:
+        """Returns how many dead letters the queue has."""
+        return self._do(dead_letters.count_dead_letters, name_of_queue(queue))
+
+    def dlq_stats(self, queue: Any) -> DlqStats:
+        """See `DeadLetterQueue.stats`."""
+        found = self._do(dead_letters.dead_letter_stats, name_of_queue(queue))
+        return DlqStats(
+            found.by_reason.total(),
+            dict(found.by_reason.most_common()),
+            found.retriable,
+            found.retried,
+            optional_moment(found.oldest_ms),
+            optional_moment(found.newest_ms),
+        )
+
+    def dlq_retry(self, queue: str, job: Job | str) -> bool:
+        """See `DeadLetterQueue.retry`."""
+        self._do(dead_letters.retry_dead_letter, identify(job, None)[0], queue)
+        return True
+
+    def dlq_retry_all(
+        self,
+        queue: Any,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        *,
+        spread: Duration = 0,
+        **terms: Unpack[SearchTerms],
+    ) -> int:
+        """See `DeadLetterQueue.retry_all`."""
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return self._do(
+            dead_letters.retry_dead_letters, name_of_queue(queue), wanted, to_ms(spread, "spread")
+        )
+
+    def dlq_remove(self, queue: str, job: Job | str) -> bool:
+        """See `DeadLetterQueue.remove`."""
+        self._do(dead_letters.remove_dead_letter, identify(job, None)[0], queue)
+        return True
+
+    def deduplication_owner(self, queue: Any, key: str) -> str | None:
+        """See `DeduplicationKeys.owner`."""
+        name = name_of_queue(queue)
+        return self._do(admit.key_owner, name, checked_name(key, "key"))
+
+    def deduplication_release(self, queue: Any, key: str) -> bool:
+        """See `DeduplicationKeys.release`."""
+        name = name_of_queue(queue)
+        return self._do(admit.release_key, name, checked_name(key, "key"))
+
+    def dlq_purge(
+        self,
+        queue: Any,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
+    ) -> int:
+        """See `DeadLetterQueue.purge`."""
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return self._do(dead_letters.purge_dead_letters, name_of_queue(queue), wanted)
+
+    def stalls_configure(
+        self,
+        queue: Any,
+        enabled: bool = True,
+        interval: Duration = 30,
+        max_stalls: int = 3,
+        grace: Duration = 5,
+    ) -> None:
+        """See `StallCheck.configure`."""
+        given = stall_settings(enabled, interval, max_stalls, grace)
+        self._do(expiry.configure_stalls, name_of_queue(queue), given)
+
+    def stalls_config(self, queue: Any) -> StallConfig:
+        """See `StallCheck.config`."""
+        return stall_config(self._do_if_open(expiry.get_stall_settings, name_of_queue(queue)))
+
+    def set_concurrency(self, queue: str, bound: int | None, group: str | None = None) -> None:
+        """See `QueueLimits.set_concurrency` and `QueueGroup.set_concurrency`."""
+        if bound is not None:
+            bound = checked_int(bound, "concurrency", 1, MAX_PER_WINDOW)
+        self._do(control.set_concurrency, queue, group, bound)
+
+    def set_rate_limit(
+        self,
+        queue: str,
+        max: int,
+        per: Duration,
+        ttl: Duration | None = None,
+        group: str | None = None,
+    ) -> None:
+        """See `QueueLimits.set_rate_limit` and `QueueGroup.set_rate_limit`."""
+        max = checked_int(max, "max", 1, MAX_PER_WINDOW)
+        per_ms = to_ms(per, "per", zero=False)
+        ttl_ms = None if ttl is None else to_ms(ttl, "ttl", zero=False)
+        self._do(control.set_rate, queue, group, max, per_ms, ttl_ms)
+
+    def clear_rate_limit(self, queue: str, group: str | None = None) -> None:
+        """See `QueueLimits.clear_rate_limit`."""
+        self._do(control.clear_rate, queue, group)
+
+    def cool_down(self, queue: str, duration: Duration, group: str | None = None) -> None:
+        """See `QueueLimits.cool_down`."""
+        self._do(control.cool_down, queue, group, to_ms(duration, "duration"))
+
+    def limit_status(self, queue: str) -> LimitStatus:
+        """See `QueueLimits.status`."""
+        view = self._do(control.limits_of, queue)
+        return LimitStatus(
+            concurrency=view.concurrency,
+            active=view.active,
+            rate_limit=None if view.max is None else RateLimit(view.max, view.per_ms / 1000),
+            rate_limit_ends_at=optional_moment(view.ends_ms),
+            used=view.used,
+            cooling_until=optional_moment(view.cool_until_ms),
+            opens_at=optional_moment(view.opens_ms),
+        )
+
+    def pause_group(self, queue: str, group: str, paused: bool) -> None:
+        """See `QueueGroup.pause` and `QueueGroup.resume`."""
+        self._do(control.set_group_paused, queue, group, paused)
+
+    def group_view(self, queue: str, group: str) -> tuple[dict[int, int], int, bool]:
+        """Returns the group's waiting jobs by priority, its number of active jobs, and whether it
+        is paused."""
+        return self._do(control.group_of, queue, group)
+
+    def group_names(self, queue: str) -> list[str]:
+        """Returns the names of the queue's groups that have jobs or settings, sorted."""
+        return self._do(control.group_names, queue)
+
+    def scheduler_upsert(
+        self,
+        queue: Any,
+        schedule_id: str,
+        *,
+        cron: str | None = None,
+        every: Duration | None = None,
+        tz: str = "UTC",
+        limit: int | None = None,
+        immediately: bool = False,
+        catch_up: bool = False,
+        skip_if_no_worker: bool = False,
+        prevent_overlap: bool = True,
+        job: JobSpec | None = None,
+    ) -> Scheduler:
+        """See `QueueSchedulers.upsert`."""
+        name, known = name_of_queue(queue), checked_name(schedule_id, "id")
+        flags = (
+            checked_bool(immediately, "immediately"),
+            checked_bool(catch_up, "catch_up"),
+            checked_bool(skip_if_no_worker, "skip_if_no_worker"),
+            checked_bool(prevent_overlap, "prevent_overlap"),
+        )
+        if limit is not None:
+            limit = checked_int(limit, "limit", 1, MAX_RUNS)
+        timing = checked_timing(every, cron, tz)
+        spec = JobSpec(known) if job is None else job
+        definition, template = self._do_if_open(
+            schedule.define_schedule, timing, limit, flags, spec
+        )
+        return self._do(schedule.upsert_schedule, name, known, definition, template)
+
+    def scheduler_get(self, queue: Any, schedule_id: str) -> Scheduler | None:
+        """See `QueueSchedulers.get`."""
+        return self._do(
+            schedule.get_schedule, name_of_queue(queue), checked_name(schedule_id, "id")
+        )
+
+    def scheduler_remove(self, queue: Any, schedule_id: str) -> bool:
+        """See `QueueSchedulers.remove`."""
+        return self._do(
+            schedule.remove_schedule, name_of_queue(queue), checked_name(schedule_id, "id")
+        )
+
+    def scheduler_list(self, queue: Any = None, *, with_data: bool = True) -> list[Scheduler]:
+        """See `ManagerSchedulers.list`. Without data, nothing has to be decoded."""
+        return self._do(
+            schedule.list_schedules, None if queue is None else name_of_queue(queue), with_data
+        )
+
+    def scheduler_preview(self, queue: Any, schedule_id: str, n: int) -> list[datetime]:
+        """See `QueueSchedulers.preview`."""
+        checked_int(n, "n", 0, MAX_PREVIEW)
+        return self._do_with_scheduler(schedule.preview_schedule, queue, schedule_id, n)
+
+    def scheduler_run_now(self, queue: Any, schedule_id: str) -> Job:
+        """See `QueueSchedulers.run_now`."""
+        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)  # type: ignore[arg-type]
+
+    def scheduler_pause(self, queue: Any, schedule_id: str, paused: bool) -> None:
+        """See `QueueSchedulers.pause` and `QueueSchedulers.resume`."""
+        checked_bool(paused, "paused")
+        self._do_with_scheduler(schedule.set_schedule_paused, queue, schedule_id, paused)
+
+    def scheduler_history(self, queue: Any, schedule_id: str) -> list[ScheduledJob]:
+        """See `QueueSchedulers.history`."""
+        return self._do_with_scheduler(schedule.schedule_history, queue, schedule_id)
+
+    def _do_with_scheduler(
+        self, verb: Callable[..., T | None], queue: Any, schedule_id: str, *args: Any
+    ) -> T:
+        """Runs a verb that returns `None` if there is no such scheduler."""
+        name, known = name_of_queue(queue), checked_name(schedule_id, "id")
+        found = self._do(verb, name, known, *args)
+        if found is None:
+            raise ValidationError(f"queue {name!r} has no scheduler {known!r}")
+        return found
+
+
+def name_of_queue(queue: Any) -> str:
+    """Checks a queue given by name or as a `Queue`, and returns its name."""
+    # `add_bulk` tells a Queue from a Job, which has a name too
+    return checked_queue_name(queue.name if hasattr(queue, "add_bulk") else queue)
+
+
+def identify(job: Any, token: str | None) -> tuple[str, str | None]:
+    """Returns the id and token of a job given as a `Job` or by id. A given token comes first."""
+    if job.__class__ is Job:
+        return job._id, job.token if token is None else token
+    if isinstance(job, UncommittedJob):
+        job._find_in_queue()
+    if isinstance(job, Job):
+        return job.id, job.token if token is None else token
+    if not isinstance(job, str):
+        raise ValidationError(f"job must be a Job or a job id, not {shown(job)}")
+    return job, token

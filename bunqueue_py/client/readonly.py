@@ -1,0 +1,142 @@
+"""`ReadonlyManager`: reads the file of a manager that runs in another process, or has ended."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any, NoReturn
+
+from typing_extensions import Self
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.clock import Clock, SystemClock
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.readonly import ReadonlyEngine
+from bunqueue_py.errors import (
+    SerializationError,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.model.checks import check_clock
+from bunqueue_py.serializers import JsonSerializer, Serializer
+from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
+from bunqueue_py.storage.sqlite.database import read_meta
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.storage.sqlite.reader import (
+    Reader,
+)
+from bunqueue_py.types import Duration
+
+
+def open_readonly(
+    path: PathInput, serializer: Serializer | None = None, *, clock: Clock | None = None
+) -> ReadonlyManager:
+    """See `QueueManager.open_readonly`. If the file was written with a serializer other than
+    `JsonSerializer` and none is given, everything but data and results can be read."""
+    if serializer is not None:
+        ManagerConfig(serializer=serializer)  # checks the serializer
+    check_clock(clock)
+    if isinstance(path, PostgresStorage) or is_postgres_address(path):
+        raise ValidationError(
+            "open_readonly() takes a file, not an address (postgresql://...): "
+            "use QueueManager(PostgresStorage(address, duties=False))"
+        )
+    reader = Reader(os.path.realpath(absolute(path, "path")))
+    written = reader.read(lambda connection: read_meta(connection, "serializer"))
+    if serializer is None:
+        serializer = JsonSerializer()
+        if written not in (None, serializer.name):
+            return ReadonlyManager(reader, _unknown_serializer(written), clock)
+    elif written not in (None, serializer.name):
+        raise StorageError(
+            f"{shown(reader.path)} was written with the serializer {written!r}, and "
+            f"{serializer.name!r} cannot read what it wrote: pass the original serializer"
+        )
+    return ReadonlyManager(reader, serializer.loads, clock)
+
+
+def _unknown_serializer(written: object) -> Callable[[bytes], Any]:
+    def loads(data: bytes) -> NoReturn:
+        raise SerializationError(
+            f"the file was written with the serializer {written!r}: give it to "
+            "open_readonly(serializer=...) to see data and results"
+        )
+
+    return loads
+
+
+class ReadonlyManager(ManagerCalls):
+    """Reads the file of a manager without changing it; returned by `QueueManager.open_readonly`.
+
+    Each call reads the file as it is at the time of the call. The manager's latest changes, up to
+    `max_lag` old, may not be in the file yet. `Queue("emails", view)` works too.
+
+    Calls that would change something, wait or run jobs raise `StorageError`, including such calls
+    on the returned jobs. So do calls about limits, groups, deduplication keys and `stats()`, which
+    are not in the file.
+
+    A job whose row is damaged is skipped and logged; `get_job` with its id raises `StorageError`.
+    Which delayed jobs are due is decided by the clock of this process.
+    """
+
+    _engine: ReadonlyEngine  # type: ignore[assignment]
+
+    def __init__(
+        self, reader: Reader, loads: Callable[[bytes], Any], clock: Clock | None = None
+    ) -> None:
+        super().__init__(
+            ReadonlyEngine(self, reader, loads, clock or SystemClock())  # type: ignore[arg-type]
+        )
+
+    def __repr__(self) -> str:
+        state = "closed" if self._engine.closed else "open"
+        return f"<ReadonlyManager of {shown(self._engine.reader.path)}, {state}>"
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def close(self, timeout: Duration | None = None) -> bool:
+        """Closes the view. Every later call raises `ManagerClosedError`. Always returns True."""
+        self._engine.closed = True
+        return True
+
+
+READS = frozenset(
+    """
+    close counts counts_per_priority cron decode dlq_causes dlq_entries dlq_len dlq_stats find_jobs
+    get_job get_jobs get_result get_state is_paused iter_jobs job_logs known_queue minute_counts now
+    overview queues recent_flows scheduler_get scheduler_history scheduler_list scheduler_preview
+    schedulers
+    """.split()
+)
+"""The calls that a view answers. All others raise `StorageError`."""
+
+_CALLS_OF_QUEUE_MANAGER = ("backup", "health", "joining", "next_due", "run_pending", "verify")
+
+
+def _refusing_method(name: str) -> Callable[..., NoReturn]:
+    def refuse(self: ReadonlyManager, *args: object, **options: object) -> NoReturn:
+        self._engine.check_open()
+        raise StorageError(
+            f"{name} is not possible here: this is a read-only view of "
+            f"{shown(self._engine.reader.path)}. Use the QueueManager that has the file open, in "
+            "its own process"
+        )
+
+    refuse.__name__ = name
+    refuse.__doc__ = "Raises `StorageError`: this manager only reads."
+    return refuse
+
+
+for _name in {*dir(ManagerCalls), *_CALLS_OF_QUEUE_MANAGER} - READS:
+    if not _name.startswith("_"):
+        setattr(ReadonlyManager, _name, _refusing_method(_name))
+for _name in ("events", "webhooks"):
+    setattr(ReadonlyManager, _name, property(_refusing_method(_name)))
+ReadonlyManager.backend = property(  # type: ignore[assignment]
+    _refusing_method("run workers or listen to events")
+)

@@ -1,0 +1,1 @@
+"""The engines, which keep the jobs. Start reading at `interface` and `operations`."""

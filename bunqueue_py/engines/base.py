@@ -1,0 +1,194 @@
+"""`EngineBase`: what an engine does within its own process, wherever its jobs are."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from itertools import count
+from types import MethodType
+from typing import Any, TypeVar
+
+from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock
+from bunqueue_py.clock import Clock
+from bunqueue_py.engines.interface import ManagedWorker, WaitHandle
+from bunqueue_py.engines.memory.ops import push
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
+from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
+from bunqueue_py.model.events import Mailbox
+from bunqueue_py.serializers import Serializer
+from bunqueue_py.types import ANY, GroupChoice
+
+_T = TypeVar("_T")
+
+HOST = socket.gethostname()
+
+_log = logging.getLogger("bunqueue_py.manager")
+
+
+class EngineBase(ABC):
+    """Has the threads, workers and listeners of an `Engine`."""
+
+    crew_class: type[Any] | None = None
+    #: how a background task or heartbeat that has failed is tried again
+    retry: RetryPolicy
+
+    def __init__(self, state: State, *, threaded: bool) -> None:
+        self.state, clock = state, state.clock
+        self.loop = TaskLoop("scheduler", clock, state.alarm, threaded=threaded)
+        self.beats = TaskLoop("beat", clock, state.beat, threaded=threaded)
+        self._attached: dict[int, tuple[ManagedWorker, BackgroundTask, WorkerEntry]] = {}
+        self._worker_ids = count(1)
+        #: the thread that wakes event loops, since a thread that holds a lock may not do that
+        self._courier = Mailbox("courier", lambda call: call(), clock.timeline_ms)
+        self._courier_runs = False
+        self._courier_lock = make_lock("courier's start", LEAF)
+        #: makes blocking calls for coroutines
+        self._threads = ThreadPool()
+        self.clock: Clock = clock
+        self.runs_threads = threaded
+        self.encode: Callable[[Any], bytes] = MethodType(push.encode, state)
+        self.decode: Callable[[bytes], Any] = state.loads
+
+    @abstractmethod
+    def check_open(self) -> None: ...
+
+    @abstractmethod
+    def _run_tasks(self) -> int:
+        """Does the background work that is due; returns how much that was."""
+
+    @abstractmethod
+    def _send_webhooks(self) -> int: ...
+
+    @abstractmethod
+    def _worker_joined(self, entry: WorkerEntry) -> None: ...
+
+    @abstractmethod
+    def _worker_left(self, entry: WorkerEntry) -> None: ...
+
+    @abstractmethod
+    def _worker_died(self, entry: WorkerEntry) -> None: ...
+
+    def run_pending(self) -> int:
+        self.check_open()
+        return self._run_tasks() + self.deliver_events() + self._send_webhooks()
+
+    def _seconds_left(self, deadline: int | None) -> float | None:
+        return None if deadline is None else max(0, deadline - self.clock.timeline_ms()) / 1000
+
+    def _close_listeners(self, timeout: float | None) -> bool:
+        """Delivers the buffered events, then ends the listeners' threads."""
+        self.state.events.close()
+        mailboxes = self.state.events.mailboxes()
+        if not self.runs_threads:
+            for mailbox in mailboxes:
+                mailbox.close(0)
+            self.deliver_events()
+            return True
+        deadline = None if timeout is None else self.clock.timeline_ms() + round(timeout * 1000)
+        ended = True
+        for mailbox in mailboxes:
+            ended = mailbox.close(self._seconds_left(deadline)) and ended
+        return ended
+
+    def deliver_events(self) -> int:
+        if self.runs_threads:
+            return 0
+        return sum(mailbox.drain() for mailbox in self.state.events.mailboxes())
+
+    @property
+    def serializer(self) -> Serializer:
+        return self.state.config.serializer
+
+    @property
+    def max_data_bytes(self) -> int:
+        return self.state.max_data_bytes
+
+    def wait_handle(self) -> WaitHandle:
+        return Waiter()
+
+    def async_handle(self, group: GroupChoice = ANY) -> LoopWaiter:
+        self.start_courier()
+        return LoopWaiter(self.post, group)
+
+    def start_courier(self) -> None:
+        with self._courier_lock:
+            if not self._courier_runs and self.runs_threads:
+                self._courier_runs = True
+                self._courier.start()
+
+    def post(self, fn: Callable[[], None]) -> None:
+        self._courier.offer(fn)
+
+    async def off_loop(self, fn: Callable[[], _T]) -> _T:
+        return await self._threads(fn)
+
+    @property
+    def worker_id_prefix(self) -> str:
+        return f"{HOST}:{os.getpid()}"
+
+    def worker_created(self, worker: ManagedWorker, queue: str) -> None:
+        self.state.workers.created(worker, queue)
+
+    def attach(
+        self,
+        worker: ManagedWorker,
+        tick: Callable[[], tuple[int, int | None]],
+        queue: str,
+        status: WorkerStatus,
+    ) -> None:
+        state = self.state
+        entry = WorkerEntry(
+            f"{self.worker_id_prefix}:{next(self._worker_ids)}",
+            queue,
+            status,
+            HOST,
+            os.getpid(),
+            state.now(),
+        )
+        task = BackgroundTask(
+            f"beat of {entry.id}",
+            lambda: PassResult(*tick()),
+            registry=state.tasks,
+            retry=self.retry,
+        )
+        self._attached[id(worker)] = (worker, task, entry)
+        state.workers.started_or_closed(worker)
+        self.beats.add(task)
+        self._worker_joined(entry)
+        self.beats.start()
+
+    def detach(self, worker: ManagedWorker) -> None:
+        self.state.workers.started_or_closed(worker)
+        attached = self._attached.pop(id(worker), None)
+        if attached is not None:
+            _, task, entry = attached
+            self.beats.remove(task)
+            self._worker_left(entry)
+
+    def died(self, status: WorkerStatus) -> None:
+        for _, _, entry in list(self._attached.values()):
+            if entry.status is status:
+                self._worker_died(entry)
+
+    def beat_at(self, due_ms: int) -> None:
+        if due_ms < self.state.beat.due_ms:
+            self.state.beat.set(due_ms)
+
+    def warn_of_inherited_workers(self) -> None:
+        """Called in a forked child."""
+        if self.attached():
+            _log.warning(
+                "%s: not running in this process, which was forked after the start; workers run "
+                "in the parent only. To run jobs in a child process, open its own manager and "
+                "workers",
+                ", ".join(map(repr, self.attached())),
+            )
+
+    def attached(self) -> list[ManagedWorker]:
+        """The workers that run, which the manager closes before itself."""
+        return [worker for worker, _, _ in list(self._attached.values())]

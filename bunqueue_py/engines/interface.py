@@ -1,0 +1,277 @@
+"""`Engine`: the interface through which a manager, its workers and its listeners reach the jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
+
+from bunqueue_py.clock import Clock
+from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.events import Inbox
+from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.options import JobSpec
+from bunqueue_py.serializers import Serializer
+from bunqueue_py.types import ANY, Duration, GroupChoice, Outcome
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.memory.state import State
+    from bunqueue_py.job import Job
+
+
+P = ParamSpec("P")
+_T = TypeVar("_T")
+
+
+class WaitHandle(Protocol):
+    """Identifies a waiting `claim`, so that another thread can end it with `cancel_wait`."""
+
+    cancelled: bool
+
+
+class EventSubscription(Protocol):
+    """Returned by `Engine.listen`. Call it to end the subscription."""
+
+    def set_types(self, types: frozenset[str] | None) -> None:
+        """Changes which types of events are delivered (`None`: all)."""
+
+    def __call__(self) -> None: ...
+
+
+class Engine(Protocol):
+    """Holds the jobs and runs the verbs of `ops` on them.
+
+    Its arguments are checked already: names are text, times are milliseconds of `clock`'s timeline,
+    data and results are encoded.
+
+    `do` runs any verb. `LocalEngine` has the jobs in memory; the engine of a `ReadonlyManager`
+    answers the reading verbs from a file; one in another process could be asked by messages. The
+    other methods exist because most jobs go through them (`push`, `pull`, `ack`), because they need
+    threads or an event loop of this process, or because they are called so often that they may not
+    send a message (`begin`, `watched`, `contended`).
+    """
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def do(
+        self, verb: Callable[Concatenate[State, P], _T], /, *args: P.args, **options: P.kwargs
+    ) -> _T:
+        """Runs the verb on the engine's state, or does the same in another way."""
+
+    push: Callable[[str, Any, str, dict[str, Any]], Job]
+    """Like `do(push.push, ...)`: queue, data, name and options of a new job."""
+
+    pull: Callable[[str, int, int | None, int | None, str | None, GroupChoice], list[Job]]
+    """Like `do(pull.pull, ...)`: queue, maximum number of jobs, timeout, lease, owner, group."""
+
+    ack: Callable[[str, str | None, bytes | None], Outcome]
+    """Like `do(ack.ack, ...)`: job id, token and encoded result."""
+
+    def encode(self, result: Any, /) -> bytes:
+        """Encodes a result. Raises `SerializationError`."""
+
+    def decode(self, data: bytes) -> Any:
+        """Decodes data or a result."""
+
+    @property
+    def serializer(self) -> Serializer:
+        """Encodes and decodes data and results."""
+
+    @property
+    def max_data_bytes(self) -> int:
+        """The maximum size of encoded data, or of a result."""
+
+    # -- life --------------------------------------------------------------------------------
+
+    @property
+    def clock(self) -> Clock: ...
+
+    def check_open(self) -> None:
+        """Raises `ManagerClosedError` if the manager is closed."""
+
+    def health(self) -> HealthReport:
+        """See `QueueManager.health`. Does not block."""
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this process was forked from the one that opened the manager."""
+
+    @property
+    def is_inert(self) -> bool:
+        """Whether this is a placeholder that refuses all calls. A worker's process gets one if it
+        imports a module that opens a manager: only the parent process has the jobs."""
+
+    @property
+    def runs_threads(self) -> bool:
+        """Whether background threads may be started. Without them, `run_pending` does their
+        work."""
+
+    def run_pending(self) -> int:
+        """Without threads: does the background work that is due; returns how much that was."""
+
+    def next_due(self) -> int | None:
+        """When `run_pending` will have something to do, even without further calls."""
+
+    @property
+    def may_block(self) -> bool:
+        """Whether a call may have to wait for a disk, or for another process."""
+
+    is_remote: bool
+    """Whether every call goes over a network. Then no event loop may make one, and a thread claims
+    for all idle threads of its worker."""
+
+    async def off_loop(self, fn: Callable[[], _T]) -> _T:
+        """Calls `fn` on another thread and returns its result."""
+
+    # -- how workers take jobs ---------------------------------------------------------------
+
+    def wait_handle(self) -> WaitHandle:
+        """Returns a new handle for `claim`."""
+
+    def claim(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int,
+        owner: str,
+        handle: WaitHandle,
+        *,
+        timeout_ms: int | None = None,
+        begun: bool = False,
+    ) -> list[Job]:
+        """Returns up to `limit` jobs. Only the first of them is marked as started, unless `begun`
+        is set. Blocks until there is a job, the timeout has passed (`None`: no timeout) or the
+        handle is cancelled; then the list may be empty."""
+
+    def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:
+        """Returns a new handle for `claim_async`, for the running event loop."""
+
+    async def claim_async(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int | None,
+        owner: str | None,
+        handle: WaitHandle,
+        timeout_ms: int | None = None,
+    ) -> list[Job]:
+        """`claim` for a coroutine. All jobs are marked as started."""
+
+    def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
+        """Ends the `claim` that waits with this handle, or the next one that would."""
+
+    def begin(self, job_id: str, token: str | None) -> bool:
+        """Marks a claimed job as started, for each but the first of a batch. Returns False if the
+        job was taken away meanwhile. An engine in another process is not asked each time: it learns
+        of the start together with the outcome, or by `mark_begun`."""
+
+    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
+        """Reports jobs (id and token) that still run `batch_ms` after their `begin`. If this
+        process is killed, their runs count as attempts."""
+
+    batch_ms: int
+    """How long a worker may hold back outcomes to report several at once, and how long the jobs
+    that one thread claims at once should take. For an engine in another process, several times the
+    duration of a call."""
+
+    return_after_ms: int
+    """If the jobs that a thread has claimed at once take longer than this, those that it has not
+    started go back to the queue."""
+
+    def watched(self, queue: str) -> Container[str]:
+        """Returns a live set of the jobs whose outcome some caller waits for. Workers report these
+        outcomes at once. May always be empty."""
+
+    def contended(self, queue: str) -> Callable[[], bool]:
+        """Returns a function that says whether some thread of this process is changing the queue
+        now. A worker then waits a moment. May always return False."""
+
+    # -- workers -----------------------------------------------------------------------------
+
+    @property
+    def crew_class(self) -> type[Any] | None:
+        """The class of the crew that runs the jobs of its workers, if not the usual one. The
+        testing kit has one without threads."""
+
+    def new_worker_name(self) -> str:
+        """Returns a name for a worker that was given none."""
+
+    def worker_created(self, worker: ManagedWorker, queue: str) -> None:
+        """Notes a new worker, so that the error of a timeout can say that it was never started."""
+
+    def attach(
+        self,
+        worker: ManagedWorker,
+        tick: Callable[[], tuple[int, int | None]],
+        queue: str,
+        status: WorkerStatus,
+    ) -> None:
+        """Adds a worker that starts: the manager lists it, calls `tick` when that is due, and
+        closes the worker before itself."""
+
+    def detach(self, worker: ManagedWorker) -> None:
+        """Removes a worker that has ended. Jobs that it still holds go back to the queue; their
+        runs do not count as attempts."""
+
+    def died(self, status: WorkerStatus) -> None:
+        """Called when all threads or processes of a worker have ended although it was not
+        closed."""
+
+    def beat_at(self, due_ms: int) -> None:
+        """Has the heartbeat thread call the ticks at that time at the latest."""
+
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        """Returns the object that tells a handler when its run is to end."""
+
+    # -- listeners ---------------------------------------------------------------------------
+
+    def listen(
+        self, inbox: Inbox, queue: str | None, types: frozenset[str] | None
+    ) -> EventSubscription:
+        """Puts every event of the queue (`None`: all) and of those types (`None`: all) into the
+        inbox, still encoded. Raises `ManagerClosedError`."""
+
+    def deliver_events(self) -> int:
+        """Without threads: calls the listeners with all buffered events; returns how many calls it
+        made."""
+
+    def start_courier(self) -> None:
+        """Starts the thread that makes the calls of `post`, if it does not run yet."""
+
+    def post(self, fn: Callable[[], None]) -> None:
+        """Has `fn` called soon, on the courier thread. May be called under a lock."""
+
+
+class EngineUser(Protocol):
+    """An object that calls the engine of a manager directly, such as a worker."""
+
+    def _switch_engine(self, engine: Engine) -> None:
+        """Called when the manager gets another engine."""
+
+
+class ManagedWorker(Protocol):
+    """A worker, as the manager sees it that will close it."""
+
+    @property
+    def is_paused(self) -> bool: ...
+    def pause(self) -> None: ...
+    def resume(self) -> None: ...
+    def close(self, timeout: Duration | None = None, force: bool = False) -> bool: ...
+
+    def _close_with_manager(self, timeout: float | None) -> bool:
+        """`close`, called by the manager. Does not wait again for handlers that an earlier close
+        has waited for in vain."""
+
+
+class Transaction(Protocol):
+    """Takes the jobs that are added inside `manager.joining()`, in place of the engine."""
+
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
+        """See `ManagerCalls.push`."""
+
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        """See `ManagerCalls.push_batch`."""
+
+    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
+        """See `ManagerCalls.add_flows`."""

@@ -1,0 +1,1 @@
+"""The engine that keeps its jobs in the memory of this process, and optionally in a file."""

@@ -1,0 +1,453 @@
+"""`LocalEngine`: keeps jobs in the memory of this process, and runs the background tasks."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Container, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import count
+from types import MethodType
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from bunqueue_py._util import forks
+from bunqueue_py._util.sync import contention, in_daemonic_child
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.base import EngineBase
+from bunqueue_py.engines.interface import WaitHandle
+from bunqueue_py.engines.memory import maintenance
+from bunqueue_py.engines.memory.maintenance import Cleanup, LatePasses
+from bunqueue_py.engines.memory.ops import (
+    ack,
+    dependencies,
+    flows,
+    locking,
+    persist,
+    pull,
+    push,
+    workers,
+)
+from bunqueue_py.engines.memory.ops.cleanup import clean_up_soon
+from bunqueue_py.engines.memory.relay import Relay
+from bunqueue_py.engines.memory.shard.shard import FORKED, INERT
+from bunqueue_py.engines.memory.state import State, build_state
+from bunqueue_py.engines.rules.health import Checks, health_report
+from bunqueue_py.engines.runtime.alarms import DueTime
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy
+from bunqueue_py.engines.runtime.subscriptions import Subscription
+from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
+from bunqueue_py.engines.runtime.webhooks import LocalWebhooks
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+from bunqueue_py.errors import ManagerClosedError, StorageError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.events import Inbox, log
+from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.types import Outcome
+from bunqueue_py.types import Report as FileReport
+
+_log = logging.getLogger("bunqueue_py.manager")
+
+LAST_FLUSH_MS = 1_000
+"""A close waits at least this long for the last jobs to be written."""
+
+_BULK_ADDS: Container[object] = frozenset({push.push_batch, flows.add_flows})
+
+P = ParamSpec("P")
+_T = TypeVar("_T")
+
+
+class LocalEngine(EngineBase):
+    """The `Engine` whose jobs are in the memory of this process."""
+
+    is_remote = False
+    batch_ms = 5
+    return_after_ms = 10
+
+    def __init__(
+        self,
+        manager: Any,
+        config: ManagerConfig,
+        clock: Clock,
+        ids: Ids,
+        storage: Storage | None = None,
+        *,
+        threaded: bool = True,
+        before_judging: Callable[[LocalEngine, list[JobRecord]], None] | None = None,
+    ) -> None:
+        state = build_state(config, clock, ids, Job, manager, storage)
+        super().__init__(state, threaded=threaded)
+        self.checks = Checks(state, DueTime(state.alarm))
+        state.dependencies.apply_effects = partial(dependencies.apply_effects, state)
+        self._worker_numbers = count(1)
+        #: the processes that have joined this one
+        self.joined: Callable[[], tuple[int, ...]] = lambda: ()
+        self.retry = self._add_tasks()
+        # bound like methods, which Python calls faster than a `partial`
+        self.begin: Callable[[str, str | None], bool] = MethodType(pull.begin_handler, state)
+        self.push: Callable[..., Any] = (
+            MethodType(push.push, state) if storage is None else self._push_to_file
+        )
+        self.pull: Callable[..., Any] = MethodType(pull.pull, state)
+        self.ack: Callable[[str, str | None, bytes | None], Outcome] = MethodType(ack.ack, state)
+        #: False once the storage is closed, or if there is none
+        self.storage_is_open = storage is not None
+        self._writes = False
+        self.relay = Relay(state, threaded=threaded)
+        if before_judging is not None:
+            persist.open_storage(state, partial(before_judging, self))
+        elif storage is not None:
+            persist.open_storage(state)
+
+    def _add_tasks(self) -> RetryPolicy:
+        """Adds the background tasks to their loop; returns how failed tasks are tried again."""
+        state, loop, checks = self.state, self.loop, self.checks
+        periods = state.periods
+        retry = RetryPolicy(
+            periods.task_retry_delay, periods.circuit_retry_delay, checks.task_changed
+        )
+        late = LatePasses(periods.stall_check_interval)
+        cleanup = Cleanup(state, loop.give_way)
+
+        def judge_deadlines() -> PassResult:
+            behind_ms = self.beats.behind_ms(state.now())
+            result = maintenance.judge_deadlines(
+                state, loop.late_ms, late, behind_ms, loop.give_way
+            )
+            cleanup.consider()
+            if any(entry.status.active for entry in state.workers.entries()):
+                maintenance.watch_workers(state)
+            return result
+
+        def run_schedulers() -> PassResult:
+            result = maintenance.run_schedulers(
+                state, loop.late_ms, self.has_worker, threaded=self.runs_threads
+            )
+            loop.give_way()
+            return result
+
+        def add(
+            name: str,
+            tick: Callable[[], PassResult],
+            due_time: DueTime | None = None,
+            next_due: Callable[[], int | None] | None = None,
+        ) -> None:
+            loop.add(
+                BackgroundTask(
+                    name, tick, due_time, registry=state.tasks, retry=retry, next_due=next_due
+                )
+            )
+
+        # lambdas, since a call through `partial` costs twice as much
+        add("deadlines", judge_deadlines, next_due=lambda: maintenance.next_deadline(state))
+        add("schedules", run_schedulers, next_due=lambda: maintenance.next_firing(state))
+        add(
+            "dependencies",
+            lambda: maintenance.finish_drain(state),
+            next_due=lambda: maintenance.next_drain(state),
+        )
+        add("clean-up", cleanup.tick, state.cleanup_due)
+        add("workers", lambda: maintenance.check_workers(state), state.workers_due)
+        add("counts", lambda: maintenance.store_counts(state), state.counts_due)
+        add("failures", lambda: PassResult(state.failures.sum_up(), None), state.failures.due)
+        add("checks", lambda: PassResult(*checks.tick()), checks.due)
+        loop.needs_pass = lambda: state.schedules.moved(state.now(), state.wall())
+        loop.on_pass = checks.pass_began
+        loop.after_run_ahead = cleanup.consider
+        return retry
+
+    # -- life --------------------------------------------------------------------------------
+
+    def open(self) -> None:
+        """Starts the storage's writer, and the background tasks if the storage had jobs."""
+        state = self.state
+        if state.storage is not None:
+            self.start_writing()
+            if state.queues:
+                # some jobs and keys may have expired while no manager was open
+                clean_up_soon(state)
+            if state.alarm.needs_start:
+                state.alarm.start()
+        # after the webhooks that the file has are loaded
+        self.webhooks = LocalWebhooks(state, threaded=self.runs_threads)
+        forks.on_fork(self._disown)
+        self.relay.start()
+
+    def start_writing(self) -> None:
+        """Starts the storage's writer, if it does not run yet."""
+        state, storage = self.state, self.state.storage
+        if storage is not None and not self._writes:
+            self._writes = True
+            storage.start(
+                partial(persist.collect, state),
+                partial(persist.count_marks, state),
+                threaded=self.runs_threads,
+                changed=partial(persist.storage_changed, state),
+            )
+
+    def make_inert(self) -> None:
+        """Makes it refuse all calls; see `Engine.is_inert`."""
+        for shard in self.state.shards.shards:
+            shard.gate = INERT
+
+    def check_not_forked(self) -> None:
+        """Raises `ForkedManagerError` in a forked child."""
+        if self.is_forked:
+            self.state.shards.shards[0].refuse()
+
+    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
+        """Refuses all further calls, writes the last changes and ends the threads. Returns whether
+        all threads ended by the deadline (timeline ms), and the storage's error, if any."""
+        ended = True
+        try:
+            try:
+                ended = self.relay.close(self._seconds_left(deadline))
+            finally:
+                self._seal()
+        finally:
+            try:
+                problem = self.close_storage(deadline)
+            finally:
+                for end in (
+                    self.loop.stop,
+                    self.beats.stop,
+                    self._close_listeners,
+                    self.webhooks.close,
+                    self._threads.close,
+                    self._courier.close,
+                ):
+                    ended = end(self._seconds_left(deadline)) and ended
+                self.state.failures.sum_up()
+                self._warn_of_lost_jobs()
+        return ended, problem
+
+    def abort_open(self) -> None:
+        """Ends an engine that could not be opened completely."""
+        try:
+            self._seal()
+        finally:
+            self.relay.close(0)
+            self.loop.stop(0)
+            self.beats.stop(0)
+            self.close_storage(None)
+
+    def _seal(self) -> None:
+        try:
+            persist.close_shards(self.state)
+        except BaseException:
+            # Ctrl-C: jobs that a shard still accepted would never be written
+            persist.close_shards(self.state)
+            raise
+
+    def close_storage(self, deadline: int | None) -> StorageError | None:
+        """Writes the last changes and closes the storage. Returns its error, which the caller
+        raises when everything else is closed."""
+        storage = self.state.storage
+        if storage is None or not self.storage_is_open:
+            return None
+        left = self._seconds_left(deadline)
+        try:
+            # jobs that were accepted are written even if the timeout was short
+            storage.close(None if left is None else max(round(left * 1000), LAST_FLUSH_MS))
+        except StorageError as error:
+            # a commit that hangs still has the file
+            self.storage_is_open = isinstance(storage, SqliteStorage) and storage._in_use
+            return error
+        self.storage_is_open = False
+        return None
+
+    def _warn_of_lost_jobs(self) -> None:
+        """Logs how many unfinished jobs are lost with a manager in memory."""
+        if self.state.storage is not None and self.state.storage.persistent:
+            return
+        left = [q.pending + len(q.gated) + len(q.active) for q in self.state.queues.values()]
+        if any(left):
+            log(
+                _log,
+                logging.WARNING,
+                "closed with unfinished jobs, which are lost since they were only in memory: %s. "
+                "Call queue.wait_until_empty() before closing, or keep them in a file with "
+                'QueueManager("jobs.db")',
+                f"{sum(left):,}",
+            )
+
+    # -- without threads ---------------------------------------------------------------------
+
+    def _run_tasks(self) -> int:
+        done = self.relay.step() + self.loop.run_pass()
+        if self.state.storage is not None:
+            self.state.storage.step()
+        return done
+
+    def _send_webhooks(self) -> int:
+        return self.webhooks.step()
+
+    def next_due(self) -> int | None:
+        self.check_open()
+        state = self.state
+        moments = [state.schedules.next_ms(state.now(), state.wall())]
+        for shard in state.shards.shards:
+            with shard.lock:
+                moments.append(shard.deadlines.next_ms())
+                now, wall = state.now(), state.wall()
+                moments += [queue.next_due(now, wall) for queue in shard.queues.values()]
+        return min((m for m in moments if m is not None), default=None)
+
+    def health(self) -> HealthReport:
+        forks.notice()
+        self.check_open()
+        behind = self.loop.behind_ms(self.clock.timeline_ms()) if self.runs_threads else 0
+        known = self.checks.problems()
+        if isinstance(self.state.storage, SqliteStorage):
+            known += self.state.storage.problems()
+        report = health_report(self.state, behind, known)
+        return replace(report, owner=os.getpid(), joined=self.joined())
+
+    def backup(self, path: PathInput) -> None:
+        """See `QueueManager.backup`."""
+        self._sqlite_storage("backup").backup(path)
+
+    def verify(self) -> FileReport:
+        """See `QueueManager.verify`."""
+        storage = self._sqlite_storage("verify")
+        storage.flush()
+        return storage.verify()
+
+    def _sqlite_storage(self, verb: str) -> SqliteStorage:
+        self.check_open()
+        storage = self.state.storage
+        if not isinstance(storage, SqliteStorage):
+            raise ValidationError(
+                f"{verb}() requires a file, but this manager has none: open it as "
+                'QueueManager("jobs.db")'
+            )
+        return storage
+
+    def __repr__(self) -> str:
+        storage = self.state.storage
+        where = "in memory" if storage is None else f"on {storage!r}"
+        joined = ", ".join(map(str, self.joined()))
+        return f"{where}, owned by process {os.getpid()}, joined by {joined}" if joined else where
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def do(
+        self, verb: Callable[Concatenate[State, P], _T], /, *args: P.args, **options: P.kwargs
+    ) -> _T:
+        found = verb(self.state, *args, **options)
+        if verb in _BULK_ADDS and self.state.storage is not None and in_daemonic_child():
+            self.state.storage.flush()
+        return found
+
+    def _push_to_file(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Any:
+        job = push.push(self.state, queue, data, name, options)
+        if in_daemonic_child() and self.state.storage is not None:
+            self.state.storage.flush()
+        return job
+
+    def check_open(self) -> None:
+        locking.check_open(self.state)
+
+    def new_worker_name(self) -> str:
+        return f"worker-{next(self._worker_numbers)}"
+
+    def claim(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int,
+        owner: str,
+        handle: WaitHandle,
+        *,
+        timeout_ms: int | None = None,
+        begun: bool = False,
+    ) -> list[Job]:
+        assert isinstance(handle, Waiter)
+        return pull.pull(  # type: ignore[return-value]
+            *(self.state, queue, limit, timeout_ms, lease_ms, owner),
+            waiter=handle,
+            prefetch=not begun,
+        )
+
+    async def claim_async(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int | None,
+        owner: str | None,
+        handle: WaitHandle,
+        timeout_ms: int | None = None,
+    ) -> list[Job]:
+        assert isinstance(handle, LoopWaiter)
+        return await pull.pull_async(  # type: ignore[return-value]
+            self.state, queue, limit, timeout_ms, lease_ms, owner, handle, self.off_loop
+        )
+
+    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
+        for job_id, token in items:
+            pull.mark_begun(self.state, job_id, token)
+
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        return workers.cancellation_of(self.state, job_id, token)
+
+    def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
+        assert isinstance(handle, Waiter)
+        pull.cancel_wait(self.state, queue, handle)
+
+    def others_wait(self, queue: str) -> bool:
+        return pull.others_wait(self.state, queue)
+
+    def watched(self, queue: str) -> Container[str]:
+        return self.state.shards.of(queue).watched
+
+    def contended(self, queue: str) -> Callable[[], bool]:
+        return contention(self.state.shards.of(queue).lock)
+
+    def listen(self, inbox: Inbox, queue: str | None, types: frozenset[str] | None) -> Subscription:
+        locking.check_open(self.state)
+        subscription = self.state.events.add(inbox, queue, types)
+        if subscription is None:
+            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+        return subscription
+
+    @property
+    def may_block(self) -> bool:
+        return self.state.storage is not None and self.runs_threads
+
+    @property
+    def is_forked(self) -> bool:
+        forks.notice()
+        return self.state.shards.shards[0].gate == FORKED
+
+    @property
+    def is_inert(self) -> bool:
+        return self.state.shards.shards[0].gate == INERT
+
+    def _worker_joined(self, entry: WorkerEntry) -> None:
+        workers.worker_joined(self.state, entry)
+
+    def _worker_left(self, entry: WorkerEntry) -> None:
+        workers.worker_left(self.state, entry, "closed")
+        workers.release_lost(self.state, entry)
+
+    def _worker_died(self, entry: WorkerEntry) -> None:
+        maintenance.worker_died(self.state, entry)
+        workers.release_lost(self.state, entry)
+
+    def has_worker(self, queue: str) -> bool:
+        """Whether a worker of the queue runs, or some caller waits in a pull."""
+        entries = self.state.workers.entries()
+        return any(entry.queue == queue for entry in entries) or self.others_wait(queue)
+
+    def _disown(self) -> None:
+        """In a forked child: leaves the jobs and the file to the parent."""
+        persist.disown_shards(self.state)
+        if self.state.storage is not None:
+            self.state.storage.disown()
+        self.warn_of_inherited_workers()

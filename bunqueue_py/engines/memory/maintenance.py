@@ -1,0 +1,437 @@
+"""The background tasks of a manager.
+
+A task is a function that does one bounded pass and returns a `PassResult`: how much it did, and
+when it is due next. The `next_...` function beside it tells the latter without a pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+
+from bunqueue_py.engines.memory.ops import cleanup, workers
+from bunqueue_py.engines.memory.ops.archive import file_keeps_completed
+from bunqueue_py.engines.memory.ops.counters import mark_counts
+from bunqueue_py.engines.memory.ops.dependencies import apply_effects
+from bunqueue_py.engines.memory.ops.expiry import (
+    MAX_EXTENSIONS,
+    MIN_LEFT_MS,
+    STALL_CHECK_MS,
+    Freeze,
+    apply_due_deadlines,
+    extend_after_delay,
+)
+from bunqueue_py.engines.memory.ops.locking import changing
+from bunqueue_py.engines.memory.ops.schedule import check_clocks, fire_due, publish_staged
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.loop import PassResult, never_give_way
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+
+# -- deadlines: leases, stalls, timeouts, ttl, retention -------------------------------------------
+
+MAX_BATCHES = 16
+"""Maximum number of batches that one pass takes from each shard."""
+
+
+class LatePasses:
+    """Decides what a late pass may do. Used by the scheduler's thread alone.
+
+    A pass that comes late shows that the process was frozen. Its workers were frozen too, and could
+    not renew their leases: so the pass gives active jobs more time instead of taking them away. It
+    does so for a few late passes in a row. A pass on time ends the row only a period after the last
+    late one: the pass that directly follows a late one is always on time.
+    """
+
+    def __init__(self, period_ms: int = STALL_CHECK_MS) -> None:
+        self._period_ms = period_ms
+        self.in_a_row = 0
+        self.last_ms = 0
+        self._freeze = Freeze(0, 0)
+
+    def forgives(self, late_ms: int, now: int) -> bool:
+        """Notes a pass that comes `late_ms` after it was due. Returns whether it may only give
+        active jobs more time."""
+        if late_ms * 2 > self._period_ms:
+            self.in_a_row += 1
+            self.last_ms = now
+            if self.in_a_row <= MAX_EXTENSIONS:
+                return True
+            self.in_a_row = 0
+        elif now - self.last_ms >= self._period_ms:
+            self.in_a_row = 0
+        return False
+
+    def freezes(self, late_ms: int, beat_ms: int, now: int) -> tuple[Freeze, ...]:
+        """The freezes for which a pass spares short leases. The pass is `late_ms` late, and the
+        heartbeats are `beat_ms` behind: the longer of the two counts. So does the longest freeze of
+        the last 5 s, since a lease may expire after a freeze and before its first heartbeat. Empty
+        for a pass that is too late, but no longer forgiven."""
+        if late_ms * 2 > self._period_ms:
+            return ()
+        last, fresh = self._freeze, Freeze(now, max(late_ms, beat_ms))
+        if last.late_ms > fresh.late_ms and now - last.ended_ms < MIN_LEFT_MS:
+            return fresh, last
+        self._freeze = fresh
+        return (fresh,)
+
+
+def next_deadline(state: State) -> int | None:
+    """The earliest deadline of all shards."""
+    earliest = None
+    for shard in state.shards.shards:
+        with shard.lock:
+            first = shard.deadlines.first()
+        if first is not None and (earliest is None or first[0] < earliest):
+            earliest = first[0]
+    return earliest
+
+
+def judge_deadlines(
+    state: State,
+    late_ms: int = 0,
+    late: LatePasses | None = None,
+    beat_ms: int = 0,
+    give_way: Callable[[], None] = never_give_way,
+) -> PassResult:
+    """Acts on the deadlines that have passed, at most 16 batches of 64 in each shard.
+
+    If `late` forgives the pass, it only gives active jobs more time. Everything else, such as ttl
+    and retention, is left to the next pass, which follows at once. A pass that is a little late, or
+    whose heartbeats are `beat_ms` behind, spares the leases that are short compared to that.
+    """
+    broken = any(shard.gate for shard in state.shards.shards)
+    if not (late_ms or beat_ms or broken or (late is not None and late.in_a_row)):
+        due = next_deadline(state)
+        if due is None or due > state.now():
+            return PassResult(0, due)
+    freezes: tuple[Freeze, ...] = ()
+    if late is not None:
+        now = state.now()
+        if late.forgives(late_ms, now):
+            return PassResult(extend_after_delay(state, late_ms, give_way), state.now())
+        freezes = late.freezes(late_ms, beat_ms, now)
+    done, again = 0, False
+    for shard in state.shards.shards:
+        for _ in range(MAX_BATCHES):
+            looked, more = apply_due_deadlines(state, shard, freezes)
+            done += looked
+            if not more:
+                break
+            give_way()
+        else:
+            again = True
+    if again:
+        return PassResult(done, state.now())
+    return PassResult(done, next_deadline(state))
+
+
+# -- schedulers ------------------------------------------------------------------------------------
+
+MAX_FIRED = 256
+"""Maximum number of schedulers that fire in one pass."""
+PUBLISH_RETRY_MS = 1_000
+
+_tuple = tuple.__new__
+
+
+def next_firing(state: State) -> int | None:
+    """When a scheduler fires next, or now if jobs of schedulers are on their way to the disk."""
+    now = state.now()
+    return now if state.schedules.staged else state.schedules.next_ms(now, state.wall())
+
+
+def run_schedulers(
+    state: State, late_ms: int, has_worker: Callable[[str], bool], *, threaded: bool
+) -> PassResult:
+    """Publishes the jobs of schedulers whose firing is on disk, and fires up to 256 schedulers that
+    are due. If there is a writer thread it never waits for the disk; otherwise it writes itself."""
+    schedules, storage = state.schedules, state.storage
+    if not schedules.of_queue and not schedules.staged:
+        return PassResult(0, None)
+    if late_ms or state.wall() - state.now() != schedules.offset_ms:
+        check_clocks(state, late_ms)
+    done = publish_staged(state) if schedules.staged else 0
+    fired = fire_due(state, has_worker, MAX_FIRED)
+    if schedules.staged:
+        if not threaded and storage is not None:
+            storage.step()
+        done += publish_staged(state)
+    now = state.now()
+    due = now if fired == MAX_FIRED else schedules.next_ms(now, state.wall())
+    if schedules.staged and not schedules.asked:
+        # writing fails, and the storage does not notify us when it works again
+        due = now + PUBLISH_RETRY_MS if due is None else min(due, now + PUBLISH_RETRY_MS)
+    return _tuple(PassResult, (done + fired, due, schedules.late_ms))
+
+
+# -- dependencies ----------------------------------------------------------------------------------
+
+
+def next_drain(state: State) -> int | None:
+    """When the thread that applies the pending effects counts as interrupted; `None` if no effect
+    is pending."""
+    if not state.dependencies.pending:
+        return None
+    now = state.now()
+    return now + max(1, state.periods.dependency_fallback - state.dependencies.stuck_for(now))
+
+
+def finish_drain(state: State) -> PassResult:
+    """Applies the pending effects of ended jobs on their dependents, if no other thread does.
+
+    Normally the thread that ended a job does this. An exception such as Ctrl-C may interrupt it: a
+    thread that is at the same effect for `dependency_fallback` counts as gone.
+    """
+    if not state.dependencies.pending:
+        return PassResult(0, None)
+    fallback = state.periods.dependency_fallback
+    stuck = state.dependencies.stuck_for(state.now()) >= fallback
+    done = apply_effects(state, force=stuck)
+    left = bool(state.dependencies.pending)
+    return PassResult(done, state.now() + fallback if left else None)
+
+
+# -- workers ---------------------------------------------------------------------------------------
+
+CONFIRM_MS = 1_000
+"""How long a worker that was found silent may still give a sign of life. If the whole process was
+frozen, its workers were too, and need a moment."""
+STALE_RECHECK_MS = 5_000
+"""A stale worker is looked at this often, to notice when it is back."""
+
+
+def watch_workers(state: State) -> None:
+    """Schedules `check_workers` for the moment at which a worker could be stale."""
+    state.workers_due.arm(state.now() + state.periods.worker_stale_after)
+
+
+def worker_died(state: State, entry: WorkerEntry) -> None:
+    """Notes that the threads of a worker have ended without `close`."""
+    entry.lost_ms = state.now()
+    watch_workers(state)
+    if state.alarm.needs_start:
+        state.alarm.start()
+
+
+def check_workers(state: State) -> PassResult:
+    """Checks every worker that holds jobs or was found dead.
+
+    One that has been silent for `worker_stale_after`, and still is a second later, is reported as
+    stale. After `worker_removed_after` it is removed, and its jobs go back to their queue without a
+    charged attempt.
+    """
+    done, moments = 0, []
+    for entry in state.workers.entries():
+        changed, due = _check_worker(state, entry)
+        done += changed
+        if due is not None:
+            moments.append(due)
+    return PassResult(done, min(moments, default=None))
+
+
+def _check_worker(state: State, entry: WorkerEntry) -> tuple[int, int | None]:
+    now, periods = state.now(), state.periods
+    if entry.status.alive:
+        # it may have been given up while its threads were still being started
+        entry.lost_ms = None
+    elif entry.lost_ms is None:
+        entry.lost_ms = now
+    if entry.lost_ms is None and not entry.status.active:
+        return workers.worker_heard(state, entry, now), None
+    silent = now - entry.seen_ms(now)
+    if silent < periods.worker_stale_after:
+        back = workers.worker_heard(state, entry, now)
+        return back, now + max(1, periods.worker_stale_after - silent)
+    if entry.suspected_ms is None:
+        entry.suspected_ms = now
+        return 0, now + CONFIRM_MS
+    if entry.stale_ms is None:
+        if now - entry.suspected_ms < CONFIRM_MS:
+            return 0, entry.suspected_ms + CONFIRM_MS
+        workers.worker_silent(state, entry, now)
+    assert entry.stale_ms is not None
+    # also counted from when it was found silent: after a freeze of the process every worker is
+    grace = periods.worker_removed_after - periods.worker_stale_after
+    left = max(periods.worker_removed_after - silent, entry.suspected_ms + grace - now)
+    if left > 0:
+        return 0, now + min(left, STALE_RECHECK_MS)
+    workers.worker_left(state, entry, "silent")
+    workers.release_lost(state, entry)
+    return 1, None
+
+
+# -- counts per minute -----------------------------------------------------------------------------
+
+COUNTED_QUEUES = 16
+"""Number of queues whose counts are packed while the lock is held once."""
+
+
+def store_counts(state: State) -> PassResult:
+    """Marks the per-minute counts of queues for storage, once the second in which they changed is
+    over. Due again as long as some are left."""
+    done = 0
+    moments: list[int] = []
+    for shard in state.shards.shards:
+        later: dict[QueueState, None] = {}
+        while shard.unsaved_tallies:
+            done += _store_some_counts(state, shard, later, moments)
+        if later:
+            with shard.lock:
+                shard.unsaved_tallies.update(later)
+    return PassResult(done, min(moments, default=None))
+
+
+def _store_some_counts(
+    state: State, shard: Shard, later: dict[QueueState, None], moments: list[int]
+) -> int:
+    done = 0
+    with shard.lock, changing(state, shard):
+        now = state.now()
+        for _ in range(min(COUNTED_QUEUES, len(shard.unsaved_tallies))):
+            queue, _ = shard.unsaved_tallies.popitem()
+            due = mark_counts(state, queue, now)
+            if due is None:
+                done += 1
+            else:
+                later[queue] = None
+                moments.append(due)
+    return done
+
+
+# -- clean-up --------------------------------------------------------------------------------------
+
+COMPLETIONS = 256
+"""After this many completions in a shard, the clean-up looks for stale entries."""
+
+MAX_STEPS = 64
+"""Maximum number of steps in one pass. The next pass follows at once and goes on from there."""
+
+
+class Cleanup:
+    """Deletes stale entries, expired settings and empty queues, in small steps. Used by the
+    scheduler's thread alone.
+
+    It is scheduled when something was removed, when a setting expires, and by `consider` after
+    deadlines were judged. As long as nothing happens in a manager, it does not run.
+    """
+
+    def __init__(self, state: State, give_way: Callable[[], None] = never_give_way) -> None:
+        self._state = state
+        self._give_way = give_way
+        self._share = state.config.stale_share
+        self._round: Iterator[int] | None = None
+        self._completions = [0] * len(state.shards.shards)
+        self._stray = 0
+        self._next_ms: int | None = None
+
+    def consider(self) -> None:
+        """Schedules a clean-up if a shard may need one. O(shards), without a lock."""
+        state = self._state
+        for shard in state.shards.shards:
+            fresh = shard.completions - self._completions[shard.index]
+            if fresh >= COMPLETIONS or cleanup.has_much_stale(shard, self._share):
+                cleanup.clean_up_soon(state)
+                return
+
+    def tick(self) -> PassResult:
+        """One pass: at most 64 steps, each of which holds a lock only briefly."""
+        if self._round is None:
+            self._next_ms = None
+            self._round = self._steps()
+        try:
+            done = []
+            for deleted in islice(self._round, MAX_STEPS):
+                done.append(deleted)
+                self._give_way()
+        except BaseException:
+            # the generator has ended: the next pass begins a new round
+            self._round = None
+            raise
+        if len(done) == MAX_STEPS:
+            return PassResult(sum(done), self._state.now())
+        self._round = None
+        return PassResult(sum(done), self._next_ms)
+
+    def _steps(self) -> Iterator[int]:
+        """One round. Each step holds a lock at most once, and yields how much it deleted."""
+        state = self._state
+        for shard in state.shards.shards:
+            self._completions[shard.index] = shard.completions
+            yield from self._sweep_deadlines(shard)
+            yield from self._tidy_heads(shard)
+            yield from self._tidy_queues(shard)
+            shard.call_after()
+        cleanup.trim_completed(state, self._give_way)
+        yield from self._drop_strays()
+        yield from self._delete_empty_queues()
+
+    def _sweep_deadlines(self, shard: Shard) -> Iterator[int]:
+        if not cleanup.has_much_stale(shard, self._share):
+            return
+        gone, left = cleanup.sweep_deadlines(self._state, shard, begin=True)
+        yield gone
+        while left:
+            gone, left = cleanup.sweep_deadlines(self._state, shard, begin=False)
+            yield gone
+
+    def _tidy_heads(self, shard: Shard) -> Iterator[int]:
+        if not cleanup.has_stale_heads(shard):
+            return
+        names, begin = iter(list(shard.queues)), True
+        while batch := list(islice(names, cleanup.KEYS_AT_ONCE)):
+            cleanup.push_heads(self._state, shard, batch, begin=begin)
+            begin = False
+            yield 0
+        yield cleanup.end_heads(self._state, shard)
+
+    def _tidy_queues(self, shard: Shard) -> Iterator[int]:
+        names = iter(list(shard.queues))
+        while batch := list(islice(names, cleanup.QUEUES_AT_ONCE)):
+            again: list[str] = []
+            done = 0
+            for name, tidied in cleanup.clean_up_queues(self._state, shard, batch):
+                done += tidied.done
+                if tidied.again:
+                    again.append(name)
+                self._come_back_at(tidied.next_ms)
+            yield done
+            while again:
+                left = cleanup.clean_up_queues(self._state, shard, again)
+                yield sum(tidied.done for _, tidied in left)
+                again = [name for name, tidied in left if tidied.again]
+
+    def _drop_strays(self) -> Iterator[int]:
+        """Deletes index entries of jobs that are gone. Only an exception at a bad moment can leave
+        one. So this looks for them only if the number of jobs is wrong twice in a row."""
+        state = self._state
+        queues = list(state.queues.values())
+        stray = len(state.index) - sum(q.admitted - q.departed for q in queues)
+        before, self._stray = self._stray, stray
+        if stray <= 0:
+            return
+        if stray != before:
+            self._come_back_at(state.now() + state.periods.cleanup_interval)
+            return
+        records = iter(list(state.index.values()))
+        while batch := list(islice(records, cleanup.ENTRIES_AT_ONCE)):
+            yield cleanup.delete_strays(state, batch)
+
+    def _delete_empty_queues(self) -> Iterator[int]:
+        """Deletes queues that have been empty and without settings for `empty_queue_after`."""
+        state, after = self._state, self._state.periods.empty_queue_after
+        if after is None or file_keeps_completed(state) or not cleanup.can_delete_queues():
+            # if `is_kept`, the file may hold jobs of a queue that looks empty in memory
+            return
+        for shard in state.shards.shards:
+            for name in list(shard.queues):
+                gone, next_ms = False, None
+                if not state.workers.of_queue(name):
+                    gone, next_ms = cleanup.delete_unused_queue(state, shard, name, after)
+                self._come_back_at(next_ms)
+                yield gone
+
+    def _come_back_at(self, moment_ms: int | None) -> None:
+        if moment_ms is not None and (self._next_ms is None or moment_ms < self._next_ms):
+            self._next_ms = moment_ms

@@ -1,0 +1,485 @@
+"""The end of a run: its job is completed, fails, is given back, or waits for its children.
+
+After a crash, the start of a recovered job is on disk before its handler runs. So a job that kills
+its process each time runs out of attempts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.admit import complete_and_repeat
+from bunqueue_py.engines.memory.ops.cleanup import trim_completed
+from bunqueue_py.engines.memory.ops.counters import note_run
+from bunqueue_py.engines.memory.ops.dependencies import review, settle_gated
+from bunqueue_py.engines.memory.ops.dependents import links_of
+from bunqueue_py.engines.memory.ops.effects import cancel_reason, emit, interrupt, mark
+from bunqueue_py.engines.memory.ops.finish import complete, fail_for_good, log_failure
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    after_lock,
+    changing,
+    check_gate,
+    check_open,
+    commit_to_await,
+    ttl_due,
+    wait_for_commit,
+)
+from bunqueue_py.engines.memory.shard.deadlines import TTL
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.diagnostics import SAMPLED
+from bunqueue_py.errors import LockError, StorageError
+from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.failure import Failure, undecodable_of
+from bunqueue_py.model.job import COMPLETED, FAILED, PENDING, REMOVED, AttemptRow, JobRecord
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.types import FailureReason, Outcome
+
+APPLIED = Outcome(True)
+NO_JOB = Outcome(False, "gone")
+LEASE_LOST = Outcome(False, "lock_lost")
+ALREADY_ENDED = Outcome(False, "already_finalized")
+NOT_ISSUED = Outcome(False, "not_issued")
+
+
+def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Outcome:
+    """Completes the job if the token is that of its delivery (see `judge_token`). For a durable
+    job, waits until that is on disk; raises `StorageError` with `accepted` if that fails."""
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return NO_JOB
+    queue: QueueState = record.queue
+    timings, began_ns = state.timings, 0
+    if timings is not None and not queue.completed_total & SAMPLED:
+        began_ns = timings.now_ns()
+    shard, clock = queue.shard, state.now
+    with queue.lock:
+        if shard.gate != OPEN:
+            check_gate(state, shard)
+        delivery = record.delivery
+        if delivery is None or delivery.token != token:
+            refused = judge_token(record, token, late_ack=True)
+            if refused is not None:
+                return outcome_or_lock_error(record, refused)
+        shard.gate = BROKEN
+        finish = complete if record.options.repeat is None else complete_and_repeat
+        finish(state, queue, record, data, clock())
+        shard.gate = OPEN
+        commit = commit_to_await(state, record) if record.options.durable else 0
+    if shard.completions & state.trim_mask == 0 or shard.finished_bytes > state.trim_bytes:
+        trim_completed(state)
+    if shard.after or state.storage is not None or state.alarm.needs_start:
+        after_change(state, shard, commit, job_id)
+    if timings is not None and began_ns:
+        timings.ack.end(began_ns)
+    return APPLIED
+
+
+def ack_batch(
+    state: State, items: Sequence[tuple[str, str | None, bytes | None]]
+) -> tuple[list[Outcome], StorageError | None]:
+    """Does the same as `ack` for each (id, token, encoded result), in order. Neighbours of the same
+    queue share one hold of the lock. A token that was never issued gives `not_issued`. Waits once
+    for all durable jobs, and returns the error of that."""
+    timings = state.timings
+    check_open(state)
+    began_ns = 0 if timings is None else timings.now_ns()
+    outcomes: list[Outcome] = []
+    waits: list[tuple[int, str]] = []
+    position, end = 0, len(items)
+    while position < end:
+        record = state.index.get(items[position][0])
+        if record is None:
+            outcomes.append(NO_JOB)
+            position += 1
+            continue
+        queue: QueueState = record.queue
+        position = _ack_queue(state, queue, items, position, outcomes, waits)
+        after_lock(state, queue.shard)
+        trim_completed(state)
+    if state.storage is not None:
+        try:
+            wait_for_commit(state, *(waits[-1] if waits else (0, None)))
+        except StorageError as error:
+            return outcomes, error
+    if began_ns and timings is not None:
+        timings.ack.end(began_ns)
+    return outcomes, None
+
+
+def _ack_queue(
+    state: State,
+    queue: QueueState,
+    items: Sequence[tuple[str, str | None, bytes | None]],
+    position: int,
+    outcomes: list[Outcome],
+    waits: list[tuple[int, str]],
+) -> int:
+    """Acks the items from `position` on up to the first one of another queue; returns its
+    position."""
+    shard, index = queue.shard, state.index
+    with queue.lock:
+        if shard.gate:
+            check_gate(state, shard)
+        now = state.now()
+        for i in range(position, len(items)):
+            job_id, token, data = items[i]
+            record = index.get(job_id)
+            if record is None:
+                outcomes.append(NO_JOB)
+                continue
+            if record.queue is not queue:
+                return i
+            delivery = record.delivery
+            if delivery is None or delivery.token != token:
+                refused = judge_token(record, token, late_ack=True)
+                if refused is not None:
+                    outcomes.append(refused)
+                    continue
+            shard.gate = BROKEN
+            finish = complete if record.options.repeat is None else complete_and_repeat
+            finish(state, queue, record, data, now)
+            shard.gate = OPEN
+            outcomes.append(APPLIED)
+            if shard.dirty is not None and record.options.durable:
+                waits.append((commit_to_await(state, record), job_id))
+    return len(items)
+
+
+def judge_token(record: JobRecord, token: str | None, *, late_ack: bool) -> Outcome | None:
+    """Why a report of a run with this token is refused; `None` if it is accepted.
+
+    No token is needed if the job was pulled without a lock. With `late_ack`, a run that was
+    declared lost may still complete its job while that is pending. Otherwise the answer tells
+    whether the token has lost its lock or was never issued.
+    """
+    if record.state == REMOVED:
+        return NO_JOB
+    delivery = record.delivery
+    if delivery is not None and (
+        token == delivery.token or (token is None and delivery.lease_ms is None)
+    ):
+        return None
+    issued, lost = record.issued(token)
+    if not issued:
+        return NOT_ISSUED
+    if record.state in (COMPLETED, FAILED):
+        return ALREADY_ENDED
+    if late_ack and lost and record.state == PENDING:
+        return None
+    return LEASE_LOST
+
+
+def outcome_or_lock_error(record: JobRecord, refused: Outcome) -> Outcome:
+    """Returns the outcome, but raises `LockError` for a token that was never issued."""
+    if refused is NOT_ISSUED:
+        raise not_issued_error(record.id)
+    return refused
+
+
+def not_issued_error(job_id: str) -> LockError:
+    return LockError(
+        f"job {job_id} is not held by this token: it is missing or was never issued for it. Use "
+        "the Job that pull() returned, or give its token",
+        job_id=job_id,
+    )
+
+
+# -- failed runs -----------------------------------------------------------------------------------
+
+
+class RetryDecision(NamedTuple):
+    """What follows a failed run: another one at `retry_at_ms`, or `None` and the reason why the job
+    has failed."""
+
+    retry_at_ms: int | None
+    reason: FailureReason
+
+
+class FailResult(NamedTuple):
+    """The outcome of `fail`, and whether the job will run again."""
+
+    outcome: Outcome
+    will_retry: bool
+
+
+def fail(
+    state: State,
+    job_id: str,
+    token: str | None,
+    text: str,
+    stack: tuple[str, ...],
+    error: BaseException | str,
+    *,
+    unrecoverable: bool,
+    work_done: bool = False,
+    cause: FailureReason = FailureReason.UNKNOWN,
+    error_type: str | None = None,
+) -> FailResult:
+    """Ends a run that failed. Charges the attempt, then plans a retry or fails the job.
+
+    `text`, `stack` and `error_type` are stored, `error` is what a custom back-off gets.
+    `work_done`: the handler had finished, and only its result could not be used. Then even a run
+    that was declared lost fails its job while that is pending, so that the work is not done twice.
+    `cause` is the reason if the handler gave none. Raises `StorageError` with `accepted` if the job
+    is durable, has failed for good, and that could not be committed.
+    """
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return FailResult(NO_JOB, False)
+    queue: QueueState = record.queue
+    shard = queue.shard
+    delivery = record.delivery
+    wait_ms = 0
+    if delivery is not None and token in (delivery.token, None):
+        # outside the lock, because a custom back-off is code of the application
+        wait_ms = wait_before_retry(state, record, error)
+    reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
+    if undecodable_of(error) == job_id:
+        # another run could not read it either
+        reason = FailureReason.UNDECODABLE
+    with queue.lock, changing(state, shard):
+        refused = judge_token(record, token, late_ack=work_done)
+        if refused is None:
+            now = state.now()
+            failure = Failure(reason, text, stack)
+            if record.delivery is None:
+                fail_for_good(state, queue, record, failure, now)
+                decision = RetryDecision(None, reason)
+            else:
+                decision = fail_run(
+                    state, queue, record, failure, wait_ms, now, error_type=error_type
+                )
+            commit = -1
+            if shard.dirty is not None:
+                commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
+    if refused is not None:
+        return FailResult(outcome_or_lock_error(record, refused), False)
+    after_lock(state, shard)
+    if commit >= 0:
+        wait_for_commit(state, commit, job_id)
+    return FailResult(APPLIED, decision.retry_at_ms is not None)
+
+
+def wait_before_retry(state: State, record: JobRecord, error: BaseException | str) -> int:
+    """The back-off after the current run, in milliseconds. It may call code of the application, so
+    no lock may be held. The number of the attempt cannot change while the delivery lasts."""
+    attempt = record.attempts_made + 1
+    if attempt >= record.options.attempts:
+        return 0
+    return record.options.backoff.wait_ms(attempt, error, state.ids.random)
+
+
+def decide_retry(
+    record: JobRecord, row: AttemptRow, wait_ms: int, now: int, *, lost: bool
+) -> RetryDecision:
+    """Decides what follows the attempt of that row. Changes nothing."""
+    cause = row.failure.reason
+    if cause in (FailureReason.UNRECOVERABLE, FailureReason.UNDECODABLE):
+        return RetryDecision(None, cause)
+    if row.attempt >= record.options.attempts:
+        # a job whose last run timed out or was lost says so; after a plain error the reason is that
+        # no attempts are left
+        plain = cause is FailureReason.UNKNOWN
+        return RetryDecision(None, FailureReason.MAX_ATTEMPTS_EXCEEDED if plain else cause)
+    stalls = (0 if record.extras is None else record.extras.stall_count) + lost
+    bound: int = record.queue.stalls.max_stalls
+    if lost and bound and stalls >= bound:
+        return RetryDecision(None, cause)
+    return RetryDecision(now + wait_ms, cause)
+
+
+def fail_run(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    failure: Failure,
+    wait_ms: int,
+    now: int,
+    *,
+    lost: bool = False,
+    error_type: str | None = None,
+) -> RetryDecision:
+    """Ends the failed run of an active job: plans a retry, or fails the job for good. The shard's
+    lock is held. `lost`: the run was declared lost."""
+    whole = failure
+    failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
+    row = record.attempt_row(failure, now, error_type)
+    decision = decide_retry(record, row, wait_ms, now, lost=lost)
+    if decision.retry_at_ms is None:
+        whole = whole._replace(reason=decision.reason)
+        fail_for_good(state, queue, record, whole, now, charged=row, lost=lost)
+        return decision
+    if queue.shard.times is not None:
+        note_run(queue.shard.times, record, now)
+    interrupt(queue.shard, record.delivery, cancel_reason(failure))
+    queue.leave_active(record, now)
+    record.requeue(decision.retry_at_ms, now, "retrying", charged=row, lost=lost)
+    ready = queue.place(record, now)
+    mark(queue, record)
+    log_failure(state, queue, record, whole, charged=row, wait_ms=decision.retry_at_ms - now)
+    if state.events.any:
+        carried = {
+            "error": failure.error,
+            "attempt": row.attempt,
+            "terminal": False,
+            "retry_at_ms": decision.retry_at_ms,
+        }
+        emit(state, queue, "failed", record.id, now, carried)
+    wake_for_job(state, queue, record, now, ready=ready)
+    return decision
+
+
+def wake_for_job(
+    state: State, queue: QueueState, record: JobRecord, now: int, *, ready: bool
+) -> None:
+    """Wakes a waiter for a job that is pending again."""
+    if queue.waiters.line and not queue.paused:
+        if ready:
+            queue.wake(1, now)
+        else:
+            # its slot is free, though the job itself must wait
+            queue.freed(now)
+            due = queue.next_due(now, state.wall())
+            if due is not None:
+                queue.waiters.due(due)
+
+
+# -- runs that charge no attempt -------------------------------------------------------------------
+
+
+def give_back(
+    state: State, queue: QueueState, record: JobRecord, now: int, delay_ms: int, *, started: bool
+) -> None:
+    """Makes an active job pending again, without charging an attempt. The shard's lock is held.
+    `started`: its handler had started. If not, the job keeps the start time of its run before, if
+    any."""
+    delivery = record.delivery
+    queue.leave_active(record, now)
+    interrupt(queue.shard, delivery, LOCK_LOST)
+    seq = None if delay_ms else seq_of(record)
+    record.requeue(now + delay_ms if delay_ms else record.run_at_ms, now, "released")
+    if not started:
+        record.started_ms = getattr(delivery, "before_ms", None)
+        if record.options.ttl_ms is not None and record.started_ms is None:
+            queue.shard.deadlines.push(ttl_due(record), TTL, record)
+            # a ttl that has run out already must not look like a delay of the scheduler
+            state.alarm.set(max(ttl_due(record), now))
+    ready = queue.place(record, now, seq)
+    mark(queue, record)
+    if state.events.any:
+        emit(state, queue, "released", record.id, now)
+    wake_for_job(state, queue, record, now, ready=ready)
+
+
+def give_back_unstarted(
+    state: State, queue: QueueState, items: Sequence[tuple[str, str | None]]
+) -> None:
+    """Gives back jobs of one queue, by id and token, whose handlers have not started. Holds the
+    lock once for all, so that no worker can take a later one before an earlier one is back."""
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        for job_id, token in items:
+            record = state.index.get(job_id)
+            if record is None or record.queue is not queue or record.delivery is None:
+                continue
+            if record.delivery.token == token:
+                give_back(state, queue, record, now, 0, started=False)
+    after_lock(state, shard)
+
+
+# -- after a crash ---------------------------------------------------------------------------------
+
+
+CRASH_GUARD_MS = 60_000
+"""For how long after a crash recovered jobs are guarded. A process that has lived that long was not
+killed by the jobs that it ran first."""
+
+
+def hand_over(state: State, queue: QueueState, views: Sequence[JobSnapshot]) -> None:
+    """Called without a lock before jobs are returned from a pull, if there is a storage. In the
+    first minute after a crash, waits until the start of recovered jobs is on disk. If the disk
+    fails, gives the jobs back and raises `StorageError`."""
+    shard, storage = queue.shard, state.storage
+    assert storage is not None
+    until = shard.guard_until_ms
+    if until:
+        if state.now() >= until:
+            shard.guard_until_ms = 0
+        elif any(view._created_ms <= until - CRASH_GUARD_MS for view in views):
+            try:
+                storage.wait_committed(storage.next_commit)
+            except BaseException as error:
+                give_back_unstarted(state, queue, [(view._id, view.token) for view in views])
+                if isinstance(error, StorageError):
+                    guarded = f"for the first {CRASH_GUARD_MS // 1000} s"
+                    raise StorageError(
+                        "a job that was recovered after a crash is not started until the recovery "
+                        f"is saved to disk, {guarded}: {error.__cause__ or error}"
+                    ) from error
+                raise
+            return
+    storage.wait_for_writer()
+
+
+def runs_alone(record: JobRecord, guard_until_ms: int) -> bool:
+    """Whether the job must not be prefetched: its timeout or ttl would run before its handler
+    starts, or its start must be on disk first."""
+    options = record.options
+    return (
+        options.timeout_ms is not None
+        or (options.ttl_ms is not None and record.started_ms is None)
+        or record.created_ms <= guard_until_ms - CRASH_GUARD_MS
+    )
+
+
+# -- waiting for children --------------------------------------------------------------------------
+
+
+CHILDLESS = Failure(
+    FailureReason.UNRECOVERABLE,
+    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
+    "run forever; call add_child() first",
+)
+
+
+def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
+    """Ends a run without charging an attempt: the job waits for its children. It is ready at once
+    if they have completed, and fails at once if one has failed that it cannot do without. Returns
+    False if the delivery has ended. Raises `LockError` for a token that was never issued."""
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return False
+    queue: QueueState = record.queue
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        refused = judge_token(record, token, late_ack=False)
+        if refused is None:
+            now = state.now()
+            links = links_of(record)
+            if links is None or not links.edges:
+                fail_run(state, queue, record, CHILDLESS, 0, now)
+            else:
+                queue.leave_active(record, now)
+                record.park(now)
+                queue.gate(record)
+                mark(queue, record)
+                if state.events.any:
+                    emit(state, queue, "released", job_id, now)
+                # failures of dependencies while it ran have had no effect until now
+                settle_gated(state, queue, record, review(state, record, links), now)
+                wake_for_job(state, queue, record, now, ready=False)
+    if refused is not None:
+        outcome_or_lock_error(record, refused)
+        return False
+    after_change(state, shard)
+    return True

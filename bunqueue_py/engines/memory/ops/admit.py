@@ -1,0 +1,413 @@
+"""Admission: a new record gets its place, or is a duplicate of an existing job. Also who owns a
+deduplication key, and the next run of a job that repeats.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from bunqueue_py.engines.memory.ops.dependencies import begin_waiting, dependency_status
+from bunqueue_py.engines.memory.ops.dependents import links_of, mark_edges
+from bunqueue_py.engines.memory.ops.effects import emit, mark, mark_held_key
+from bunqueue_py.engines.memory.ops.finish import complete, delete_record, fail_for_good, remove_job
+from bunqueue_py.engines.memory.ops.locking import changing, check_gate, check_open
+from bunqueue_py.engines.memory.registries.dependencies import GONE
+from bunqueue_py.engines.memory.shard.deadlines import TTL
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.unique_keys import key_conflict, key_of
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import (
+    BunqueueError,
+    CronError,
+    DuplicateJobError,
+    FlowError,
+    GroupFullError,
+    ValidationError,
+)
+from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord
+from bunqueue_py.model.options import (
+    ONLY_NAMES,
+    AnyTerms,
+    KeyTerms,
+    Options,
+    PerJobOptions,
+    is_held,
+)
+from bunqueue_py.types import JobState
+
+_log = logging.getLogger("bunqueue_py.schedules")
+NOTHING: frozenset[str] = frozenset()
+_WAITING, _PRIORITIZED = JobState.WAITING, JobState.PRIORITIZED
+PUSHED = {False: {"state": str(_WAITING)}, True: {"state": str(_PRIORITIZED)}}
+"""The data of the `pushed` event for a ready job, by whether its priority is above 0."""
+
+
+def admit(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    own: PerJobOptions | None,
+    now: int,
+    done_on_file: frozenset[str] = NOTHING,
+    fresh: bool = False,
+) -> tuple[JobRecord, JobState]:
+    """Puts the record into its place and announces it, or finds the job that has its custom id or
+    key. Returns that job and its state, for `state.snapshot`. Called under the shard's lock.
+
+    `own` is `None` for most jobs. `done_on_file`: see `begin_waiting`. `fresh`: all jobs that this
+    one depends on came in just now, in the same unit.
+    """
+    record.created_ms = record.run_at_ms = record.entered_ms = now
+    ready, failure, shard = True, None, queue.shard
+    if own is None:
+        queue.admitted += 1
+        queue.seq = seq = queue.seq + 1
+        state.index[record.id] = record
+        queue.ready.add_new(record, seq)
+    else:
+        holder = _apply_own(state, queue, record, own, now)
+        if holder is not None:
+            return holder, _report_duplicate(state, queue, holder, now)
+        queue.admitted += 1
+        state.index[record.id] = record
+        if record.custom_id is not None:
+            queue.custom_ids[record.custom_id] = record
+        if record.unique_key is not None:
+            take_key(state, queue, record, now)
+        links = None if record.extras is None else record.extras.links
+        if links is not None and links.edges:
+            if fresh:
+                state.dependencies.register(record.id, links.edges)
+            else:
+                failure = begin_waiting(state, record, links, done_on_file)
+            mark_edges(queue, record, links)
+        if links is not None and (links.unmet or failure is not None):
+            ready = False
+            record.gate(now, new=True)
+            queue.gate(record)
+        else:
+            # a moment in the past has its place before the jobs that are here
+            ready = queue.place(record, now, in_order=record.run_at_ms >= now)
+    if ready:
+        job_state = _PRIORITIZED if record.priority > 0 else _WAITING
+    else:
+        job_state = queue.state_of(record, now, state.wall())
+    if shard.dirty is not None:
+        shard.dirty.add(record)
+    if record.options.ttl_ms is not None:
+        due = now + record.options.ttl_ms
+        shard.deadlines.push(due, TTL, record)
+        if due < state.alarm.due_ms:
+            state.alarm.set(due)
+    tell = state.events.pushed
+    if tell is not None:
+        tell(
+            queue,
+            record.id,
+            now,
+            PUSHED[record.priority > 0] if ready else {"state": str(job_state)},
+        )
+    if failure is not None:
+        data = record.data
+        fail_for_good(state, queue, record, failure, now)
+        record.data = data  # for the caller's `Job`, even if `remove_on_fail` has deleted the job
+        return record, JobState.FAILED
+    if queue.waiters.line and not queue.paused:
+        if ready:
+            queue.wake(1, now)
+        else:
+            due_ms = queue.next_due(now, state.wall())
+            if due_ms is not None:
+                queue.waiters.due(due_ms)
+    return record, job_state
+
+
+def _report_duplicate(state: State, queue: QueueState, holder: JobRecord, now: int) -> JobState:
+    # the duplicate may have extended the time for which it holds its key
+    if holder.state != REMOVED:
+        mark(queue, holder)
+    else:
+        mark_held_key(queue, holder)
+    if state.events.any:
+        emit(state, queue, "duplicated", holder.id, now)
+    return queue.state_of(holder, now, state.wall())
+
+
+def _apply_own(
+    state: State, queue: QueueState, record: JobRecord, own: PerJobOptions, now: int
+) -> JobRecord | None:
+    """Copies the job's own options to the record. Returns the live job that has its custom id or
+    key instead, if there is one. A finished job with the same custom id is deleted."""
+    holder = None
+    if record.custom_id is not None:
+        holder = queue.custom_ids.get(record.custom_id)
+        if holder is not None and holder.state <= ACTIVE:
+            return holder
+    if record.unique_key is not None:
+        owner = queue.unique_keys.find_duplicate(record, now)
+        if owner is not None:
+            return owner
+    if holder is not None:
+        delete_record(state, queue, holder, remember=True)
+    if own.tags:
+        record.need_extras().tags = own.tags
+    if own.trace is not None:
+        record.need_extras().trace = own.trace
+    if own.group is not None:
+        record.need_extras().group = own.group
+    if own.run_at_wall_ms is not None:
+        late_ms = state.wall() - own.run_at_wall_ms
+        if late_ms >= 0:
+            # what is due already gets its place on the timeline
+            record.run_at_ms = max(0, now - late_ms)
+        else:
+            record.run_at_ms = own.run_at_wall_ms
+            record.need_extras().anchored = True
+    elif own.delay_ms:
+        record.run_at_ms = now + own.delay_ms
+    return None
+
+
+# -- refusals --------------------------------------------------------------------------------------
+
+
+def admission_error(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    own: PerJobOptions,
+    now: int,
+    done_on_file: frozenset[str] = NOTHING,
+) -> BunqueueError | None:
+    """Why the job must be refused for what is in the queue now: a full group, an unknown
+    dependency, or a job that it cannot replace. Changes nothing."""
+    refused: BunqueueError | None = None
+    if own.group_limit is not None:
+        refused = group_full_error(queue, record, own, now)
+    if refused is None and own.depends_on:
+        refused = unknown_dependency_error(state, queue, record, now, done_on_file)
+    if refused is None and state.dependencies.dependents:
+        refused = irreplaceable_owner_error(state, queue, record, now)
+    return refused
+
+
+def group_full_error(
+    queue: QueueState, record: JobRecord, own: PerJobOptions, now: int
+) -> GroupFullError | None:
+    """The error of a job whose group is full. `None` also for a duplicate, and for a job that
+    replaces another of its group."""
+    if queue.groups is None or own.group is None or own.group_limit is None:
+        return None
+    group = queue.groups.by_name.get(own.group)
+    if group is None or group.pending_total < own.group_limit:
+        return None
+    if _is_duplicate(queue, record, now):
+        return None
+    if record.unique_key is not None:
+        prior = queue.unique_keys.owner(record.unique_key, now)
+        if prior is not None and prior.state < ACTIVE and _group_name(prior) == own.group:
+            return None
+    return GroupFullError(
+        f"group {own.group!r} of queue {queue.name!r} has {group.pending_total} waiting jobs; "
+        f"group_limit={own.group_limit} allows no more. Add it later, or raise the limit"
+    )
+
+
+def _group_name(record: JobRecord) -> str | None:
+    return None if record.extras is None else record.extras.group
+
+
+def unknown_dependency_error(
+    state: State, queue: QueueState, record: JobRecord, now: int, done_on_file: frozenset[str]
+) -> FlowError | None:
+    """The error of a job that depends on an unknown one. `None` for a duplicate."""
+    links = links_of(record)
+    if links is None or _is_duplicate(queue, record, now):
+        return None
+    return first_unknown_error(state, links.edges, done_on_file)
+
+
+def first_unknown_error(
+    state: State, job_ids: Iterable[str], done_on_file: frozenset[str]
+) -> FlowError | None:
+    """The error for the first id of a job that does not exist; `None` if all do."""
+    for job_id in job_ids:
+        if job_id not in done_on_file and dependency_status(state, job_id).kind == GONE:
+            return FlowError(
+                f"depends_on: there is no job {job_id!r}: it never existed, or was removed before "
+                "it had completed"
+            )
+    return None
+
+
+def irreplaceable_owner_error(
+    state: State, queue: QueueState, record: JobRecord, now: int
+) -> DuplicateJobError | None:
+    """The error of a job that would replace another (`mode="replace"`) which depends on others, or
+    on which others depend."""
+    if record.unique_key is None or _is_duplicate(queue, record, now):
+        return None
+    prior = queue.unique_keys.owner(record.unique_key, now)
+    if prior is None or prior.state >= ACTIVE:
+        return None
+    links = links_of(prior)
+    waits = links is not None and links.unmet
+    if not waits and prior.id not in state.dependencies.dependents:
+        return None
+    return DuplicateJobError(
+        f"job {prior.id} owns the deduplication key {record.unique_key!r} and cannot be replaced: "
+        + ("it waits for other jobs" if waits else "other jobs wait for it")
+        + ". Let them finish, or remove it",
+        job_id=prior.id,
+        key=record.unique_key,
+        owner=prior.id,
+    )
+
+
+def _is_duplicate(queue: QueueState, record: JobRecord, now: int) -> bool:
+    if record.custom_id is not None:
+        holder = queue.custom_ids.get(record.custom_id)
+        if holder is not None and holder.state <= ACTIVE:
+            return True
+    return record.unique_key is not None and (
+        queue.unique_keys.duplicate_of(record, now) is not None
+    )
+
+
+# -- jobs that repeat ------------------------------------------------------------------------------
+
+
+def first_run(
+    state: State, options: Options, own: PerJobOptions | None, terms: AnyTerms
+) -> tuple[Options, PerJobOptions | None]:
+    """The options of a new job with `repeat`, with its first run planned. Raises `ValidationError`,
+    also for a key that outlives its job: the next run would be a duplicate."""
+    plan = options.repeat
+    assert plan is not None
+    if is_held(terms):
+        raise ValidationError(
+            "repeat cannot be combined with hold='ttl': the next run would be a duplicate of the "
+            "last"
+        )
+    now, wall = state.now(), state.wall()
+    given = ONLY_NAMES if own is None else own
+    moment = wall + given.delay_ms if given.run_at_wall_ms is None else given.run_at_wall_ms
+    if plan.start_ms is not None and moment < plan.start_ms:
+        moment = plan.start_ms
+        own = given._replace(delay_ms=0, run_at_wall_ms=moment)
+    if plan.end_ms is not None and moment > plan.end_ms:
+        raise ValidationError("repeat: end must not be before the first run")
+    moment = max(moment, wall)
+    planned = moment if plan.timing.by_wall else now + moment - wall
+    return replace(options, repeat=plan._replace(run=1, planned_ms=planned)), own
+
+
+def complete_and_repeat(
+    state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
+) -> None:
+    """Completes a job with `repeat`, and admits its next run."""
+    # first, because a job that completes may be deleted at once, with its payload
+    found = next_run(state, record, now, queue.shard.after.append)
+    complete(state, queue, record, data, now)
+    if found is not None:
+        successor, own = found
+        admit(state, queue, successor, own, now)
+
+
+def next_run(
+    state: State, record: JobRecord, now: int, later: Callable[[Callable[[], None]], object]
+) -> tuple[JobRecord, PerJobOptions] | None:
+    """The job that follows one with `repeat`, if any. `later` makes a call when no lock is held."""
+    plan = record.options.repeat
+    assert plan is not None
+    if plan.limit is not None and plan.run >= plan.limit:
+        return None
+    wall = state.wall()
+    try:
+        moment = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
+    except (CronError, ValidationError) as error:
+        text = f"job {record.id} no longer repeats: {error}"
+        later(lambda: _log.error("%s", text))
+        return None
+    if moment is None:
+        return None
+    by_wall = plan.timing.by_wall
+    if plan.end_ms is not None and (moment if by_wall else wall + moment - now) > plan.end_ms:
+        return None
+    options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=moment))
+    successor = JobRecord(
+        state.new_id(), record.queue, record.name, options, record.priority, record.data
+    )
+    successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
+    terms = record.key_terms
+    successor.key_terms = (
+        KeyTerms(terms.ttl_ms, terms.mode) if isinstance(terms, KeyTerms) else terms
+    )
+    extras = record.extras
+    own = PerJobOptions(
+        0 if by_wall else moment - now,
+        moment if by_wall else None,
+        () if extras is None else extras.tags,
+        None if extras is None else extras.group,
+    )
+    return successor, own
+
+
+# -- deduplication keys ----------------------------------------------------------------------------
+
+
+def key_owner(state: State, queue_name: str, key: str) -> str | None:
+    """The id of the job that owns the deduplication key now; `None` if the key is free."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        check_open(state)
+        return None
+    with queue.lock:
+        check_gate(state, queue.shard)
+        record = queue.unique_keys.owner(key, state.now())
+        return None if record is None else record.id
+
+
+def release_key(state: State, queue_name: str, key: str) -> bool:
+    """Frees the deduplication key. Returns whether it was taken."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        check_open(state)
+        return False
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        owner = queue.unique_keys.owners.get(key)
+        taken = queue.unique_keys.release(key, now)
+        if owner is not None and owner.state != REMOVED:
+            mark(queue, owner)
+    return taken
+
+
+def take_key(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+    """Makes the record, which is in the index, the owner of its deduplication key. A pending owner
+    is deleted only after that: an exception in between leaves two jobs, of which the rebuild
+    deletes the older, and never none."""
+    prior = queue.unique_keys.owners.get(key_of(record))
+    replaced = queue.unique_keys.take(record, now)
+    if prior is not None and prior.state == ACTIVE and prior is not record:
+        # it goes on running without its key
+        mark(queue, prior)
+    if replaced is not None:
+        remove_job(state, queue, replaced, now)
+
+
+def refuse_taken_key(queue: QueueState, record: JobRecord, now: int) -> None:
+    """Raises `DuplicateJobError` if another live job owns the record's key."""
+    other = key_conflict(queue, record, now)
+    if other is not None:
+        key = record.unique_key
+        raise DuplicateJobError(
+            f"job {record.id} cannot run again: its deduplication key {key!r} belongs to job "
+            f"{other} now. Wait until that has ended, remove it, or release the key",
+            job_id=record.id,
+            key=key,
+            owner=other,
+        )

@@ -1,0 +1,180 @@
+"""Completed jobs that only the file has. With `keep_completed=None`, memory keeps the newest and
+leaves the others to the file.
+
+Functions that read the disk are called without a lock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from bunqueue_py.engines.memory.ops.effects import mark_held_key
+from bunqueue_py.engines.memory.shard.dirty import Dirty
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.model.job import COMPLETED, JobRecord
+from bunqueue_py.model.options import is_held
+from bunqueue_py.model.rows import (
+    DATA,
+    EXTRAS,
+    INLINE_BYTES,
+    QUEUE,
+    RESULT,
+    RESULT_SIZE,
+    SEQ,
+    STATE,
+    TERMS,
+    JobRow,
+    JobSnapshot,
+    Marks,
+    record_from,
+    row_of,
+    with_data,
+)
+from bunqueue_py.types import JobState
+
+
+def file_keeps_completed(state: State) -> bool:
+    """Whether the file keeps completed jobs that memory deletes."""
+    return state.storage is not None and state.config.keep_completed is None
+
+
+def is_written(queue: QueueState, record: JobRecord, unwritten: Sequence[Marks]) -> bool:
+    """Whether the completed record is in the file, so that memory may delete it. The shard's lock
+    has been held since before `unwritten` was read. Looks at memory only."""
+    dirty, job_id = queue.shard.dirty, record.id
+    assert dirty is not None
+    if job_id in dirty.changed or job_id in dirty.jobs:
+        return False
+    return all(job_id not in part.jobs for part in unwritten)
+
+
+def leave_to_file(queue: QueueState, record: JobRecord) -> None:
+    """Prepares a completed record for its deletion from memory. The shard's lock is held. If it
+    still holds its deduplication key, the key is stored separately, since freeing it later will not
+    find the record."""
+    if not is_held(record.key_terms):
+        return
+    mark_held_key(queue, record)
+    dirty = queue.shard.dirty
+    assert dirty is not None
+    row = row_of(record, seq_of(record) or 0)
+    dirty.put_row((*row[:TERMS], None, *row[EXTRAS:]))
+
+
+def read_archived_job(state: State, job_id: str) -> JobRow | None:
+    """The row of a completed job that only the file has, with its data. `None` if there is none, or
+    if memory has it."""
+    storage = state.storage
+    if storage is None or not file_keeps_completed(state):
+        return None
+    marked = newest_mark(state, job_id)
+    newest = None if marked is None else marked[1]
+    if marked is not None and newest is None:
+        return None
+    row = storage.read_job(job_id)
+    if row is None:
+        return None
+    if newest is not None:
+        row = with_data(newest, row[DATA])
+    return row if row[STATE] == COMPLETED and job_id not in state.index else None
+
+
+def read_kept_result(state: State, job_id: str) -> bytes | None:
+    """The encoded result of a job, from what is not written yet or from the disk. `None` if none is
+    kept."""
+    storage = state.storage
+    if storage is None:
+        return None
+    # first the marks, then what the writer has, then the disk: a result moves in this direction
+    for shard in state.shards.shards:
+        found = None if shard.dirty is None else shard.dirty.inline.get(job_id)
+        if found is not None:
+            return found
+    marked = newest_mark(state, job_id)
+    if marked is not None:
+        dirty, row = marked
+        if row is None or row[RESULT_SIZE] < 0:
+            return None
+        if row[RESULT] is not None:
+            return row[RESULT]
+        if row[RESULT_SIZE] > INLINE_BYTES:
+            found = dirty.results.get(job_id)
+            if found is not None:
+                return found
+    return storage.read_result(job_id)
+
+
+def archived_snapshot(state: State, row: JobRow) -> JobSnapshot:
+    """The snapshot of a completed job from its row."""
+    return state.snapshot(_archived_record(state, row), JobState.COMPLETED).detach()
+
+
+def fetch_archived_job(
+    state: State, job_id: str, queue_name: str | None
+) -> tuple[JobRecord, QueueState] | None:
+    """Reads a job that only the file has, and returns its record and queue. `None` if there is none
+    (in the queue, if a name is given). `return_to_memory` makes it a job in memory again.
+    `state.recalling` is held from here to the end of the verb, so that no other thread brings it
+    back or deletes it."""
+    row = read_archived_job(state, job_id)
+    if row is None or (queue_name is not None and row[QUEUE] != queue_name):
+        return None
+    record = _archived_record(state, row)
+    return record, record.queue
+
+
+def return_to_memory(state: State, queue: QueueState, record: JobRecord) -> None:
+    """Puts a fetched record back into the index, for a verb that changes its state before the lock
+    is released. The caller has set the gate."""
+    queue.admitted += 1
+    queue.admitted_shift -= 1  # it was added before
+    state.index[record.id] = record
+
+
+def missing_job_error(
+    state: State, job_id: str, queue_name: str | None
+) -> JobNotFoundError | JobStateError:
+    """The error of a verb for live jobs if the job is not in memory."""
+    row = read_archived_job(state, job_id)
+    if row is None or (queue_name is not None and row[QUEUE] != queue_name):
+        return not_found_error(job_id)
+    return JobStateError(
+        f"job {job_id} is completed and kept in the file only, so it cannot be changed; retry() "
+        "runs it again, remove() removes it",
+        job_id=job_id,
+    )
+
+
+def not_found_error(job_id: str) -> JobNotFoundError:
+    return JobNotFoundError(
+        f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
+    )
+
+
+def _archived_record(state: State, row: JobRow) -> JobRecord:
+    name = row[QUEUE]
+    queue = state.queues.get(name)
+    if queue is None:
+        queue = state.shards.queue(state.queues, name, lambda made: None)
+    record = record_from(row, queue)
+    record.key = departed_key(row[SEQ])
+    return record
+
+
+def newest_mark(state: State, job_id: str) -> tuple[Dirty, JobRow | None] | None:
+    """The newest mark of the job that the writer has not got yet: the `Dirty` that has it, and the
+    row, or `None` for a deleted job. Takes no lock: each step reads one dictionary once, and marks
+    stay there until the writer has them."""
+    for shard in state.shards.shards:
+        dirty = shard.dirty
+        if dirty is not None:
+            jobs = dirty.jobs
+            try:
+                row = jobs[job_id]
+            except KeyError:
+                continue
+            return dirty, row
+    return None

@@ -1,0 +1,423 @@
+"""Changes to single jobs, or to many of one state: remove, retry, promote, discard, other data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from bunqueue_py.engines.memory.ops import archive
+from bunqueue_py.engines.memory.ops.ack import (
+    NOT_ISSUED,
+    judge_token,
+    outcome_or_lock_error,
+    wake_for_job,
+)
+from bunqueue_py.engines.memory.ops.admit import refuse_taken_key, take_key
+from bunqueue_py.engines.memory.ops.archive import not_found_error
+from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
+from bunqueue_py.engines.memory.ops.dependencies import failed_dependency, gate_again
+from bunqueue_py.engines.memory.ops.dependents import in_retry_order, links_of, note_effect
+from bunqueue_py.engines.memory.ops.effects import emit, mark, mark_data, mark_revived
+from bunqueue_py.engines.memory.ops.finish import (
+    fail_for_good,
+    has_retention_age,
+    notify_if_empty,
+    remove_job,
+)
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    after_lock,
+    changing,
+    check_gate,
+    check_open,
+    commit_to_await,
+    look_up,
+    ttl_due,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.registries.dependencies import RETRIED, Effect
+from bunqueue_py.engines.memory.shard.deadlines import TTL
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.unique_keys import begin_terms, key_conflict
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import JobStateError, LockError
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.types import FailureReason, JobState
+
+_BATCH = 250
+
+
+def refusal_of_retry(state: State, queue: QueueState, record: JobRecord, now: int) -> str | None:
+    """Why a finished job cannot be retried now, in words that follow "because"; `None` if it can. A
+    live job may have its custom id or key now, or a dependency has failed. The shard's lock is
+    held."""
+    if record.custom_id is not None:
+        holder = queue.custom_ids.get(record.custom_id)
+        if holder is not None and holder is not record and holder.state <= ACTIVE:
+            return (
+                f"its custom id {record.custom_id!r} now belongs to live job {holder.id}; wait "
+                "until that has finished, or remove it"
+            )
+    other = key_conflict(queue, record, now)
+    if other is not None:
+        return f"its deduplication key {record.unique_key!r} now belongs to live job {other}"
+    links = links_of(record)
+    return None if links is None else failed_dependency(state, links)
+
+
+def refuse_retry(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+    """Raises the error for `refusal_of_retry`: `DuplicateJobError` for the key, otherwise
+    `JobStateError`."""
+    refuse_taken_key(queue, record, now)
+    why = refusal_of_retry(state, queue, record, now)
+    if why is not None:
+        raise JobStateError(
+            f"job {record.id} cannot be retried, because {why}",
+            job_id=record.id,
+        )
+
+
+def revive(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    now: int,
+    *,
+    automatic: bool = False,
+    delay_ms: int = 0,
+) -> None:
+    """Makes a finished job pending again. The shard's lock is held, and `refusal_of_retry` has
+    found no reason against it. `automatic`: a retry that the queue's dead-letter settings ask for;
+    it counts towards their maximum. The caller calls `shard.call_after` afterwards."""
+    failed, result_size = record.state == FAILED, record.result_size
+    aged = has_retention_age(record)
+    if failed:
+        queue.dead.disarm(record, queue.shard.deadlines)
+        queue.dead.remove(record)
+    else:
+        if queue.completed.discard(record):
+            queue.shard.finished -= 1
+            queue.shard.finished_bytes -= len(record.data) + max(0, record.result_size)
+        if record.result_size >= 0:
+            state.results.drop(record.id)
+    queue.counted.pop(record.id, None)
+    # first, because a rebuild must find that the live job may have its key
+    begin_terms(record, now)
+    record.revive(now, automatic=automatic, delay_ms=delay_ms)
+    if aged:
+        # only now, see `drop_ttl`
+        queue.shard.deadlines.count_stale()
+    if record.unique_key is not None:
+        take_key(state, queue, record, now)
+    ready = False
+    if links_of(record) is None or not gate_again(state, queue, record, now):
+        ready = queue.place(record, now)
+    mark_revived(queue, record, result_size)
+    if record.id in state.dependencies.dependents:
+        note_effect(state, queue.shard, Effect(RETRIED, record.id, queue.name))
+    if record.options.ttl_ms is not None:
+        due = ttl_due(record)
+        queue.shard.deadlines.push(due, TTL, record)
+        if due < state.alarm.due_ms:
+            state.alarm.set(due)
+    if state.events.any:
+        emit(state, queue, "dlq_retried" if failed else "retried", record.id, now)
+    wake_for_job(state, queue, record, now, ready=ready)
+
+
+def remove(state: State, job_id: str, queue_name: str | None = None) -> None:
+    """Deletes a job that is not active. Raises `JobNotFoundError`, also if it is not in the given
+    queue, and `JobStateError`."""
+    _do_with_record(state, job_id, queue_name, _remove_record)
+
+
+def _remove_record(state: State, queue: QueueState, record: JobRecord, *, fetched: bool) -> bool:
+    job_id, shard = record.id, queue.shard
+    with queue.lock, changing(state, shard):
+        if not fetched and state.index.get(job_id) is not record:
+            return False
+        if record.state == ACTIVE:
+            raise JobStateError(
+                f"job {job_id} is active and cannot be removed; wait until it has finished",
+                job_id=job_id,
+            )
+        if fetched:
+            archive.return_to_memory(state, queue, record)
+        now = state.now()
+        was_pending = record.state not in (COMPLETED, FAILED)
+        remove_job(state, queue, record, now)
+        if was_pending and not queue.active:
+            notify_if_empty(state, queue, now)
+    after_lock(state, shard)
+    request_cleanup(state)
+    return True
+
+
+def retry(state: State, job_id: str, queue_name: str | None = None) -> None:
+    """Runs a failed or completed job again, with all its attempts. Raises `JobNotFoundError`,
+    `JobStateError` for a job that has not finished or whose custom id a live job has,
+    `DuplicateJobError` if its key belongs to another live job."""
+    _do_with_record(state, job_id, queue_name, _retry_record)
+
+
+def _retry_record(state: State, queue: QueueState, record: JobRecord, *, fetched: bool) -> bool:
+    job_id, shard = record.id, queue.shard
+    with queue.lock, changing(state, shard):
+        if not fetched and state.index.get(job_id) is not record:
+            return False
+        now = state.now()
+        if record.state not in (COMPLETED, FAILED):
+            what = queue.state_of(record, now, state.wall())
+            raise JobStateError(
+                f"job {job_id} is {what}; only a failed or completed job can be retried",
+                job_id=job_id,
+            )
+        refuse_retry(state, queue, record, now)
+        if fetched:
+            archive.return_to_memory(state, queue, record)
+        revive(state, queue, record, now)
+    after_lock(state, shard)
+    return True
+
+
+def _do_with_record(
+    state: State, job_id: str, queue_name: str | None, verb: Callable[..., bool]
+) -> None:
+    """Calls the verb for the record with that id. If only the file has the job, reads it from there
+    first. The verb returns False if the record has left memory meanwhile. Raises
+    `JobNotFoundError`."""
+    check_open(state)
+    while True:
+        record = look_up(state, job_id)
+        if record is not None:
+            if queue_name is not None and record.queue.name != queue_name:
+                raise not_found_error(job_id)
+            if verb(state, record.queue, record, fetched=False):
+                break
+        if archive.file_keeps_completed(state):
+            with state.recalling:
+                found = archive.fetch_archived_job(state, job_id, queue_name)
+                if found is not None:
+                    verb(state, found[1], found[0], fetched=True)
+                    break
+        if job_id not in state.index:
+            raise not_found_error(job_id)
+    wait_for_writer(state)
+
+
+def find_record(state: State, job_id: str, queue_name: str | None) -> tuple[JobRecord, QueueState]:
+    """The record with that id, and its queue. Raises `JobNotFoundError`, also if it is not in the
+    given queue."""
+    check_open(state)
+    record = look_up(state, job_id)
+    if record is None:
+        raise archive.missing_job_error(state, job_id, queue_name)
+    if queue_name is not None and record.queue.name != queue_name:
+        raise not_found_error(job_id)
+    return record, record.queue
+
+
+def require_present(state: State, record: JobRecord) -> None:
+    """Raises `JobNotFoundError` if the record was deleted before the shard was locked."""
+    if state.index.get(record.id) is not record:
+        raise not_found_error(record.id)
+
+
+def retry_all(state: State, queue_name: str, job_state: JobState, limit: int | None) -> int:
+    """Runs the jobs again that are failed, or completed, at the start: the oldest first, but a
+    dependency before its dependents, and at most `limit`. Skips jobs that `retry` would refuse.
+    Works in batches, so that others get the lock in between. Returns how many run again."""
+    queue = ensure_queue(state, queue_name)
+    shard, failed = queue.shard, job_state is JobState.FAILED
+    with queue.lock:
+        check_gate(state, shard)
+        records = list((queue.dead.records if failed else queue.completed).values())
+    if failed:
+        records = in_retry_order(records)
+    done, wanted = 0, FAILED if failed else COMPLETED
+    # at least once, so that the caller waits for a writer that is behind, as in other bulk calls
+    for i in range(0, len(records) or 1, _BATCH):
+        with queue.lock, changing(state, shard):
+            now = state.now()
+            for record in records[i : i + _BATCH]:
+                if (
+                    done != limit
+                    and record.state == wanted
+                    and state.index.get(record.id) is record
+                    and refusal_of_retry(state, queue, record, now) is None
+                ):
+                    revive(state, queue, record, now)
+                    done += 1
+        after_change(state, shard)
+        if done == limit:
+            break
+    if state.alarm.needs_start:
+        state.alarm.start()
+    return done
+
+
+_DISCARDED = Failure(FailureReason.DISCARDED, "discarded while it was pending")
+
+
+# -- jobs that wait --------------------------------------------------------------------------------
+
+
+def promote(state: State, job_id: str, queue_name: str | None) -> bool:
+    """Makes a delayed job ready, behind the jobs that are ready already. Returns False if it is
+    ready itself. Raises `JobNotFoundError`, `JobStateError` for one that does not wait."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        now = state.now()
+        _require_state(state, queue, record, PENDING, "promoted: only a job that is delayed can be")
+        if queue.state_of(record, now, state.wall()) is not JobState.DELAYED:
+            return False
+        _make_ready(state, queue, record, now)
+        wake_for_job(state, queue, record, now, ready=True)
+    wait_for_writer(state)
+    return True
+
+
+def promote_all(state: State, queue_name: str, limit: int | None) -> int:
+    """Makes delayed jobs ready, the soonest first: at most `limit`, and at most as many as there
+    are at the start. Works in batches, so that others get the lock in between. Returns how many."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    done, left = 0, limit
+    while True:
+        with queue.lock, changing(state, shard):
+            now, wall = state.now(), state.wall()
+            if not done:
+                delayed = queue.counts(now, wall).delayed
+                left = delayed if left is None else min(left, delayed)
+            assert left is not None
+            batch = queue.not_due(now, wall, min(_BATCH, left - done))
+            for record in batch:
+                _make_ready(state, queue, record, now)
+            if batch:
+                queue.wake(len(batch), now)
+        wait_for_writer(state)
+        done += len(batch)
+        if not batch or done >= left:
+            return done
+
+
+def _make_ready(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+    queue.move_to(record, now, now, "promoted")
+    mark(queue, record)
+    if state.events.any:
+        emit(state, queue, "promoted", record.id, now)
+
+
+def discard(state: State, job_id: str, queue_name: str | None) -> bool:
+    """Fails a waiting job for good, with the reason `discarded`. For a durable job, waits until
+    that is on disk. Raises `JobNotFoundError`, `JobStateError` for one that does not wait."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        _require_state(state, queue, record, GATED, "discarded: only a job that waits can be")
+        fail_for_good(state, queue, record, _DISCARDED, state.now())
+        commit = commit_to_await(state, record)
+    after_change(state, shard, commit, job_id)
+    return True
+
+
+def update_data(
+    state: State, job_id: str, queue_name: str | None, token: str | None, data: bytes
+) -> bool:
+    """Replaces the job's (encoded) data. Returns False if they are the same.
+
+    With a token, this works only for the current run, and raises `LockError` otherwise. Without
+    one, it works for a job that waits, has failed, or was pulled without a lock. It raises
+    `LockError` while another run has the job, `JobStateError` once it has completed, and
+    `JobNotFoundError`.
+    """
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        refused = None
+        if token is not None or record.state == ACTIVE:
+            refused = judge_token(record, token, late_ack=False)
+        elif record.state == COMPLETED:
+            _require_state(state, queue, record, GATED, "given other data")
+        if refused is None:
+            if record.data == data:
+                return False
+            before, record.data = record.data, data
+            mark_data(queue, record, before)
+    if refused is None:
+        wait_for_writer(state)
+        return True
+    if refused is not NOT_ISSUED:
+        raise LockError(
+            f"this run of job {job_id} has lost its lock; its data were not kept", job_id=job_id
+        )
+    outcome_or_lock_error(record, refused)
+    return False
+
+
+def change_priority(
+    state: State, job_id: str, queue_name: str | None, priority: int, lifo: bool | None
+) -> bool:
+    """Changes the priority of a waiting job, and `lifo` unless it is `None`. Returns False if
+    nothing changes. Among jobs of its new priority, its time and admission decide as usual. O(log
+    n). Raises `JobNotFoundError`, `JobStateError` for a job that does not wait."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        _require_state(
+            state, queue, record, GATED, "moved: only a job that waits can change its place"
+        )
+        options = record.options
+        if lifo is not None:
+            options = state.options.with_lifo(options, lifo)
+        if record.priority == priority and record.options is options:
+            return False
+        if record.state == GATED:
+            record.priority, record.options = priority, options
+        else:
+            queue.reprioritize(record, priority, options, state.now())
+        mark(queue, record)
+    wait_for_writer(state)
+    return True
+
+
+def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: int) -> bool:
+    """Has a waiting job run `delay_ms` from now. Returns False if it would run then anyway, or if
+    it is ready and the delay is 0. Raises `JobNotFoundError`, `JobStateError` for a job that does
+    not wait."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        _require_state(state, queue, record, PENDING, "put off: only a job that waits can be")
+        now = state.now()
+        due = now + delay_ms
+        delayed = queue.state_of(record, now, state.wall()) is JobState.DELAYED
+        anchored = queue.anchored.holds(record)
+        if (due == record.run_at_ms and not anchored) or not (delayed or delay_ms):
+            return False
+        ready = queue.move_to(record, due, now, "delayed" if delay_ms else "promoted")
+        mark(queue, record)
+        if ready and state.events.any:
+            emit(state, queue, "promoted", record.id, now)
+        wake_for_job(state, queue, record, now, ready=ready)
+    wait_for_writer(state)
+    return True
+
+
+def _require_state(
+    state: State, queue: QueueState, record: JobRecord, most: int, what: str
+) -> None:
+    """Refuses a record whose state comes after `most` (pending < gated < active < ...)."""
+    if record.state > most:
+        seen = queue.state_of(record, state.now(), state.wall())
+        hint = "; retry() runs it again" if record.state in (COMPLETED, FAILED) else ""
+        raise JobStateError(
+            f"job {record.id} is {seen} and cannot be {what}{hint}", job_id=record.id
+        )

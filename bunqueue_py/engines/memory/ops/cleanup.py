@@ -1,0 +1,396 @@
+"""Periodic clean-up: stale entries, expired keys and limits, empty queues, completed jobs beyond
+the limits.
+
+Every call holds one shard's lock for a limited time, and touches no live job.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from heapq import heapify, heappop
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, is_written, newest_mark
+from bunqueue_py.engines.memory.ops.counters import keep_tally
+from bunqueue_py.engines.memory.ops.dependents import pin_proof
+from bunqueue_py.engines.memory.ops.effects import mark_queue
+from bunqueue_py.engines.memory.ops.finish import delete_oldest_completed
+from bunqueue_py.engines.memory.ops.locking import changing, check_gate
+from bunqueue_py.engines.memory.registries.results import Proof
+from bunqueue_py.engines.memory.shard.deadlines import SWEEP_AT
+from bunqueue_py.engines.memory.shard.groups import Groups
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size, settings_body
+from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.job import REMOVED, JobRecord
+from bunqueue_py.model.rows import INLINE_BYTES
+
+ENTRIES_AT_ONCE = 512
+"""Maximum number of index entries that are checked with one hold of the lock."""
+
+KEYS_AT_ONCE = 256
+QUEUES_AT_ONCE = 32
+
+
+def clean_up_soon(state: State) -> None:
+    """Plans a clean-up within its interval. The caller makes sure that the scheduler runs."""
+    state.cleanup_due.arm(state.now() + state.periods.cleanup_interval)
+
+
+def request_cleanup(state: State) -> None:
+    """Called without a lock after deletions: plans a clean-up."""
+    clean_up_soon(state)
+    if state.alarm.needs_start:
+        state.alarm.start()
+
+
+def request_cleanup_at(state: State, moment_ms: int | None) -> None:
+    """Plans a clean-up for the moment at which a setting ends (`None`: never). Called without a
+    lock."""
+    if moment_ms is not None and moment_ms > state.now():
+        state.cleanup_due.arm(moment_ms)
+        if state.alarm.needs_start:
+            state.alarm.start()
+
+
+def has_much_stale(shard: Shard, share: float) -> bool:
+    """Whether more than that share of the shard's deadlines is stale, or a sweep is under way.
+    Takes no lock, so this is an estimate."""
+    deadlines = shard.deadlines
+    if deadlines.old:
+        return True
+    return deadlines.stale > SWEEP_AT and deadlines.stale > share * len(deadlines)
+
+
+def sweep_deadlines(state: State, shard: Shard, *, begin: bool) -> tuple[int, bool]:
+    """Deletes the stale ones among up to 512 deadlines. Returns how many, and whether the sweep
+    must go on. `begin` starts a new sweep unless one is under way."""
+    with shard.lock, changing(state, shard):
+        deadlines = shard.deadlines
+        if begin and not deadlines.old:
+            deadlines.begin_sweep()
+        gone = deadlines.sweep_some(ENTRIES_AT_ONCE)
+        return gone, bool(deadlines.old)
+
+
+def has_stale_heads(shard: Shard) -> bool:
+    """Whether the shard's heap of oldest completed jobs has mostly entries of deleted ones, or is
+    being rebuilt. Takes no lock."""
+    return bool(shard.oldest_completed.old) or len(shard.oldest_completed) > SWEEP_AT + 2 * len(
+        shard.queues
+    )
+
+
+def push_heads(state: State, shard: Shard, names: Sequence[str], *, begin: bool) -> None:
+    """Rebuilds a part of that heap, with these queues. `begin` is for the first part."""
+    with shard.lock, changing(state, shard):
+        if begin:
+            shard.oldest_completed.begin_rebuild()
+        for name in names:
+            queue = shard.queues.get(name)
+            if queue is not None:
+                shard.oldest_completed.push(queue)
+
+
+def end_heads(state: State, shard: Shard) -> int:
+    """Ends the rebuild of that heap. Returns how many entries the old one had left."""
+    with shard.lock, changing(state, shard):
+        before = shard.oldest_completed.end_rebuild()
+    # after the release, because freeing a million entries takes time
+    gone = len(before)
+    before.clear()
+    return gone
+
+
+class QueueCleanup(NamedTuple):
+    """The result of cleaning up one queue: how many entries were deleted, whether there are more,
+    and when the next one expires (`None`: none does)."""
+
+    done: int
+    again: bool
+    next_ms: int | None
+
+
+def clean_up_queues(
+    state: State, shard: Shard, names: Sequence[str]
+) -> list[tuple[str, QueueCleanup]]:
+    """Deletes expired keys, limits and groups of these queues: at most 256 keys and 256 groups of
+    each."""
+    found: list[tuple[str, QueueCleanup]] = []
+    with shard.lock, changing(state, shard):
+        now = state.now()
+        for name in names:
+            queue = shard.queues.get(name)
+            if queue is not None:
+                found.append((name, _clean_up_queue(queue, now)))
+    return found
+
+
+def _clean_up_queue(queue: QueueState, now: int) -> QueueCleanup:
+    keys = queue.unique_keys.delete_expired(now, KEYS_AT_ONCE)
+    done, moments = keys, [queue.unique_keys.next_ms()]
+    if queue.limits is not None:
+        if queue.limits.is_idle(now):
+            queue.limits = None
+            mark_queue(queue)
+            done += 1
+        else:
+            moments.append(queue.limits.ends_ms())
+    passed = 0
+    if queue.groups is not None:
+        _sweep_groups(queue.groups)
+        passed = _delete_ended_groups(queue.groups, now)
+        moments.append(queue.groups.expiring[0][0] if queue.groups.expiring else None)
+    ahead = min((m for m in moments if m is not None and m > now), default=None)
+    return QueueCleanup(done + passed, keys >= KEYS_AT_ONCE or passed >= KEYS_AT_ONCE, ahead)
+
+
+def _delete_ended_groups(groups: Groups, now: int) -> int:
+    """Deletes groups that had only a setting which has expired."""
+    passed = 0
+    expiring = groups.expiring
+    while expiring and expiring[0][0] <= now and passed < KEYS_AT_ONCE:
+        groups.delete_if_empty(heappop(expiring)[2], now)
+        passed += 1
+    return passed
+
+
+def _sweep_groups(groups: Groups) -> None:
+    """Deletes stale moments of groups if there are more of them than groups."""
+    most = SWEEP_AT + 2 * len(groups.by_name)
+    if len(groups.timers) > most:
+        groups.timers = [entry for entry in groups.timers if entry[2].timer_ms == entry[0]]
+        heapify(groups.timers)
+    if len(groups.expiring) > most:
+        # keeps the earliest moment of each existing group
+        first = {entry[2].name: entry for entry in sorted(groups.expiring, reverse=True)}
+        groups.expiring = [e for e in first.values() if groups.by_name.get(e[2].name) is e[2]]
+        heapify(groups.expiring)
+
+
+def is_unused(queue: QueueState) -> bool:
+    """Whether the queue has no jobs, keys, settings or waiting callers. Its shard's lock is
+    held."""
+    groups = queue.groups
+    return not (
+        not queue.is_idle
+        or len(queue.completed)
+        or len(queue.dead)
+        or queue.custom_ids
+        or queue.counted
+        or len(queue.unique_keys)
+        or queue.waiters.line
+        or queue.empty_waiters
+        or (groups is not None and (groups.by_name or groups.defaults))
+        or settings_body(queue) is not None
+    )
+
+
+def can_delete_queues() -> bool:
+    """Whether this interpreter can tell that no thread is about to use a queue."""
+    locked = getattr(sys, "_is_gil_enabled", None)
+    return sys.implementation.name == "cpython" and (locked is None or locked())
+
+
+def delete_unused_queue(
+    state: State, shard: Shard, name: str, after: int
+) -> tuple[bool, int | None]:
+    """Deletes the queue if it has been unused for `after` ms and no other thread holds a reference
+    to it. Returns whether it was deleted, and otherwise when to try again (`None`:
+    `plan_queue_deletion` will tell).
+
+    Another thread may have looked the queue up and be waiting for its lock. A job that it adds
+    would be lost. So the references to the queue are counted first;
+    `test_a_queue_that_a_call_is_about_to_use_is_not_deleted` checks this.
+    """
+    with shard.lock:
+        queue = shard.queues.get(name)
+        if queue is None or shard.gate or queue.admitted != queue.departed:
+            return False, None
+        now = state.now()
+        if not is_unused(queue):
+            # there is no notice when its settings, keys or waiters have gone
+            queue.empty_since_ms = now
+        if queue.empty_since_ms + after > now:
+            return False, queue.empty_since_ms + after
+        shard.gate = BROKEN
+        # stale entries of deleted jobs refer to it too
+        queue.clear()
+        known = _own_references(shard, queue)
+        del shard.queues[name]
+        state.queues.pop(name, None)
+        stranger = object()
+        # `stranger` has only this frame's reference and that of the call
+        gone = sys.getrefcount(queue) <= known + sys.getrefcount(stranger)
+        if not gone:
+            shard.queues[name] = queue
+            state.queues[name] = queue
+        else:
+            keep_tally(queue)
+        shard.gate = OPEN
+    return gone, None if gone else now + after
+
+
+def _own_references(shard: Shard, queue: QueueState) -> int:
+    """The number of references to the queue from its own parts, and from shard entries that are
+    never used to find it."""
+    oldest_completed = shard.oldest_completed
+    keys = queue.unique_keys.freed is not None
+    groups = queue.groups is not None and queue.groups.on_delete is not None
+    return (
+        keys
+        + groups
+        + sum(entry[2] is queue for entry in oldest_completed.heap + oldest_completed.old)
+    )
+
+
+def delete_strays(state: State, records: Sequence[JobRecord]) -> int:
+    """Deletes the records from the index that stand for no job any more; returns how many."""
+    gone = 0
+    for record in records:
+        if record.state != REMOVED:
+            continue
+        queue: QueueState = record.queue
+        with queue.lock:
+            check_gate(state, queue.shard)
+            if record.state == REMOVED and state.index.get(record.id) is record:
+                del state.index[record.id]
+                gone += 1
+    return gone
+
+
+_TRIM_BATCH = 256
+
+
+def trim_completed(state: State, give_way: Callable[[], None] | None = None) -> None:
+    """Called without a lock after completions: deletes the oldest completed jobs until the limits
+    hold, with some room to spare. Each leaves a proof. Calls `give_way` between batches.
+
+    Several threads may do this at once; each checks the limits before each batch. A lock that is
+    tried without waiting could stay locked after an exception.
+    """
+    if _excess(state, 0) == (0, 0):
+        return
+    keep = state.config.keep_completed
+    room = 0 if keep is None else min(keep // 50, 1000)
+    while True:
+        jobs, size = _excess(state, room)
+        moments = [(shard.oldest_completed.next_ms(), shard) for shard in state.shards.shards]
+        oldest = sorted((ms, shard.index) for ms, shard in moments if ms is not None)
+        if not (jobs or size) or not oldest:
+            return
+        until = oldest[1][0] if len(oldest) > 1 else None
+        if not _trim_queue(state, state.shards.shards[oldest[0][1]], until, jobs, size):
+            # the oldest job is not in the file yet and stays until it is; the clean-up tries again
+            clean_up_soon(state)
+            return
+        if give_way is not None:
+            give_way()
+
+
+def _excess(state: State, room: int) -> tuple[int, int]:
+    """How many completed jobs, and how many bytes of them, exceed the limits. `room` is added to
+    the number of jobs."""
+    config, shards = state.config, state.shards.shards
+    jobs = 0
+    if config.keep_completed is not None:
+        jobs = sum(shard.finished for shard in shards) - config.keep_completed + room
+    size = sum(shard.finished_bytes for shard in shards) - config.max_completed_bytes
+    if room and size > 0:
+        size += config.max_completed_bytes // 50
+    return max(0, jobs), max(0, size)
+
+
+def _trim_queue(state: State, shard: Shard, until: int | None, jobs: int, size: int) -> bool:
+    """Deletes up to 256 of the oldest completed jobs of the queue that has the oldest one, but none
+    that is younger than `until` or than the oldest of another queue. Returns False if none may be
+    deleted now."""
+    gone = 1
+    with shard.lock, changing(state, shard):
+        queue = shard.oldest_completed.pop()
+        if queue is not None:
+            other = shard.oldest_completed.next_ms()
+            bound = min((ms for ms in (until, other) if ms is not None), default=None)
+            gone = _count_excess(state, queue, bound, jobs, size)
+            delete_oldest_completed(state, queue, gone)
+            shard.oldest_completed.push(queue)
+    return gone > 0
+
+
+def _count_excess(
+    state: State, queue: QueueState, until: int | None, excess: int, excess_bytes: int
+) -> int:
+    gone = 0
+    unwritten = (
+        state.storage.unwritten()
+        if state.storage is not None and file_keeps_completed(state)
+        else None
+    )
+    if until is None and unwritten is None and excess_bytes <= 0:
+        return min(excess, len(queue.completed), _TRIM_BATCH)
+    for record in queue.completed.first(_TRIM_BATCH):
+        if gone >= excess and excess_bytes <= 0:
+            break
+        if gone and until is not None and record.entered_ms > until:
+            break
+        if unwritten is not None and not is_written(queue, record, unwritten):
+            break
+        excess_bytes -= finished_size(record)
+        gone += 1
+    return gone
+
+
+_PURGE_BATCH = 1000
+
+
+def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) -> list[str]:
+    """Deletes completed jobs of the queue that only the file has and that ended at `until_ms` or
+    before: the oldest first, up to `limit`. Returns their ids. Works in batches and reads the disk
+    without the lock."""
+    gone: list[str] = []
+    storage, shard, at = state.storage, queue.shard, (-1, -1)
+    if storage is None or not file_keeps_completed(state):
+        return gone
+    while len(gone) < limit:
+        with state.recalling:
+            found = storage.completed_ids(queue.name, until_ms, at, _PURGE_BATCH)
+            if not found:
+                return gone
+            at = found[-1][:2]
+            with queue.lock:
+                check_gate(state, shard)
+                dirty = shard.dirty
+                assert dirty is not None
+                for ended_ms, _, job_id in found:
+                    if (
+                        len(gone) < limit
+                        and job_id not in state.index
+                        and _is_on_file(state, job_id)
+                    ):
+                        if job_id in state.dependencies.dependents:
+                            # its dependents may still ask for it
+                            has_result = job_id in state.results.pinned
+                            proof = Proof(queue.name, ended_ms, has_result, None)
+                            pin_proof(state, queue, job_id, proof)
+                        # their sizes are unknown here: large enough to delete the rows of long
+                        # values too
+                        dirty.delete(job_id, INLINE_BYTES + 1, INLINE_BYTES + 1)
+                        gone.append(job_id)
+        for _, _, job_id in found:
+            if job_id not in state.index and job_id not in state.dependencies.dependents:
+                state.results.drop(job_id)
+        storage.wait_for_writer()
+    return gone
+
+
+def _is_on_file(state: State, job_id: str) -> bool:
+    """Whether no unwritten mark says that the job was deleted."""
+    marked = newest_mark(state, job_id)
+    if marked is not None:
+        return marked[1] is not None
+    assert state.storage is not None
+    for part in state.storage.unwritten():
+        if job_id in part.jobs:
+            return part.jobs[job_id] is not None
+    return True

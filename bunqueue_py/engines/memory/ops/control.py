@@ -1,0 +1,381 @@
+"""What users do to a whole queue: pause, drain, clean and obliterate it, and limit it or its
+groups.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from heapq import merge
+from itertools import chain, islice, takewhile
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.cleanup import (
+    purge_from_file,
+    request_cleanup,
+    request_cleanup_at,
+)
+from bunqueue_py.engines.memory.ops.dependents import links_of
+from bunqueue_py.engines.memory.ops.effects import emit, mark_group, mark_queue
+from bunqueue_py.engines.memory.ops.finish import delete_record, notify_if_empty, notify_watchers
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    changing,
+    check_gate,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.shard.groups import Group
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import Stamped
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import JobStateError
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.links import continues_parent
+from bunqueue_py.types import JobState
+
+_DRAIN_BATCH = 1000
+
+
+def set_paused(state: State, queue_name: str, paused: bool) -> None:
+    """Pauses or resumes the queue. Resuming wakes a waiter for each ready job."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        if queue.paused is paused:
+            return
+        queue.paused_ms = state.now() if paused else None
+        queue.paused = paused
+        mark_queue(queue)
+        if state.events.any:
+            emit(state, queue, "paused" if paused else "resumed", None, state.now())
+        if not paused:
+            # at least one, which then watches for the next delayed job
+            queue.waiters.wake(max(1, queue.ready_count))
+    wait_for_writer(state)
+
+
+def drain(state: State, queue_name: str, *, delayed: bool) -> int:
+    """Deletes pending jobs, with `delayed` also delayed ones: at most as many as there are at the
+    start. Works in batches, so that others get the lock in between. Returns how many."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    gone, left, others_left = 0, None, True
+    while True:
+        with queue.lock, changing(state, shard):
+            now = state.now()
+            # jobs that have become due count as waiting
+            queue.promote_due(now, state.wall())
+            if left is None:
+                due = sum(queue.delayed.count_due(now)) + sum(
+                    queue.anchored.count_due(state.wall())
+                )
+                left = queue.pending if delayed else queue.ready_count + due
+            size = min(_DRAIN_BATCH, left)
+            batch = _pending_batch(queue, size, delayed=delayed, others_left=others_left)
+            others_left = bool(batch) and not continues_parent(links_of(batch[-1]))
+            for record in batch:
+                delete_record(state, queue, record, remember=False)
+                notify_watchers(queue, record.id, "removed", None)
+            gone += len(batch)
+            left -= len(batch)
+            done = not batch or left <= 0
+            if done and gone and state.events.any:
+                emit(state, queue, "drained", None, now, {"count": gone})
+            if batch and not queue.active:
+                notify_if_empty(state, queue, now)
+        after_change(state, shard)
+        if done:
+            break
+    if gone:
+        request_cleanup(state)
+    return gone
+
+
+def _pending_batch(
+    queue: QueueState, limit: int, *, delayed: bool, others_left: bool
+) -> list[JobRecord]:
+    """Up to `limit` pending records, which stay in their places. `continue_parent` children come
+    last. `others_left` is false once an earlier batch has reached those children, so the search for
+    other records can stop early."""
+    batch: list[JobRecord] = []
+    last: list[JobRecord] = []
+    sources = [*queue.ready_streams(True), *queue.ready_streams(False)]
+    if delayed:
+        sources += [iter(queue.delayed.members.values()), iter(queue.anchored.members.values())]
+    for record in chain.from_iterable(sources):
+        if len(batch) >= limit or (len(last) >= limit and not others_left):
+            break
+        (last if continues_parent(links_of(record)) else batch).append(record)
+    return (batch + last)[:limit]
+
+
+def obliterate(state: State, queue_name: str, *, force: bool) -> int:
+    """Deletes all jobs of the queue with one hold of the lock, then in batches those that only the
+    file has. Returns how many. Raises `JobStateError` while jobs are active, unless `force`: their
+    handlers then find the job gone."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        if queue.active and not force:
+            raise active_jobs_error(queue_name, len(queue.active))
+        records = sorted(queue.records(), key=lambda record: continues_parent(links_of(record)))
+        for record in records:
+            delete_record(state, queue, record, remember=False)
+            notify_watchers(queue, record.id, "removed", None)
+        if state.events.any:
+            emit(state, queue, "obliterated", None, state.now(), {"count": len(records)})
+        queue.wake_if_idle()
+    after_change(state, shard)
+    request_cleanup(state)
+    return len(records) + len(purge_from_file(state, queue, state.now(), sys.maxsize))
+
+
+def active_jobs_error(queue_name: str, active: int) -> JobStateError:
+    return JobStateError(
+        f"queue {queue_name!r} has {active} active jobs; wait for them, "
+        "close its workers, or obliterate(force=True)"
+    )
+
+
+# -- cleaning --------------------------------------------------------------------------------------
+
+
+_CLEAN_BATCH = 250
+CLEANABLE = (
+    JobState.WAITING,
+    JobState.PRIORITIZED,
+    JobState.DELAYED,
+    JobState.COMPLETED,
+    JobState.FAILED,
+)
+
+
+def clean(state: State, queue_name: str, age_ms: int, job_state: JobState, limit: int) -> list[str]:
+    """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, the oldest first.
+    Includes completed jobs that only the file has. Works in batches, so that others get the lock in
+    between. Returns their ids."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    gone: list[str] = []
+    bound: int | None = None
+    if job_state is JobState.COMPLETED:
+        # jobs that only the file has ended before any that is in memory
+        bound = state.now() - age_ms
+        gone = purge_from_file(state, queue, bound, limit)
+    while True:
+        with queue.lock, changing(state, shard):
+            now = state.now()
+            if bound is None:
+                bound = now - age_ms
+            batch = _entered_before(
+                state, queue, job_state, bound, min(_CLEAN_BATCH, limit - len(gone))
+            )
+            ids = [record.id for record in batch]
+            for record in batch:
+                delete_record(state, queue, record, remember=True)
+                notify_watchers(queue, record.id, "removed", None)
+            gone += ids
+            done = not batch or len(gone) >= limit
+            if done and gone and state.events.any:
+                emit(state, queue, "cleaned", None, now, {"count": len(gone)})
+            if batch and not queue.active and job_state not in CLEANABLE[3:]:
+                notify_if_empty(state, queue, now)
+        after_change(state, shard)
+        if done:
+            if gone:
+                request_cleanup(state)
+            return gone
+
+
+def _entered_before(
+    state: State, queue: QueueState, job_state: JobState, bound: int, limit: int
+) -> list[JobRecord]:
+    """Up to `limit` records that entered that state at `bound` or before, the oldest first."""
+    streams = queue.streams(job_state, state.now(), state.wall(), newest_first=False)
+    old = takewhile(lambda entry: entry[0] <= bound, merge(*streams, key=_by_entry))
+    return [record for _, _, record in islice(old, limit)]
+
+
+def _by_entry(entry: Stamped) -> tuple[int, int]:
+    return entry[0], entry[1]
+
+
+# -- limits and groups -----------------------------------------------------------------------------
+
+
+class LimitsView(NamedTuple):
+    """The limits of a queue, in milliseconds. Users get it as `LimitStatus`."""
+
+    concurrency: int | None
+    active: int
+    max: int | None
+    per_ms: int
+    ends_ms: int | None
+    used: int
+    cool_until_ms: int | None
+    opens_ms: int | None
+
+
+class GroupView(NamedTuple):
+    """A group: its waiting jobs by priority, its number of active jobs, and whether it is
+    paused."""
+
+    pending: dict[int, int]
+    active: int
+    paused: bool
+
+
+def set_concurrency(state: State, queue_name: str, group: str | None, bound: int | None) -> None:
+    """Limits the queue or group to `bound` jobs at once; `None` ends the limit."""
+
+    def change(limits: Limits, now: int) -> None:
+        limits.concurrency = bound
+
+    _change_limits(state, queue_name, group, change)
+
+
+def set_rate(
+    state: State,
+    queue_name: str,
+    group: str | None,
+    max_starts: int,
+    per_ms: int,
+    ttl_ms: int | None,
+) -> None:
+    """Limits the queue or group to `max_starts` in any window of `per_ms`, for `ttl_ms` (`None`:
+    until it is cleared)."""
+
+    def change(limits: Limits, now: int) -> None:
+        limits.set_window(max_starts, per_ms, None if ttl_ms is None else now + ttl_ms, now)
+
+    _change_limits(state, queue_name, group, change)
+
+
+def clear_rate(state: State, queue_name: str, group: str | None) -> None:
+    """Ends the rate limit of the queue or group."""
+    _change_limits(state, queue_name, group, lambda limits, now: limits.clear_window())
+
+
+def cool_down(state: State, queue_name: str, group: str | None, duration_ms: int) -> None:
+    """Lets no job of the queue or group start for that long; 0 ends this."""
+
+    def change(limits: Limits, now: int) -> None:
+        limits.cool_until_ms = now + duration_ms
+
+    _change_limits(state, queue_name, group, change)
+
+
+def set_group_paused(state: State, queue_name: str, group: str, paused: bool) -> None:
+
+    def change(found: Group, now: int) -> None:
+        found.paused = paused
+
+    _change_group(state, queue_name, group, change)
+
+
+def set_worker_group_concurrency(
+    state: State, queue_name: str, worker: object, bound: int | None
+) -> None:
+    """Sets the concurrency that a running worker wants for each group without a limit of its own.
+    `None` when the worker stops."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        groups = queue.need_groups()
+        now = state.now()
+        if bound is None:
+            groups.defaults.pop(worker, None)
+        else:
+            groups.defaults[worker] = bound
+        groups.update_all(now)
+        queue.wake(queue.ready_count, now)
+        _set_waiters_timer(state, queue, now)
+
+
+def limits_of(state: State, queue_name: str) -> LimitsView:
+    """The limits of the queue, as they are now."""
+    queue = ensure_queue(state, queue_name)
+    with queue.lock:
+        check_gate(state, queue.shard)
+        now, limits = state.now(), queue.limits or Limits()
+        window = limits.live_window(now)
+        return LimitsView(
+            limits.concurrency,
+            len(queue.active),
+            None if window is None else window.max,
+            0 if window is None else window.per_ms,
+            limits.window_ends_ms,
+            0 if window is None else window.max - window.room(now),
+            limits.cool_until_ms if limits.cool_until_ms > now else None,
+            limits.opens_ms(now),
+        )
+
+
+def group_of(state: State, queue_name: str, group: str) -> GroupView:
+    """The group as it is now; empty if there is none of that name."""
+    queue = ensure_queue(state, queue_name)
+    with queue.lock:
+        check_gate(state, queue.shard)
+        found = None if queue.groups is None else queue.groups.by_name.get(group)
+        if found is None:
+            return GroupView({}, 0, False)
+        return GroupView(found.pending(), found.active, found.paused)
+
+
+def group_names(state: State, queue_name: str) -> list[str]:
+    """The sorted names of the groups that have jobs or settings."""
+    queue = ensure_queue(state, queue_name)
+    with queue.lock:
+        check_gate(state, queue.shard)
+        if queue.groups is None:
+            return []
+        now = state.now()
+        return sorted(g.name for g in queue.groups.by_name.values() if not g.is_empty(now))
+
+
+def _change_limits(
+    state: State, queue_name: str, group: str | None, change: Callable[[Limits, int], None]
+) -> None:
+    if group is not None:
+        _change_group(state, queue_name, group, lambda found, now: change(found.need_limits(), now))
+        return
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        limits = queue.limits or Limits()
+        change(limits, now)
+        queue.limits = None if limits.is_idle(now) else limits
+        mark_queue(queue)
+        queue.wake(queue.ready_count, now)
+        _set_waiters_timer(state, queue, now)
+    request_cleanup_at(state, limits.ends_ms())
+    wait_for_writer(state)
+
+
+def _change_group(
+    state: State, queue_name: str, name: str, change: Callable[[Group, int], None]
+) -> None:
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        groups = queue.need_groups()
+        group = groups.get(name)
+        change(group, now)
+        mark_group(queue, group)
+        groups.settings_changed(group, now)
+        queue.wake(len(group.ready), now)
+        _set_waiters_timer(state, queue, now)
+        ends = None if group.limits is None else group.limits.ends_ms()
+    request_cleanup_at(state, ends)
+    wait_for_writer(state)
+
+
+def _set_waiters_timer(state: State, queue: QueueState, now: int) -> None:
+    """Has the first waiter wake up for the next due moment, if there is one."""
+    due = queue.next_due(now, state.wall())
+    if due is not None:
+        queue.waiters.due(due)

@@ -1,0 +1,299 @@
+"""Dead letters, which are jobs that failed for good: listed, retried and deleted, by users or at
+their deadlines.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import chain, islice
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.change import (
+    find_record,
+    refusal_of_retry,
+    refuse_retry,
+    require_present,
+    revive,
+)
+from bunqueue_py.engines.memory.ops.dependents import in_retry_order
+from bunqueue_py.engines.memory.ops.effects import emit, mark_queue
+from bunqueue_py.engines.memory.ops.finish import delete_record, remove_job
+from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_gate, check_open
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.query import snapshot_now
+from bunqueue_py.engines.memory.shard.deadlines import DEAD_EXPIRY
+from bunqueue_py.engines.memory.shard.finished import dead_letter_info
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import JobStateError
+from bunqueue_py.model.job import FAILED, JobRecord
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.search import CauseCount, count_causes
+from bunqueue_py.model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings
+
+_LETTERS_AT_ONCE = 256
+
+
+class LetterStats(NamedTuple):
+    """The number of dead letters by reason, and more figures. Moments are in milliseconds of the
+    timeline."""
+
+    by_reason: Counter[str]
+    retriable: int
+    retried: int
+    oldest_ms: int | None
+    newest_ms: int | None
+
+
+# -- settings ------------------------------------------------------------------------------------
+
+
+def configure_dead_letters(state: State, queue_name: str, settings: DlqSettings) -> None:
+    """Sets how the queue keeps its dead letters. Existing ones get new deadlines, and the oldest
+    beyond the maximum are deleted. O(dead letters), with one hold of the lock."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        dead = queue.dead
+        dead.settings = settings
+        mark_queue(queue)
+        for record in dead.excess():
+            delete_record(state, queue, record, remember=True)
+        for record in dead.records.values():
+            dead.disarm(record, shard.deadlines)
+            due = dead.arm(record, shard.deadlines)
+            if due is not None and due < state.alarm.due_ms:
+                state.alarm.set(max(due, now))
+    after_change(state, shard)
+
+
+def get_dlq_settings(state: State, queue_name: str) -> DlqSettings:
+    queue = state.queues.get(queue_name)
+    return DlqSettings() if queue is None else queue.dead.settings
+
+
+# -- reading -------------------------------------------------------------------------------------
+
+
+def list_dead_letters(
+    state: State, queue_name: str, wanted: DeadLetterFilter, offset: int, limit: int
+) -> list[JobSnapshot]:
+    """A page of the matching dead letters, in the order in which the jobs failed. O(offset + limit)
+    without a filter, otherwise O(dead letters) in batches."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        check_open(state)
+        return []
+    if wanted == ALL_DEAD_LETTERS:
+        with queue.lock:
+            check_gate(state, queue.shard)
+            records = islice(queue.dead.records.values(), offset, offset + limit)
+            return [snapshot_now(state, queue, record) for record in records]
+    views: list[JobSnapshot] = []
+    for batch in _letter_batches(state, queue, wanted):
+        with queue.lock:
+            check_gate(state, queue.shard)
+            for record in batch:
+                if _is_wanted(queue, record, wanted):
+                    offset -= 1
+                    if offset < 0 and len(views) < limit:
+                        views.append(snapshot_now(state, queue, record))
+        if len(views) >= limit:
+            break
+    return views
+
+
+def count_dead_letters(state: State, queue_name: str) -> int:
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    return 0 if queue is None else len(queue.dead)
+
+
+def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
+    """Figures of all dead letters of the queue. O(dead letters), in batches."""
+    check_open(state)
+    reasons: Counter[str] = Counter()
+    retriable = retried = 0
+    moments: list[int] = []
+    queue = state.queues.get(queue_name)
+    for batch in () if queue is None else _letter_batches(state, queue):
+        assert queue is not None
+        with queue.lock:
+            check_gate(state, queue.shard)
+            for record in batch:
+                if queue.dead.records.get(record.id) is not record:
+                    continue
+                extras, dead_letter = record.extras, dead_letter_info(record)
+                assert extras is not None and extras.failure is not None
+                reasons[str(extras.failure.reason)] += 1
+                retriable += dead_letter.next_retry_ms is not None
+                retried += extras.dlq_retries > 0
+                moments.append(dead_letter.since_ms)
+    return LetterStats(
+        reasons, retriable, retried, min(moments, default=None), max(moments, default=None)
+    )
+
+
+def dead_letter_causes(state: State, queue_name: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+    """The matching dead letters by name and cause. O(dead letters), in batches."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return []
+    return count_causes(chain.from_iterable(_letter_batches(state, queue, wanted)))
+
+
+def _letter_batches(
+    state: State, queue: QueueState, wanted: DeadLetterFilter = ALL_DEAD_LETTERS
+) -> Iterator[list[JobRecord]]:
+    """The matching dead letters in lists of up to 256. Each may be gone when its turn comes."""
+    with queue.lock:
+        check_gate(state, queue.shard)
+        records = list(queue.dead.records.values())
+    for i in range(0, len(records), _LETTERS_AT_ONCE):
+        batch = records[i : i + _LETTERS_AT_ONCE]
+        if wanted != ALL_DEAD_LETTERS:
+            batch = [record for record in batch if wanted.search.matches(record)]
+            with queue.lock:
+                check_gate(state, queue.shard)
+                batch = [record for record in batch if _is_wanted(queue, record, wanted)]
+        yield batch
+
+
+def _is_wanted(queue: QueueState, record: JobRecord, wanted: DeadLetterFilter) -> bool:
+    return queue.dead.records.get(record.id) is record and wanted.matches_entry(record)
+
+
+# -- by users ------------------------------------------------------------------------------------
+
+
+def retry_dead_letter(state: State, job_id: str, queue_name: str) -> None:
+    """Retries a dead letter. Raises `JobNotFoundError`, `JobStateError` for a job that is none or
+    cannot be retried, `DuplicateJobError` if its key belongs to another live job."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        _require_dead(record)
+        now = state.now()
+        refuse_retry(state, queue, record, now)
+        revive(state, queue, record, now)
+    after_change(state, shard)
+
+
+def retry_dead_letters(
+    state: State, queue_name: str, wanted: DeadLetterFilter, spread_ms: int
+) -> int:
+    """Retries the matching dead letters that exist at the start, in batches. One that cannot be
+    retried is skipped, with an event. They become ready at even steps over `spread_ms`. Returns
+    how many were retried."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return 0
+    records = in_retry_order(chain.from_iterable(_letter_batches(state, queue, wanted)))
+    total = len(records)
+    batches = (records[i : i + _LETTERS_AT_ONCE] for i in range(0, total, _LETTERS_AT_ONCE))
+    delays = (spread_ms * i // total for i in range(total))
+    return sum(_retry_batch(state, queue, batch, wanted, delays) for batch in batches)
+
+
+def _retry_batch(
+    state: State,
+    queue: QueueState,
+    batch: list[JobRecord],
+    wanted: DeadLetterFilter,
+    delays: Iterator[int],
+) -> int:
+    retried = 0
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        for record in batch:
+            if _is_wanted(queue, record, wanted):
+                refused = refusal_of_retry(state, queue, record, now)
+                if refused is None:
+                    revive(state, queue, record, now, delay_ms=next(delays))
+                    retried += 1
+                else:
+                    _emit_skipped(state, queue, record, refused, now)
+    after_change(state, shard)
+    return retried
+
+
+def remove_dead_letter(state: State, job_id: str, queue_name: str) -> None:
+    """Deletes a dead letter. Raises `JobNotFoundError`, `JobStateError` for a job that is none."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        _require_dead(record)
+        remove_job(state, queue, record, state.now())
+    after_change(state, shard)
+
+
+def purge_dead_letters(state: State, queue_name: str, wanted: DeadLetterFilter) -> int:
+    """Deletes the matching dead letters that exist at the start, in batches. Returns how many."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return 0
+    gone = sum(
+        _purge_batch(state, queue, batch, wanted) for batch in _letter_batches(state, queue, wanted)
+    )
+    if gone and state.events.any:
+        with queue.lock:
+            emit(state, queue, "cleaned", None, state.now(), {"count": gone})
+    return gone
+
+
+def _purge_batch(
+    state: State, queue: QueueState, batch: list[JobRecord], wanted: DeadLetterFilter
+) -> int:
+    gone = 0
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        for record in batch:
+            if _is_wanted(queue, record, wanted):
+                delete_record(state, queue, record, remember=True)
+                gone += 1
+    after_change(state, shard)
+    return gone
+
+
+def _require_dead(record: JobRecord) -> None:
+    if record.state != FAILED:
+        raise JobStateError(f"job {record.id} is not among the dead letters", job_id=record.id)
+
+
+# -- at a deadline -------------------------------------------------------------------------------
+
+
+def apply_dead_letter_deadline(state: State, kind: int, record: JobRecord, now: int) -> None:
+    """A deadline of a dead letter has passed: deletes or retries it. Does nothing if the deadline
+    was moved. The shard's lock is held."""
+    queue: QueueState = record.queue
+    if record.state != FAILED:
+        return
+    dead_letter, dead = dead_letter_info(record), queue.dead
+    if dead_letter.expires_ms is not None and dead_letter.expires_ms <= now:
+        delete_record(state, queue, record, remember=True)
+    elif (
+        kind != DEAD_EXPIRY
+        and dead_letter.next_retry_ms is not None
+        and dead_letter.next_retry_ms <= now
+    ):
+        refused = refusal_of_retry(state, queue, record, now)
+        if refused is None:
+            revive(state, queue, record, now, automatic=True)
+        else:
+            due = now + dead.settings.retry_interval_ms
+            dead.retry_at(record, due, queue.shard.deadlines)
+            _emit_skipped(state, queue, record, refused, now)
+
+
+def _emit_skipped(state: State, queue: QueueState, record: JobRecord, why: str, now: int) -> None:
+    if state.events.any:
+        emit(state, queue, "dlq_skipped", record.id, now, {"reason": why})

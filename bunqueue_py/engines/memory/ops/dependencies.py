@@ -1,0 +1,405 @@
+"""Jobs that depend on other jobs: whether one must wait, when it gets ready, and what a failure
+does to it.
+
+No verb holds two shards for this. A job that begins to wait first registers, then looks at the
+other job. A job that ends notes that under its own shard's lock; `apply_effects` tells its
+dependents after the release, one shard at a time.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.dependents import (
+    links_of,
+    mark_edges,
+    note_effect,
+    pin_proof,
+    settle_met,
+    store_edge,
+    unblock,
+    unpin_proof,
+)
+from bunqueue_py.engines.memory.ops.finish import fail_for_good
+from bunqueue_py.engines.memory.ops.locking import changing, check_gate
+from bunqueue_py.engines.memory.registries.dependencies import (
+    DEAD,
+    DONE,
+    FREED,
+    GONE,
+    KEPT,
+    LIVE,
+    RETRIED,
+    REVIEW_ALL,
+    Effect,
+)
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.failure import MAX_ERROR_CHARACTERS, Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, REMOVED, JobRecord
+from bunqueue_py.model.links import (
+    CONTINUE,
+    FAIL,
+    IGNORE,
+    IGNORED,
+    MET,
+    SKIPPED,
+    UNLINKED,
+    UNMET,
+    WAIT,
+    Links,
+    is_child,
+    policy_of,
+    status_of,
+)
+from bunqueue_py.types import FailureReason
+
+_EFFECTS_AT_ONCE = 64
+"""Maximum number of completions that are applied with one hold of a lock."""
+
+_MAX_NESTED_ERROR = 1_000
+"""Maximum number of characters of a dependency's error that its dependent repeats."""
+
+
+class DependencyStatus(NamedTuple):
+    """The state of a dependency: `LIVE`, `DONE`, `DEAD` or `GONE`, its queue, and its error.
+    `left`: it was deleted, so that no retry can change this any more."""
+
+    kind: int
+    queue: str = ""
+    error: str = ""
+    left: bool = False
+
+
+def dependency_status(state: State, job_id: str) -> DependencyStatus:
+    """The state of that job as far as memory knows. Takes no lock of a shard."""
+    for _ in range(2):
+        record = state.index.get(job_id)
+        if record is not None and record.state != REMOVED:
+            name: str = record.queue.name
+            if record.state == COMPLETED:
+                return DependencyStatus(DONE, name)
+            if record.state != FAILED:
+                return DependencyStatus(LIVE, name)
+            failure = None if record.extras is None else record.extras.failure
+            return DependencyStatus(DEAD, name, "" if failure is None else failure.error)
+        proof = state.proofs.get(job_id)
+        if proof is not None:
+            if proof.failure is None:
+                return DependencyStatus(DONE, proof.queue, left=True)
+            return DependencyStatus(DEAD, proof.queue, proof.failure.error, left=True)
+    return DependencyStatus(GONE, left=True)
+
+
+# -- whether a job must wait -----------------------------------------------------------------------
+
+
+def begin_waiting(
+    state: State, record: JobRecord, links: Links, done_on_file: frozenset[str] = frozenset()
+) -> Failure | None:
+    """Registers the record with all jobs that it depends on, then looks which have ended. Returns
+    why the record must fail, if it must. Otherwise it waits while `links.unmet` is not 0.
+    `done_on_file` are ids of dependencies that are completed and only in the file. The shard's lock
+    is held."""
+    state.dependencies.register(record.id, links.edges)
+    failure = None
+    for job_id in links.waited_for():
+        seen = (
+            DependencyStatus(DONE) if job_id in done_on_file else dependency_status(state, job_id)
+        )
+        if seen.kind == DONE:
+            links.settle(job_id, MET)
+        # a dependency that failed before may have made the others optional
+        elif seen.kind != LIVE and status_of(links.edges[job_id]) == UNMET:
+            failure = failure or apply_failure_policy(links, job_id, seen)
+    for job_id, code in links.edges.items():
+        if status_of(code) == MET:
+            state.results.pin(job_id)
+            proof = None if job_id in state.index else state.proofs.get(job_id)
+            if proof is not None and job_id not in state.proofs.pinned:
+                note_effect(state, record.queue.shard, Effect(KEPT, job_id, proof.queue))
+    return failure
+
+
+def apply_failure_policy(links: Links, job_id: str, seen: DependencyStatus) -> Failure | None:
+    """Applies the dependent's policy for a failed dependency: changes the edges, or returns why the
+    dependent must fail."""
+    code = links.edges[job_id]
+    policy = policy_of(code)
+    if policy == WAIT and not seen.left:
+        return None
+    if policy in (FAIL, WAIT):
+        return dependency_failure(job_id, code, seen)
+    if policy == CONTINUE:
+        links.continue_without(job_id)
+    else:
+        links.settle(job_id, IGNORED if policy == IGNORE else UNLINKED)
+    return None
+
+
+def dependency_failure(job_id: str, code: int, seen: DependencyStatus) -> Failure:
+    """The failure of a job whose dependency failed or was deleted."""
+    what = "child" if is_child(code) else "dependency"
+    where = f" of queue {seen.queue!r}" if seen.queue else ""
+    if seen.kind == GONE:
+        text = f"{what} {job_id}{where} was removed before it had completed"
+    else:
+        text = f"{what} {job_id}{where} failed: {_shortened(seen.error)}"
+    return Failure(FailureReason.DEPENDENCY_FAILED, text[:MAX_ERROR_CHARACTERS])
+
+
+def _shortened(error: str) -> str:
+    """Shortens an error that may repeat others. Keeps its end, which has the first cause."""
+    if len(error) <= _MAX_NESTED_ERROR:
+        return error
+    return f"{error[: _MAX_NESTED_ERROR // 2]} ... {error[-_MAX_NESTED_ERROR // 2 :]}"
+
+
+def settle_gated(
+    state: State, queue: QueueState, record: JobRecord, failure: Failure | None, now: int
+) -> None:
+    """Called when the edges of a gated record have changed: it fails, gets ready, or waits on."""
+    links = links_of(record)
+    if failure is not None:
+        fail_for_good(state, queue, record, failure, now)
+    elif links is None or not links.unmet:
+        unblock(state, queue, record, now)
+
+
+def failed_dependency(state: State, links: Links) -> str | None:
+    """Why a job with those edges cannot be retried, in words that follow "because"; `None` if it
+    can."""
+    for job_id in links.waited_for():
+        code = links.edges[job_id]
+        if policy_of(code) not in (FAIL, WAIT):
+            continue
+        seen = dependency_status(state, job_id)
+        what = "child" if is_child(code) else "dependency"
+        if seen.left and seen.kind != DONE:
+            return (
+                f"its {what} {job_id} was removed before it had completed; remove_dependency() "
+                "lets the job do without"
+            )
+        if seen.kind == DEAD and policy_of(code) == FAIL:
+            return f"its {what} {job_id} has failed; retry that first"
+    return None
+
+
+def gate_again(state: State, queue: QueueState, record: JobRecord, now: int) -> bool:
+    """A retried job waits again for its unmet dependencies. Returns whether it has any."""
+    links = links_of(record)
+    if links is None:
+        return False
+    if begin_waiting(state, record, links) is not None:
+        # the dependency failed after the check before this retry: looks again once the job waits
+        note_effect(state, queue.shard, Effect(REVIEW_ALL, "", ""))
+    mark_edges(queue, record, links)
+    if not links.unmet:
+        return False
+    record.gate(now)
+    queue.gate(record)
+    return True
+
+
+# -- telling dependents ----------------------------------------------------------------------------
+
+
+def apply_effects(state: State, *, force: bool = False) -> int:
+    """Applies all noted effects, and those that they cause; returns how many. Called without a
+    lock. One thread at a time does this. `force`: the thread that is doing it may have been
+    interrupted."""
+    dependencies = state.dependencies
+    pending = dependencies.pending
+    applied = 0
+    # A thread that notes an effect after the last check finds the turn free, or this loop sees the
+    # effect.
+    while pending and dependencies.begin(force=force):
+        try:
+            while pending:
+                effects = _next_effects(pending)
+                _apply_same_kind(state, effects)
+                # they stay in the list until they are applied; a forced call may be applying the
+                # same ones
+                for effect in effects:
+                    if pending and pending[0] is effect:
+                        pending.popleft()
+                applied += len(effects)
+        except ManagerClosedError:
+            # the file has the same ends of jobs, and the next open applies them
+            return applied
+        except BaseException:
+            state.alarm.set(state.now() + state.periods.dependency_fallback)
+            raise
+        finally:
+            dependencies.end()
+    return applied
+
+
+def _next_effects(pending: deque[Effect]) -> list[Effect]:
+    """The oldest effect. If it is a completion, also the completions behind it."""
+    effects = [pending[0]]
+    if effects[0].kind == DONE:
+        try:
+            while len(effects) < _EFFECTS_AT_ONCE and pending[len(effects)].kind == DONE:
+                effects.append(pending[len(effects)])
+        except IndexError:  # no more, or a forced call has taken some
+            return effects
+    return effects
+
+
+def _apply_same_kind(state: State, effects: list[Effect]) -> None:
+    effect = effects[0]
+    if effect.kind == DONE:
+        _settle_completed(state, effects)
+    elif effect.kind in (FREED, KEPT):
+        _update_proof(state, effect)
+    elif effect.kind == REVIEW_ALL:
+        review_all(state)
+    else:
+        tell = _store_dependent_edge if effect.kind == RETRIED else _settle_unsuccessful
+        for job_id in state.dependencies.waiting_for(effect.job_id):
+            tell(state, job_id, effect)
+
+
+def _settle_completed(state: State, effects: list[Effect]) -> None:
+    """Tells the dependents of completed jobs, up to 64 of one shard with each hold of its lock."""
+    index, waiting_for = state.index, state.dependencies.waiting_for
+    met: dict[Shard, list[tuple[str, JobRecord]]] = {}
+    for effect in effects:
+        for job_id in waiting_for(effect.job_id):
+            record = index.get(job_id)
+            if record is not None:
+                part = met.setdefault(record.queue.shard, [])
+                part.append((effect.job_id, record))
+                if len(part) == _EFFECTS_AT_ONCE:
+                    _settle_in_shard(state, record.queue.shard, met.pop(record.queue.shard))
+    for shard, part in met.items():
+        _settle_in_shard(state, shard, part)
+
+
+def _settle_in_shard(state: State, shard: Shard, met: list[tuple[str, JobRecord]]) -> None:
+    with shard.lock, changing(state, shard):
+        now = state.now()
+        for other, record in met:
+            settle_met(state, other, (record,), now)
+    if shard.after:
+        shard.call_after()
+
+
+def _settle_unsuccessful(state: State, job_id: str, effect: Effect) -> None:
+    """Tells one dependent that the job failed for good or was deleted."""
+    record = state.index.get(job_id)
+    if record is None:
+        return
+    queue: QueueState = record.queue
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        links = links_of(record)
+        if record.state == GATED and links is not None and effect.job_id in links.edges:
+            _settle_failed(state, queue, record, links, effect)
+    if shard.after:
+        shard.call_after()
+
+
+def _settle_failed(
+    state: State, queue: QueueState, record: JobRecord, links: Links, effect: Effect
+) -> None:
+    other = effect.job_id
+    seen = dependency_status(state, other)
+    # if it was retried since, it may still complete; a dependent that runs already is not
+    # interrupted
+    if status_of(links.edges[other]) != UNMET or seen.kind not in (DEAD, GONE):
+        return
+    if seen.kind == GONE:
+        seen = seen._replace(queue=effect.queue)
+    failure = apply_failure_policy(links, other, seen)
+    if failure is None:
+        store_edge(queue, record, links, other)
+    settle_gated(state, queue, record, failure, state.now())
+
+
+def _store_dependent_edge(state: State, job_id: str, effect: Effect) -> None:
+    """The other job had ended and runs again. For this dependent, that first end still counts."""
+    record = state.index.get(job_id)
+    if record is None:
+        return
+    queue: QueueState = record.queue
+    with queue.lock:
+        check_gate(state, queue.shard)
+        links = links_of(record)
+        if record.state <= FAILED and links is not None and effect.job_id in links.edges:
+            store_edge(queue, record, links, effect.job_id)
+
+
+def _update_proof(state: State, effect: Effect) -> None:
+    """Pins the proof of a deleted job while it has dependents, and unpins it when it has none."""
+    queue = state.queues.get(effect.queue)
+    if queue is None:
+        return
+    shard = queue.shard
+    with queue.lock:
+        check_gate(state, shard)
+        job_id, proofs = effect.job_id, state.proofs
+        needed = job_id in state.dependencies.dependents
+        if not needed:
+            unpin_proof(state, queue, job_id)
+        elif job_id not in state.index and job_id not in proofs.pinned:
+            proof = proofs.get(job_id)
+            if proof is not None:
+                pin_proof(state, queue, job_id, proof)
+
+
+def review_all(state: State) -> None:
+    """Looks at the dependencies of every job that waits: after an interrupted verb, and when a file
+    is opened."""
+    # including gated jobs without any dependency
+    waiting: dict[str, list[str]] = {
+        job_id: [] for queue in list(state.queues.values()) for job_id in list(queue.gated)
+    }
+    for other, dependents in state.dependencies.everything().items():
+        for job_id in dependents:
+            waiting.setdefault(job_id, []).append(other)
+    for job_id, others in waiting.items():
+        record = state.index.get(job_id)
+        if record is None or record.state in (COMPLETED, REMOVED):
+            state.dependencies.unregister(job_id, others)
+            continue
+        queue: QueueState = record.queue
+        shard = queue.shard
+        with queue.lock, changing(state, shard):
+            links = links_of(record)
+            unknown = [other for other in others if links is None or other not in links.edges]
+            if unknown:
+                state.dependencies.unregister(job_id, unknown)
+            if links is None or record.state not in (PENDING, GATED, ACTIVE, FAILED):
+                continue
+            failure = review(state, record, links)
+            if record.state == GATED:
+                settle_gated(state, queue, record, failure, state.now())
+        if shard.after:
+            shard.call_after()
+
+
+def review(state: State, record: JobRecord, links: Links) -> Failure | None:
+    """Looks at all unmet dependencies of the record and settles those that have ended. For a gated
+    record it also applies failures. Returns why the record must fail, if it must. Its shard's lock
+    is held."""
+    failure = None
+    for job_id, code in list(links.edges.items()):
+        if status_of(code) not in (UNMET, SKIPPED):
+            continue
+        seen = dependency_status(state, job_id)
+        if seen.kind == DONE:
+            links.settle(job_id, MET)
+        elif (
+            record.state == GATED
+            and seen.kind != LIVE
+            # a failure before may have made this one optional
+            and status_of(links.edges[job_id]) == UNMET
+        ):
+            failure = failure or apply_failure_policy(links, job_id, seen)
+            store_edge(record.queue, record, links, job_id)
+    return failure

@@ -1,0 +1,287 @@
+"""The end of a job, as its dependents see it. It is noted under the shard's lock, and applied by
+`apply_effects` (`dependencies.py`) after the release.
+"""
+
+from __future__ import annotations
+
+from binascii import b2a_base64
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from bunqueue_py.engines.memory.ops.effects import emit, mark
+from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, FREED, GONE, Effect
+from bunqueue_py.engines.memory.registries.results import Proof
+from bunqueue_py.engines.memory.shard.dirty import Dirty
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord
+from bunqueue_py.model.links import (
+    EDGES_A_ROW,
+    INLINE_EDGES,
+    MET,
+    UNMET,
+    Links,
+    dependencies_first,
+    status_of,
+)
+from bunqueue_py.storage.base import longest_in_json
+
+EDGES_KIND = "edges"
+PROOF_KIND = "proof"
+_effect = Effect._make
+_MOST_AT_ONCE = 16
+"""Maximum number of dependents in the same shard that a completed job makes ready by itself, under
+the lock. More are left to `apply_effects`, which releases the lock in between."""
+
+
+def note_end(
+    state: State, queue: QueueState, record: JobRecord, now: int
+) -> Sequence[JobRecord] | None:
+    """The job has completed or failed for good: notes that for its dependents. A completed job
+    needs its own dependencies no more; a failed one may be retried.
+
+    If it has completed, and its dependents are few and in its own shard, returns them. The caller
+    then makes them ready, which is faster.
+    """
+    job_id, dependencies = record.id, state.dependencies
+    done = record.state == COMPLETED
+    here: Sequence[JobRecord] | None = None
+    known = dependencies.dependents.get(job_id)
+    if known is not None:
+        if done and record.result_size >= 0:
+            state.results.pin(job_id)
+        if not done:
+            pass
+        elif known.__class__ is str:
+            # the usual case, one dependent, without a call
+            waits = state.index.get(known)
+            if waits is None:
+                here = ()
+            elif waits.queue is queue or waits.queue.shard is queue.shard:
+                here = (waits,)
+        elif len(known) <= _MOST_AT_ONCE:
+            here = _dependents_in_shard(state, queue.shard, known)  # type: ignore[arg-type]
+        if here is None:
+            note_effect(
+                state, queue.shard, _effect((DONE if done else DEAD, job_id, queue.name)), now
+            )
+    extras = record.extras
+    links = None if extras is None else extras.links
+    if links is not None and links.edges:
+        if done:
+            release_edges(state, queue, record, links)
+        if queue.shard.dirty is not None:
+            mark_edges(queue, record, links)
+    return here
+
+
+def _dependents_in_shard(
+    state: State, shard: Shard, job_ids: dict[str, None]
+) -> list[JobRecord] | None:
+    """The records of those jobs, without deleted ones; `None` if one is in another shard."""
+    # `tuple()` is one step of the interpreter, so it needs no lock
+    found = [state.index.get(job_id) for job_id in tuple(job_ids)]
+    records = [record for record in found if record is not None]
+    return records if all(record.queue.shard is shard for record in records) else None
+
+
+def note_deletion(
+    state: State, queue: QueueState, record: JobRecord, was: int, *, on_file: bool
+) -> bool:
+    """The job is about to leave the index; `was` is its state. If it had finished and has
+    dependents, it leaves a proof for as long as they live; returns whether it did. `on_file`: the
+    file keeps the job and its edges."""
+    links = links_of(record)
+    if links is not None and not on_file:
+        release_edges(state, queue, record, links)
+        drop_edges(queue, record, links)
+    job_id = record.id
+    if job_id not in state.dependencies.dependents:
+        return False
+    if was != COMPLETED:
+        # dependents of a failed job may wait for its retry, which is impossible now
+        note_effect(state, queue.shard, Effect(GONE, job_id, queue.name))
+    if was not in (COMPLETED, FAILED):
+        return False
+    failure = record.extras.failure if was == FAILED and record.extras is not None else None
+    pin_proof(
+        state, queue, job_id, Proof(queue.name, record.entered_ms, record.result_size >= 0, failure)
+    )
+    return True
+
+
+def note_effect(state: State, shard: Shard, effect: Effect, now: int | None = None) -> None:
+    """Notes an effect. It is applied when the shard's lock has been released."""
+    dependencies = state.dependencies
+    dependencies.pending.append(effect)
+    if not shard.after or shard.after[-1] is not dependencies.apply_effects:
+        shard.after.append(dependencies.apply_effects)  # type: ignore[arg-type]
+    # if the thread is interrupted before it applies the effect, the scheduler does it then
+    due = (state.now() if now is None else now) + state.periods.dependency_fallback
+    if due < state.alarm.due_ms:
+        state.alarm.set(due)
+
+
+def links_of(record: JobRecord) -> Links | None:
+    """The record's links to other jobs; `None` if it has none."""
+    extras = record.extras
+    return None if extras is None else extras.links
+
+
+def in_retry_order(records: Iterable[JobRecord]) -> list[JobRecord]:
+    """The records with each dependency before its dependents, which cannot be retried while it is
+    failed. Needs no lock."""
+    by_id = {record.id: record for record in records}
+    # `tuple()` is one step of the interpreter
+    edges = {
+        job_id: () if (links := links_of(record)) is None else tuple(links.edges)
+        for job_id, record in by_id.items()
+    }
+    return [by_id[job_id] for job_id in dependencies_first(edges)]
+
+
+def release_edges(state: State, queue: QueueState, record: JobRecord, links: Links) -> None:
+    """Unregisters the record from all its dependencies."""
+    if not links.edges:
+        return
+    freed = state.dependencies.unregister(record.id, links.edges)
+    if state.proofs.pinned or state.results.pinned:
+        for job_id in freed:
+            unpin_outcome(state, queue.shard, job_id)
+
+
+def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
+    """The job has no dependents any more: its result and proof may be deleted like any other."""
+    results, proofs = state.results, state.proofs.pinned
+    if proofs and job_id in proofs:
+        note_effect(state, shard, Effect(FREED, job_id, proofs[job_id].queue))
+    if results.pinned:
+        results.unpin(job_id)
+        if job_id in state.dependencies.dependents:
+            # another job has registered since
+            results.pin(job_id)
+
+
+# -- on disk -------------------------------------------------------------------------------------
+
+
+def pin_proof(state: State, queue: QueueState, job_id: str, proof: Proof) -> None:
+    """Keeps the proof, and the result if there is one, until `unpin_proof`; on disk too. The lock
+    of that queue's shard is held."""
+    state.proofs.pin(job_id, proof)
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        result = state.results.get(job_id) if proof.has_result else None
+        storage = state.storage
+        if result and storage is not None and len(result) > longest_in_json(storage):
+            result = None  # after a restart it has expired
+        dirty.mark_rest(PROOF_KIND, job_id, proof_body(proof, result))
+
+
+def proof_body(proof: Proof, result: bytes | None) -> list[Any]:
+    """A proof in a form that JSON can hold."""
+    text = None if result is None else b2a_base64(result, newline=False).decode()
+    return [proof.queue, proof.finished_ms, proof.has_result, proof.failure, text]
+
+
+def unpin_proof(state: State, queue: QueueState, job_id: str) -> None:
+    """The proof may be deleted like any other. The lock of that queue's shard is held."""
+    state.proofs.unpin(job_id)
+    if queue.shard.dirty is not None:
+        queue.shard.dirty.mark_rest(PROOF_KIND, job_id, None)
+
+
+def mark_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
+    """Marks the record's edges for the file, if they are too many for its row."""
+    dirty = queue.shard.dirty
+    if dirty is not None and len(links.edges) > INLINE_EDGES:
+        for i, chunk in enumerate(links.chunks()):
+            dirty.mark_rest(EDGES_KIND, edges_name(record.id, i), chunk)
+
+
+def store_edge(queue: QueueState, record: JobRecord, links: Links, job_id: str) -> None:
+    """Marks an edge with a status that a restart could not find out from the other job: it depends
+    on which job failed first, or the other job runs again."""
+    dirty = queue.shard.dirty
+    if dirty is None or status_of(links.edges[job_id]) == UNMET:
+        return
+    if len(links.edges) <= INLINE_EDGES:
+        mark(queue, record)
+        return
+    if not dirty.touched:
+        dirty.touch()
+    dirty.changed_edges[record.id] = record
+
+
+def mark_changed_edges(dirty: Dirty) -> None:
+    """Called when a commit begins: makes the rows of the edges that `store_edge` has noted."""
+    for record in list(dirty.changed_edges.values()):
+        links = links_of(record)
+        if links is not None and record.state != REMOVED:
+            mark_edges(record.queue, record, links)
+        # afterwards, so that an exception in between does not lose it
+        dirty.changed_edges.pop(record.id, None)
+
+
+def drop_edges(queue: QueueState, record: JobRecord, links: Links, before: int = 0) -> None:
+    """Deletes the rows of the record's edges. `before` is the number of edges that it had, if there
+    were more."""
+    dirty = queue.shard.dirty
+    edges = max(before, len(links.edges))
+    if dirty is not None and edges > INLINE_EDGES:
+        for i, _ in enumerate(range(0, edges, EDGES_A_ROW)):
+            dirty.mark_rest(EDGES_KIND, edges_name(record.id, i), None)
+
+
+def edges_name(job_id: str, i: int) -> str:
+    """The name of the i-th row with edges of a job. An id contains no NUL."""
+    return f"{job_id}\0{i:05d}"
+
+
+def settle_met(
+    state: State,
+    job_id: str,
+    dependents: Sequence[JobRecord],
+    now: int,
+) -> None:
+    """That job has completed: the dependents no longer wait for it. The lock of their shard is
+    held."""
+    for record in dependents:
+        extras = record.extras
+        links = None if extras is None else extras.links
+        code = None if links is None else links.edges.get(job_id)
+        if links is None or code is None:
+            continue
+        if record.state <= FAILED:
+            waited = links.unmet
+            links.settle(job_id, MET)
+            if waited and not links.unmet and record.state == GATED:
+                unblock(state, record.queue, record, now)
+
+
+def unblock(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    now: int,
+) -> None:
+    """The gated record waits for no other job any more: makes it ready, or delayed if it has a
+    delay. The caller has set the gate."""
+    del queue.gated[record.id]
+    record.unblock(now)
+    # in an empty queue it may use the fast lane, like a new job
+    place = queue.ready
+    empty = not (place.lane.records or record.priority or place.heaped)
+    ready = queue.place(record, now, in_order=empty and queue.groups is None)
+    mark(queue, record)
+    if state.events.any:
+        seen = queue.state_of(record, now, state.wall())
+        emit(state, queue, "unblocked", record.id, now, {"state": str(seen)})
+    if queue.waiters.line and not queue.paused:
+        if ready:
+            queue.wake(1, now)
+        else:
+            due = queue.next_due(now, state.wall())
+            if due is not None:
+                queue.waiters.due(due)

@@ -1,0 +1,303 @@
+"""What goes with a change: events for listeners, marks for the file if there is one, and notices to
+handlers. Called under the shard's lock.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bunqueue_py.engines.memory.registries.results import LINES, LogLine
+from bunqueue_py.engines.memory.registries.schedules import Schedule
+from bunqueue_py.engines.memory.shard.dirty import (
+    GROUP_KIND,
+    HELD_KEY_KIND,
+    group_name,
+    held_key_name,
+)
+from bunqueue_py.engines.memory.shard.groups import Group
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, group_body, settings_body
+from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, seq_of
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.checks import LOG_LEVELS, MAX_LOG_TEXT
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import COMPLETED, Delivery, JobRecord
+from bunqueue_py.model.options import KeyTerms
+from bunqueue_py.model.rows import INLINE_BYTES, stored_row
+from bunqueue_py.model.schedule import (
+    HISTORY_KIND,
+    PROGRESS_KIND,
+    SCHEDULE_KIND,
+    SCHEDULE_KINDS,
+    definition_body,
+    progress_body,
+    schedule_name,
+)
+from bunqueue_py.types import FailureReason
+
+
+def emit(
+    state: State,
+    queue: QueueState,
+    kind: str,
+    job_id: str | None,
+    now: int,
+    carried: dict[str, Any] | None = None,
+) -> None:
+    """Publishes an event to all listeners for its type, with the queue's next sequence number. Does
+    nothing if there is none. To save the call, callers test `state.events.any` first."""
+    publish = state.events.publishers.get(kind)
+    if publish is not None:
+        publish(queue, job_id, now, carried)
+
+
+_REASONS = {
+    FailureReason.CANCELLED: CANCELLED,
+    FailureReason.TIMEOUT: TIMEOUT,
+    FailureReason.STALLED: STALLED,
+}
+
+
+def cancel_reason(failure: Failure) -> str:
+    """The reason that the `Cancellation` of a failed run gives."""
+    return _REASONS.get(failure.reason, LOCK_LOST)
+
+
+def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
+    """The run has ended, but not because its handler returned: tells its `Cancellation` and its
+    worker."""
+    if delivery is None:
+        return
+    cancellation = getattr(delivery, "cancellation", None)
+    if cancellation is not None:
+        cancellation.set(LOCK_LOST if reason == STALLED else reason)
+    owner = delivery.owner
+    if owner.__class__ is DeliveryOwner:
+        after = owner.on_end(delivery.record.id, delivery.token, reason)
+        if after is not None:
+            shard.after.append(after)
+
+
+# -- marks of jobs and queues ----------------------------------------------------------------------
+
+
+QUEUE_KIND = "queue"
+
+
+def mark_new(queue: QueueState, record: JobRecord) -> None:
+    """Marks a record that was just added."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        dirty.add(record)
+
+
+def mark(queue: QueueState, record: JobRecord) -> None:
+    """Marks a change of the record, except for its data or result."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        dirty.mark(record)
+
+
+def mark_data(queue: QueueState, record: JobRecord, before: bytes) -> None:
+    """Marks a record whose data was replaced; `before` is the old data."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        dirty.set_payload(record.id, record.data, len(before))
+        dirty.mark(record)
+
+
+def mark_revived(queue: QueueState, record: JobRecord, result_size: int) -> None:
+    """Marks a finished record that is pending again; `result_size` is that of its deleted result
+    (-1: none)."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        dirty.set_result(record.id, None, result_size)
+        dirty.mark(record)
+
+
+def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = True) -> None:
+    """Marks a record that is about to leave the index. If it still holds its key, the key stays in
+    the file. `sizes_known`: it still has its payload and the size of its result."""
+    dirty = queue.shard.dirty
+    if dirty is None:
+        return
+    if sizes_known:
+        dirty.delete(record.id, len(record.data), record.result_size)
+    else:
+        dirty.delete(record.id, INLINE_BYTES + 1, INLINE_BYTES + 1)
+    if record.unique_key is not None:
+        mark_held_key(queue, record)
+
+
+def mark_held_key(queue: QueueState, record: JobRecord) -> None:
+    """Marks the key that a deleted record still holds, if it does. `UniqueKeys` marks the end of
+    that."""
+    dirty, terms, key = queue.shard.dirty, record.key_terms, record.unique_key
+    if dirty is None or key is None or not isinstance(terms, KeyTerms) or not terms.held:
+        return
+    if queue.unique_keys.owners.get(key) is record:
+        dirty.mark_rest(
+            HELD_KEY_KIND, held_key_name(queue.name, key), held_key_body(record.id, terms)
+        )
+
+
+def held_key_body(job_id: str, terms: KeyTerms) -> list[object]:
+    """The key of a deleted job in a form that JSON can hold."""
+    return [job_id, terms.ttl_ms, terms.mode, terms.until_ms]
+
+
+def mark_queue(queue: QueueState) -> None:
+    """Marks the queue's settings, except for those of its groups."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        dirty.mark_rest(QUEUE_KIND, queue.name, settings_body(queue))
+
+
+def mark_group(queue: QueueState, group: Group) -> None:
+    """Marks the group's settings."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        body = group_body(group)
+        if body is not None or group.stored:
+            dirty.mark_rest(GROUP_KIND, group_name(queue.name, group.name), body)
+        group.stored = body is not None
+
+
+def mark_rewritten(state: State, queue: QueueState, record: JobRecord) -> None:
+    """Marks the complete record, whatever the storage has of it. Used after a rebuild."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        result = state.results.get(record.id) if record.state == COMPLETED else None
+        dirty.rewrite(stored_row(record, seq_of(record) or 0, result), result)
+
+
+# -- marks of job logs -----------------------------------------------------------------------------
+
+
+LOG_KIND = "log"
+
+
+def delete_log(state: State, shard: Shard, job_id: str) -> None:
+    """Deletes the log of a deleted job. Called only if it has one."""
+    delete_log_lines(shard, job_id, 0, state.logs.drop(job_id))
+
+
+def delete_log_lines(shard: Shard, job_id: str, first: int, end: int) -> None:
+    """Deletes the rows of the log's lines from `first` to before `end`."""
+    if shard.dirty is not None:
+        for number in range(first, end):
+            shard.dirty.mark_rest(LOG_KIND, _row_name(job_id, number), None)
+
+
+def mark_log_line(shard: Shard, job_id: str, line: LogLine) -> None:
+    """Marks a new line of the job's log."""
+    if shard.dirty is not None:
+        shard.dirty.mark_rest(LOG_KIND, _row_name(job_id, line.number), list(line))
+
+
+def mark_logs(state: State, shard: Shard) -> None:
+    """Marks all log lines of the shard's jobs. Used after a rebuild."""
+    for job_id, lines in state.logs.lines():
+        record = state.index.get(job_id)
+        if record is not None and record.queue.shard is shard:
+            for line in lines:
+                mark_log_line(shard, job_id, line)
+
+
+def restore_logs(state: State, found: dict[str, list[LogLine]]) -> None:
+    """Restores the logs from a file. Deletes the rows of jobs that are gone."""
+    for job_id, lines in sorted(found.items(), key=_last_written):
+        record = state.index.get(job_id)
+        lines.sort()
+        # the newest lines, back to the first gap
+        first = len(lines) - 1
+        while first and lines[first - 1].number == lines[first].number - 1:
+            first -= 1
+        if record is not None:
+            for evicted, n in state.logs.restore(job_id, lines[first:]).items():
+                delete_log_lines(state.index[evicted].queue.shard, evicted, 0, n)
+        else:
+            delete_log_lines(state.shards.shards[0], job_id, 0, LINES)
+
+
+def _last_written(entry: tuple[str, list[LogLine]]) -> int:
+    return max(line.at_ms for line in entry[1])
+
+
+def _row_name(job_id: str, number: int) -> str:
+    # the newest lines replace the oldest
+    return f"{job_id}\0{number % LINES}"
+
+
+def read_log_line(key: str, body: object) -> tuple[str, LogLine]:
+    """The job and the log line of a row. Raises `ValueError`."""
+    job_id, _, _ = key.partition("\0")
+    if not isinstance(body, list) or len(body) != 4:
+        raise ValueError("a line of a log has four parts")
+    number, level, at_ms, text = body
+    right = (
+        number.__class__ is int
+        and number >= 0
+        and at_ms.__class__ is int
+        and 0 <= at_ms < LIMIT
+        and level in LOG_LEVELS
+        and isinstance(text, str)
+        and len(text) <= MAX_LOG_TEXT
+    )
+    if not right:
+        raise ValueError("a part of a log's line is not of its kind")
+    return job_id, LogLine(number, level, at_ms, text)
+
+
+# -- marks of schedulers ---------------------------------------------------------------------------
+
+
+def arm_schedule(state: State, schedule: Schedule, at_ms: int | None) -> None:
+    """Plans the next look at the scheduler, by the clock that its timing uses (`None`: never)."""
+    due = state.schedules.arm(schedule, at_ms)
+    if due is not None and due < state.alarm.due_ms:
+        state.alarm.set(max(due, state.now()))
+
+
+def mark_schedule(state: State, queue: QueueState, schedule: Schedule) -> None:
+    """Marks a scheduler that is new or was changed."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        name = schedule_name(queue.name, schedule.id)
+        dirty.mark_rest(SCHEDULE_KIND, name, definition_body(schedule.definition))
+        mark_progress(state, queue, schedule)
+        mark_history(schedule)
+
+
+def mark_progress(state: State, queue: QueueState, schedule: Schedule) -> None:
+    """Marks the scheduler's progress."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        name = schedule_name(queue.name, schedule.id)
+        dirty.mark_rest(
+            PROGRESS_KIND, name, progress_body(schedule.progress, state.now(), state.wall())
+        )
+
+
+def mark_history(schedule: Schedule) -> None:
+    """Marks the scheduler's last jobs."""
+    dirty = schedule.queue.shard.dirty
+    if dirty is not None and schedule.history:
+        name = schedule_name(schedule.queue.name, schedule.id)
+        dirty.mark_rest(HISTORY_KIND, name, schedule.history.copy())
+
+
+def mark_schedule_gone(queue: QueueState, schedule: Schedule) -> None:
+    """Marks a scheduler that is about to be deleted."""
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        for kind in SCHEDULE_KINDS:
+            dirty.mark_rest(kind, schedule_name(queue.name, schedule.id), None)
+
+
+def rebuild_schedules(state: State, queue: QueueState) -> None:
+    """Plans and marks all schedulers of the queue again. Used after a rebuild."""
+    for schedule in state.schedules.of(queue.name):
+        arm_schedule(state, schedule, schedule.progress.planned_ms)
+        mark_schedule(state, queue, schedule)

@@ -1,0 +1,393 @@
+"""What happens when a deadline passes: runs without heartbeats are lost, timeouts and ttls end
+jobs, old jobs are deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.ack import fail_run, give_back, wait_before_retry
+from bunqueue_py.engines.memory.ops.dead_letters import apply_dead_letter_deadline
+from bunqueue_py.engines.memory.ops.effects import emit, mark_queue
+from bunqueue_py.engines.memory.ops.finish import delete_record, fail_for_good
+from bunqueue_py.engines.memory.ops.locking import changing, check_gate, ttl_due, wait_for_writer
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.shard.deadlines import (
+    LEASE,
+    RETENTION,
+    STALL,
+    TIMEOUT,
+    TTL,
+    Entry,
+    stall_deadline,
+    watch_for_stall,
+)
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
+from bunqueue_py.model.settings import StallSettings
+from bunqueue_py.types import FailureReason
+
+
+def expire(state: State, queue: QueueState, record: JobRecord, now: int) -> bool:
+    """Fails a pending job if its ttl ran out before its first start. Returns whether it did."""
+    if not is_expired(record, now):
+        return False
+    assert record.options.ttl_ms is not None
+    text = f"not started within its ttl of {record.options.ttl_ms / 1000:g} s"
+    fail_for_good(state, queue, record, Failure(FailureReason.TTL_EXPIRED, text), now)
+    return True
+
+
+def is_expired(record: JobRecord, now: int) -> bool:
+    """Whether the job has a ttl that ran out before its first start."""
+    if record.options.ttl_ms is None or record.started_ms is not None:
+        return False
+    return now >= ttl_due(record)
+
+
+DUE_AT_ONCE = 64
+
+
+def apply_due_deadlines(
+    state: State, shard: Shard, freezes: Sequence[Freeze] = ()
+) -> tuple[int, bool]:
+    """Applies up to 64 deadlines of the shard that have passed. Leases that one of the freezes held
+    up get more time. Returns how many deadlines were checked, and whether there may be more."""
+    due: list[Entry] = []
+    try:
+        looked, more = _collect_due(state, shard, due, freezes)
+        if due:
+            # without the lock, because a custom back-off is code of the application
+            _apply_due(state, shard, [_plan_failure(state, entry) for entry in due])
+    except BaseException:
+        # puts them back; those that were applied already do no harm
+        with shard.lock:
+            for due_ms, _, kind, subject in due:
+                shard.deadlines.push(due_ms, kind, subject)
+        raise
+    shard.call_after()
+    return looked, more
+
+
+def _collect_due(
+    state: State, shard: Shard, due: list[Entry], freezes: Sequence[Freeze]
+) -> tuple[int, bool]:
+    """Takes up to 64 passed deadlines out of the heap, and appends those that still hold to `due`.
+    Returns how many were checked, and whether there may be more."""
+    with shard.lock, changing(state, shard):
+        now = state.now()
+        passed, more = shard.deadlines.take_due(now, DUE_AT_ONCE)
+        for entry in passed:
+            if not _has_moved(shard, entry, now, freezes):
+                due.append(entry)
+    return len(passed), more
+
+
+def _plan_failure(state: State, entry: Entry) -> tuple[Entry, int, Failure | None]:
+    subject = entry[3]
+    if not isinstance(subject, Delivery):
+        return entry, 0, None
+    failure = _failure_of(state, entry[2], subject)
+    return entry, wait_before_retry(state, subject.record, failure.error), failure
+
+
+def _has_moved(shard: Shard, entry: Entry, now: int, freezes: Sequence[Freeze]) -> bool:
+    """Whether the deadline has been moved to a later moment. It is then put back with that
+    moment."""
+    _, _, kind, subject = entry
+    if kind == LEASE and isinstance(subject, Delivery):
+        expires = subject.expires_ms
+        if expires is None:
+            return True
+        if expires > now:
+            subject.deadline_ms = expires
+            shard.deadlines.push(expires, LEASE, subject)
+            return True
+        return extend_after_freeze(shard, subject, freezes, now)
+    elif kind == TIMEOUT and isinstance(subject, Delivery):
+        # `extend_after_delay` may have moved it
+        if subject.timeout_ms is not None and subject.timeout_ms > now:
+            shard.deadlines.push(subject.timeout_ms, TIMEOUT, subject)
+            return True
+    elif kind == STALL and isinstance(subject, Delivery):
+        return has_time_left(shard, subject, now)
+    return False
+
+
+def _failure_of(state: State, kind: int, delivery: Delivery) -> Failure:
+    if kind == TIMEOUT:
+        allowed = delivery.record.options.timeout_ms or 0
+        return Failure(
+            FailureReason.TIMEOUT, f"ran longer than its timeout of {allowed / 1000:g} s"
+        )
+    if kind == STALL:
+        silent = (state.now() - delivery.beat_ms) / 1000
+        return Failure(FailureReason.STALLED, f"no heartbeat for {silent:g} s")
+    held = "" if delivery.owner is None else f" of {bounded(delivery.owner, 300)}"
+    return Failure(
+        FailureReason.STALLED,
+        f"the lock{held} expired: no heartbeat for {(delivery.lease_ms or 0) / 1000:g} s",
+    )
+
+
+def _apply_due(
+    state: State, shard: Shard, plans: Sequence[tuple[Entry, int, Failure | None]]
+) -> None:
+    with shard.lock, changing(state, shard):
+        now = state.now()
+        for entry, wait_ms, failure in plans:
+            _, _, kind, subject = entry
+            if isinstance(subject, Delivery):
+                assert failure is not None
+                _end_overdue_run(state, shard, kind, subject, failure, wait_ms, now)
+            elif kind == TTL:
+                if subject.state not in (COMPLETED, FAILED, REMOVED, ACTIVE) and not expire(
+                    state, subject.queue, subject, now
+                ):
+                    # its ttl was moved by a retry
+                    due = ttl_due(subject)
+                    if subject.started_ms is None and due > now:
+                        shard.deadlines.push(due, TTL, subject)
+            elif kind == RETENTION:
+                _delete_if_too_old(state, shard, entry, subject, now)
+            else:
+                apply_dead_letter_deadline(state, kind, subject, now)
+
+
+def _end_overdue_run(
+    state: State,
+    shard: Shard,
+    kind: int,
+    delivery: Delivery,
+    failure: Failure,
+    wait_ms: int,
+    now: int,
+) -> None:
+    """Ends a run whose deadline has passed, unless it has ended or its deadline was moved since."""
+    record = delivery.record
+    if record.delivery is not delivery:
+        return
+    # its deadline is out of the heap already, so it must not be counted as stale
+    if kind == TIMEOUT:
+        delivery.timeout_ms = None
+        fail_run(state, record.queue, record, failure, wait_ms, now)
+    elif kind == STALL:
+        if not has_time_left(shard, delivery, now):
+            delivery.deadline_ms = None
+            fail_lost_run(state, delivery, failure, wait_ms, now)
+    elif delivery.expires_ms is not None and delivery.expires_ms > now:
+        delivery.deadline_ms = delivery.expires_ms
+        shard.deadlines.push(delivery.expires_ms, LEASE, delivery)
+    else:
+        delivery.deadline_ms = None
+        fail_lost_run(state, delivery, failure, wait_ms, now)
+
+
+def _delete_if_too_old(
+    state: State, shard: Shard, entry: Entry, record: JobRecord, now: int
+) -> None:
+    """Deletes a finished job whose retention age has passed, unless it was retried and finished
+    again since."""
+    options = record.options
+    if record.state == COMPLETED:
+        keep = options.remove_on_complete
+    elif record.state == FAILED:
+        keep = options.remove_on_fail
+    else:
+        return
+    if isinstance(keep, bool) or keep.age_ms is None:
+        return
+    due = record.entered_ms + keep.age_ms
+    if due > now:
+        shard.deadlines.push(due, RETENTION, record)
+    else:
+        delete_record(state, record.queue, record, remember=True)
+
+
+# -- lost runs and delays --------------------------------------------------------------------------
+
+
+RUNS_AT_ONCE = 64
+MIN_LEFT_MS = 5_000
+"""After a delay, every lease and timeout has at least this time left, so that heartbeats which were
+delayed too arrive in time."""
+
+STALL_CHECK_MS = 5_000
+"""The precision of the stall check. A pass that comes later than half of this is late."""
+
+MAX_EXTENSIONS = 3
+"""How often in a row a delay extends the same lease."""
+
+RENEWALS_PER_LEASE = 3
+"""How often a worker renews a lease while it lasts, by default."""
+
+
+class Freeze(NamedTuple):
+    """The process, or its threads that watch leases, stood still for `late_ms`, until
+    `ended_ms`."""
+
+    ended_ms: int
+    late_ms: int
+
+    def holds_up(self, lease_ms: int) -> bool:
+        """Whether it lasted longer than half the time between two heartbeats for such a lease. For
+        long leases, half of the stall check's period counts."""
+        return self.late_ms * 2 * RENEWALS_PER_LEASE > min(
+            lease_ms, STALL_CHECK_MS * RENEWALS_PER_LEASE
+        )
+
+
+def fail_lost_run(
+    state: State, delivery: Delivery, failure: Failure, wait_ms: int, now: int
+) -> None:
+    """Fails a run that is lost: its lease ran out, or it had none and sent no heartbeat. Charges
+    the attempt and a stall. The shard's lock is held, and the caller has checked that the delivery
+    is the current one."""
+    record = delivery.record
+    if state.events.any:
+        emit(state, record.queue, "stalled", record.id, now, {"error": failure.error})
+    fail_run(state, record.queue, record, failure, wait_ms, now, lost=True)
+
+
+def end_runs_of_process(state: State, is_its: Callable[[str], bool], why: str) -> int:
+    """Ends every run whose token `is_its`, because the process that held them has died. A run that
+    had begun is lost, as if its lock had expired; another goes back without a charged attempt.
+    Returns how many."""
+    ended = 0
+    for queue in list(state.queues.values()):
+        deliveries = [record.delivery for record in list(queue.active.values())]
+        held = [d for d in deliveries if d is not None and is_its(d.token)]
+        failure = Failure(FailureReason.STALLED, why)
+        # before the lock is taken: a custom back-off is the application's code
+        waits = [wait_before_retry(state, d.record, why) if d.begun else 0 for d in held]
+        with queue.lock, changing(state, queue.shard):
+            now = state.now()
+            for delivery, wait_ms in zip(held, waits, strict=True):
+                if delivery.record.delivery is not delivery:
+                    continue
+                if delivery.begun:
+                    fail_lost_run(state, delivery, failure, wait_ms, now)
+                else:
+                    give_back(state, queue, delivery.record, now, 0, started=False)
+                ended += 1
+        queue.shard.call_after()
+    wait_for_writer(state)
+    return ended
+
+
+def has_time_left(shard: Shard, delivery: Delivery, now: int) -> bool:
+    """Checks a run without a lock that may be lost. Returns True if it gets more time: until its
+    last heartbeat is too old, and then once more to answer. Its next check is then planned. The
+    shard's lock is held."""
+    settings: StallSettings = delivery.record.queue.stalls
+    if not settings.enabled or delivery.expires_ms is not None:
+        return True
+    due = stall_deadline(delivery, settings)
+    if due <= now:
+        if delivery.suspected_ms is not None:
+            return False
+        delivery.suspected_ms = now
+        due = stall_deadline(delivery, settings)
+    delivery.deadline_ms = due
+    shard.deadlines.push(due, STALL, delivery)
+    return True
+
+
+def extend_after_freeze(
+    shard: Shard, delivery: Delivery, freezes: Sequence[Freeze], now: int
+) -> bool:
+    """Extends a lease that ran out because one of the freezes held up its heartbeats: by 5 s after
+    the end of the freeze, or by its whole length if that is less. Returns whether it did. At most
+    three times in a row without a heartbeat. The shard's lock is held."""
+    lease_ms = delivery.lease_ms
+    if lease_ms is None:
+        return False
+    for freeze in freezes:
+        # a millisecond less than after a heartbeat, to tell the two apart
+        until = freeze.ended_ms + min(lease_ms, MIN_LEFT_MS) - 1
+        if until <= now or not freeze.holds_up(lease_ms):
+            continue
+        times, last = getattr(delivery, "spared", (0, None))
+        times = times + 1 if last == delivery.expires_ms else 1
+        if times > MAX_EXTENSIONS:
+            return False
+        delivery.spared = times, until
+        delivery.expires_ms = delivery.deadline_ms = until
+        shard.deadlines.push(until, LEASE, delivery)
+        return True
+    return False
+
+
+def configure_stalls(state: State, queue_name: str, settings: StallSettings) -> None:
+    """Sets how the queue detects lost runs. Applies to current runs too. O(active)."""
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        queue.stalls = settings
+        mark_queue(queue)
+        for record in queue.active.values():
+            delivery = record.delivery
+            if delivery is not None and delivery.expires_ms is None:
+                due = watch_for_stall(shard.deadlines, delivery, settings)
+                if due is not None and due < state.alarm.due_ms:
+                    state.alarm.set(max(due, now))
+    wait_for_writer(state)
+
+
+def get_stall_settings(state: State, queue_name: str) -> StallSettings:
+    """How the queue detects lost runs."""
+    queue = state.queues.get(queue_name)
+    return StallSettings() if queue is None else queue.stalls
+
+
+def extend_after_delay(state: State, late_ms: int, give_way: Callable[[], None]) -> int:
+    """Extends the leases, heartbeats and timeouts of all runs by a delay of this process, since
+    their heartbeats were delayed too. No lease gets longer than a heartbeat now would make it, and
+    each has at least 5 s left. Calls `give_way` between batches. Returns the number of runs.
+
+    Only the moments in the deliveries are changed; their deadlines follow when they are due. So an
+    exception in between does no harm.
+    """
+    moved = 0
+    for shard in state.shards.shards:
+        records = _active_records(shard)
+        while batch := list(islice(records, RUNS_AT_ONCE)):
+            with shard.lock:
+                check_gate(state, shard)
+                now = state.now()
+                for record in batch:
+                    if record.delivery is not None and record.state == ACTIVE:
+                        _extend_run(record.delivery, late_ms, now)
+                        moved += 1
+            give_way()
+    return moved
+
+
+def _active_records(shard: Shard) -> Iterator[JobRecord]:
+    """The records that are active now. Takes no lock, since the list is made in one step, and
+    100,000 jobs would block others for too long. Runs that begin later were not delayed, and those
+    that have ended are skipped later."""
+    for queue in list(shard.queues.values()):
+        yield from list(queue.active.values())
+
+
+def _extend_run(delivery: Delivery, late_ms: int, now: int) -> None:
+    floor = now + MIN_LEFT_MS
+    if delivery.expires_ms is None:
+        delivery.beat_ms = min(delivery.beat_ms + late_ms, now)
+        delivery.suspected_ms = None
+    elif delivery.lease_ms is not None:
+        moved = max(delivery.expires_ms + late_ms, floor)
+        # never to an earlier moment: a lease that was renewed since the delay may last longer
+        # already
+        delivery.expires_ms = max(delivery.expires_ms, min(moved, now + delivery.lease_ms))
+    allowed = delivery.record.options.timeout_ms
+    if delivery.timeout_ms is not None and allowed is not None:
+        moved = max(delivery.timeout_ms + late_ms, floor)
+        delivery.timeout_ms = max(delivery.timeout_ms, min(moved, now + allowed))

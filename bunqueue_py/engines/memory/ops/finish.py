@@ -1,0 +1,322 @@
+"""How a job ends: completed, failed for good, or deleted. Called under its shard's lock."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, leave_to_file
+from bunqueue_py.engines.memory.ops.counters import note_run, record_minute
+from bunqueue_py.engines.memory.ops.dependents import links_of, note_deletion, note_end, settle_met
+from bunqueue_py.engines.memory.ops.effects import (
+    cancel_reason,
+    delete_log,
+    emit,
+    interrupt,
+    mark,
+    mark_deleted,
+    mark_history,
+)
+from bunqueue_py.engines.memory.shard.deadlines import RETENTION
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
+from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, AttemptRow, JobRecord
+from bunqueue_py.model.options import Keep
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.types import JobState
+
+
+def complete(
+    state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
+) -> None:
+    """Completes the job with that encoded result, and tells all who wait for it."""
+    job_id, shard = record.id, queue.shard
+    size = -1
+    if data is not None:
+        # first, so that the result is there when the completion can be seen
+        state.results.put(job_id, data)
+        size = len(data)
+    if now >= queue.tally_due_ms:
+        record_minute(state, queue, now)
+    if shard.times is not None and record.delivery is not None:
+        note_run(shard.times, record, now)
+    if record.state == ACTIVE:
+        queue.leave_active(record, now)
+    else:
+        remove_from_place(queue, record, now)
+    record.complete(now, size)
+    queue.completed_total += 1
+    shard.completions += 1
+    if record.unique_key is not None:
+        queue.unique_keys.free(record)
+    freed, extras = None, record.extras
+    if job_id in state.dependencies.dependents or (extras is not None and extras.links is not None):
+        freed = note_end(state, queue, record, now)
+    keep = record.options.remove_on_complete
+    if keep is True:
+        delete_record(state, queue, record, remember=True)
+    else:
+        completed = queue.completed
+        completed.add(record)
+        if completed.size == 1:
+            shard.oldest_completed.push(queue)
+        shard.finished += 1
+        shard.finished_bytes += len(record.data) + (size if size > 0 else 0)
+        if shard.dirty is not None:
+            if data is not None:
+                shard.dirty.set_result(job_id, data, -1)
+            shard.dirty.mark(record)
+        if keep is not False:
+            _apply_retention(state, queue, record, keep, now)
+    if shard.watched:
+        notify_watchers(queue, job_id, "completed", data)
+    tell = state.events.completed
+    if tell is not None:
+        tell(queue, job_id, now, None if data is None else {"result": data})
+    if queue.waiters.line and (queue.limits is not None or queue.groups is not None):
+        queue.freed(now)
+    if (queue.empty_waiters or state.events.empty is not None) and not queue.active:
+        notify_if_empty(state, queue, now)
+    if freed is not None:
+        settle_met(state, job_id, freed, now)
+
+
+def fail_for_good(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    failure: Failure,
+    now: int,
+    *,
+    charged: AttemptRow | None = None,
+    lost: bool = False,
+) -> None:
+    """Fails the job for good and makes it a dead letter. Every job that fails ends here. `charged`
+    is the row of the attempt in which it failed, if it was running."""
+    log_failure(state, queue, record, failure, charged=charged)
+    failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
+    if now >= queue.tally_due_ms:
+        record_minute(state, queue, now)
+    if queue.shard.times is not None and charged is not None:
+        note_run(queue.shard.times, record, now)
+    interrupt(queue.shard, record.delivery, cancel_reason(failure))
+    remove_from_place(queue, record, now)
+    record.fail(failure, now, charged=charged, lost=lost)
+    drop_ttl(queue, record)
+    if record.unique_key is not None:
+        queue.unique_keys.free(record)
+    attempt = record.attempts_made
+    queue.failed_total += 1
+    if state.events.any:
+        carried = {
+            "error": failure.error,
+            "reason": str(failure.reason),
+            "attempt": attempt,
+            "terminal": True,
+        }
+        emit(state, queue, "failed", record.id, now, carried)
+    if state.dependencies.dependents or links_of(record) is not None:
+        note_end(state, queue, record, now)
+    keep = record.options.remove_on_fail
+    if keep is True:
+        delete_record(state, queue, record, remember=True)
+    else:
+        due = queue.dead.add(record, queue.shard.deadlines)
+        mark(queue, record)
+        if due is not None and due < state.alarm.due_ms:
+            # a dead letter may already be past its age, which must not look like a delay of the
+            # scheduler
+            state.alarm.set(max(due, now))
+        if state.events.any:
+            emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
+        for oldest in queue.dead.excess():
+            delete_record(state, queue, oldest, remember=True)
+        if keep is not False:
+            _apply_retention(state, queue, record, keep, now)
+    notify_watchers(queue, record.id, "failed", failure)
+    queue.freed(now)
+    if not queue.active:
+        notify_if_empty(state, queue, now)
+
+
+def log_failure(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    failure: Failure,
+    *,
+    charged: AttemptRow | None,
+    wait_ms: int | None = None,
+) -> None:
+    """Logs the failure once the shard's lock is released. `wait_ms`: until the next attempt; `None`
+    if there is none."""
+    attempt = None if charged is None else (charged.attempt, record.options.attempts)
+    details = queue.name, record.name, record.id, attempt, failure, wait_ms
+    queue.shard.after.append(partial(state.failures.failed, *details))
+
+
+def remove_from_place(queue: QueueState, record: JobRecord, now: int) -> None:
+    """Takes a live record out of the index of its state, and frees the limits that it counts
+    against."""
+    if record.state == ACTIVE:
+        queue.leave_active(record, now)
+    elif record.state == PENDING:
+        seq = seq_of(record)
+        queue.unplace(record, now)
+        record.key = departed_key(seq)
+    elif record.state == GATED:
+        del queue.gated[record.id]
+
+
+def drop_ttl(queue: QueueState, record: JobRecord) -> None:
+    """Counts the deadline for the job's ttl as stale. Call it only after the job has left its live
+    state: a sweep judges deadlines by the state, and would take this one for a valid one."""
+    if record.options.ttl_ms is not None and record.started_ms is None:
+        queue.shard.deadlines.count_stale()
+
+
+def delete_record(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    *,
+    remember: bool,
+    on_file: bool = False,
+) -> None:
+    """Deletes the job from all indexes. `remember` leaves a proof of how a finished job ended;
+    otherwise its result is deleted too. `on_file`: the file keeps the job."""
+    job_id, was, shard = record.id, record.state, queue.shard
+    if on_file:
+        leave_to_file(queue, record)
+    elif shard.dirty is not None:
+        mark_deleted(queue, record)
+    if was != COMPLETED or record.options.remove_on_complete is not False:
+        drop_retention(queue, record)
+    if was == COMPLETED:
+        if queue.completed.discard(record):
+            shard.finished -= 1
+            shard.finished_bytes -= finished_size(record)
+    elif was == FAILED:
+        queue.dead.records.pop(job_id, None)
+    else:
+        interrupt(shard, record.delivery, LOCK_LOST)
+        remove_from_place(queue, record, state.now())
+    if queue.counted:
+        queue.counted.pop(job_id, None)
+    custom_id = record.custom_id
+    if custom_id is not None and queue.custom_ids.get(custom_id) is record:
+        del queue.custom_ids[custom_id]
+    if record.unique_key is not None:
+        queue.unique_keys.free(record)
+    needed, extras = False, record.extras
+    if state.dependencies.dependents or (extras is not None and extras.links is not None):
+        needed = note_deletion(state, queue, record, was, on_file=on_file)
+    if needed:
+        pass  # its dependents need the proof and the result
+    elif remember and was > ACTIVE:
+        failure = record.extras.failure if was == FAILED and record.extras is not None else None
+        state.proofs.put(job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure))
+    elif record.result_size >= 0:
+        state.results.drop(job_id)
+    if state.logs.jobs and job_id in state.logs.jobs:
+        delete_log(state, shard, job_id)
+    if job_id in state.schedules.of_job and was > ACTIVE:
+        schedule = state.schedules.of_job[job_id]
+        end = JobState.COMPLETED if was == COMPLETED else JobState.FAILED
+        schedule.history[job_id] = schedule.history[job_id][0], end
+        mark_history(schedule)
+    record.remove()
+    if was <= ACTIVE:
+        drop_ttl(queue, record)
+    del state.index[job_id]
+    queue.departed += 1
+    if queue.departed == queue.admitted:
+        plan_queue_deletion(state, queue)
+
+
+def plan_queue_deletion(state: State, queue: QueueState) -> None:
+    """The last job or worker has left the queue: has the clean-up delete it if it stays empty for
+    long enough."""
+    after = state.periods.empty_queue_after
+    if after is not None:
+        queue.empty_since_ms = now = state.now()
+        state.cleanup_due.arm(now + after)
+        if state.alarm.needs_start:
+            queue.shard.after.append(state.alarm.start)
+
+
+def notify_watchers(queue: QueueState, job_id: str, kind: str, value: object) -> None:
+    """Tells the callers that wait for this job's outcome."""
+    watchers = queue.shard.watched.pop(job_id, None)
+    if watchers is not None:
+        for watcher in watchers:
+            watcher.resolve(queue.shard, kind, value)
+
+
+def drop_retention(queue: QueueState, record: JobRecord) -> None:
+    """Counts the deadlines of a finished job as stale: its retention age, and those of a dead
+    letter."""
+    if record.state == FAILED:
+        queue.dead.disarm(record, queue.shard.deadlines)
+    if has_retention_age(record):
+        queue.shard.deadlines.count_stale()
+
+
+def has_retention_age(record: JobRecord) -> bool:
+    """Whether the finished job is deleted at a certain age."""
+    options = record.options
+    keep = options.remove_on_complete if record.state == COMPLETED else options.remove_on_fail
+    return (
+        record.state in (COMPLETED, FAILED) and isinstance(keep, Keep) and keep.age_ms is not None
+    )
+
+
+def delete_oldest_completed(state: State, queue: QueueState, limit: int) -> None:
+    """Deletes the oldest `limit` completed jobs of the queue; each leaves a proof. If the file
+    keeps completed jobs, they stay there, except for those with a retention of their own."""
+    kept = file_keeps_completed(state)
+    for record in queue.completed.first(limit):
+        stays = kept and record.options.remove_on_complete is False
+        delete_record(state, queue, record, remember=True, on_file=stays)
+
+
+def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
+    """Called when no job is active. Tells listeners and waiting callers if none is pending
+    either."""
+    # true if all jobs have ended, like `queue.is_idle`, with fewer additions
+    if queue.admitted - queue.departed != queue.completed.size + len(queue.dead.records):
+        return
+    tell = state.events.empty
+    if tell is not None:
+        tell(queue, None, now, None)
+    if queue.empty_waiters:
+        queue.wake_if_idle()
+
+
+def remove_job(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+    """Deletes a job because a user asked for it, with an event."""
+    live = record.state in (PENDING, GATED, ACTIVE)
+    delete_record(state, queue, record, remember=not live)
+    if live:
+        notify_watchers(queue, record.id, "removed", None)
+    if state.events.any:
+        emit(state, queue, "removed", record.id, now)
+
+
+def _apply_retention(
+    state: State, queue: QueueState, record: JobRecord, keep: bool | Keep, now: int
+) -> None:
+    """Plans the deletion of a finished job by age, and deletes the oldest ones beyond the number to
+    keep."""
+    assert isinstance(keep, Keep)
+    if keep.age_ms is not None:
+        queue.shard.deadlines.push(now + keep.age_ms, RETENTION, record)
+        if now + keep.age_ms < state.alarm.due_ms:
+            state.alarm.set(now + keep.age_ms)
+    if keep.count is not None:
+        queue.counted[record.id] = record
+        while len(queue.counted) > keep.count:
+            oldest = next(iter(queue.counted.values()))
+            delete_record(state, queue, oldest, remember=True)

@@ -1,0 +1,660 @@
+"""Flows: added over several queues, all of it or nothing; and what a job can ask about the jobs
+that it depends on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any, NamedTuple
+
+from bunqueue_py.engines.memory.ops import archive
+from bunqueue_py.engines.memory.ops.ack import NO_JOB, judge_token, outcome_or_lock_error
+from bunqueue_py.engines.memory.ops.admit import admit, first_unknown_error, group_full_error
+from bunqueue_py.engines.memory.ops.archive import missing_job_error, not_found_error
+from bunqueue_py.engines.memory.ops.change import find_record, require_present
+from bunqueue_py.engines.memory.ops.dependencies import dependency_status, settle_gated
+from bunqueue_py.engines.memory.ops.dependents import (
+    drop_edges,
+    links_of,
+    mark_edges,
+    unpin_outcome,
+)
+from bunqueue_py.engines.memory.ops.effects import mark
+from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
+from bunqueue_py.engines.memory.ops.locking import (
+    after_lock,
+    changing,
+    check_gate,
+    look_up,
+    refuse_push,
+    wait_for_commit,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.push import completed_on_file, draft, ensure_queue
+from bunqueue_py.engines.memory.ops.query import decode
+from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import (
+    BunqueueError,
+    FlowError,
+    GroupFullError,
+    JobStateError,
+    ResultExpiredError,
+    SerializationError,
+    ValidationError,
+)
+from bunqueue_py.model.flow_node import MAX_LEVELS, FlowPlan
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    GATED,
+    PENDING,
+    REMOVED,
+    JobExtras,
+    JobRecord,
+    extras_row,
+)
+from bunqueue_py.model.links import (
+    FAILED_CHILD,
+    IGNORED,
+    MET,
+    SKIPPED,
+    UNLINKED,
+    UNMET,
+    Links,
+    checked_policy,
+    edge,
+    is_child,
+    policy_of,
+    status_of,
+)
+from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
+from bunqueue_py.model.rows import JobSnapshot
+
+
+class FlowDraft(NamedTuple):
+    """The records of a new flow, in the order of the plan. `special` has the indexes of those with
+    options."""
+
+    plan: FlowPlan
+    records: list[JobRecord]
+    owns: list[PerJobOptions]
+    special: list[int]
+
+
+def draft_flow(state: State, plan: FlowPlan) -> FlowDraft:
+    """Makes a record for each node. Errors name the node's path."""
+    records: list[JobRecord] = []
+    owns: list[PerJobOptions] = []
+    special: list[int] = []
+    queues = state.queues
+    try:
+        for node in plan.nodes:
+            options = node.options
+            if "deduplication" in options or "repeat" in options:
+                raise ValidationError("a flow's jobs can have neither deduplication nor repeat")
+            record, own = draft(state, queues.get(node.queue), node.name, node.data, dict(options))
+            for job_id in () if own is None else own.depends_on:
+                if not isinstance(job_id, str):
+                    raise ValidationError("depends_on: a flow's jobs are its children")
+            if options:
+                special.append(len(records))
+            records.append(record)
+            owns.append(own or ONLY_NAMES)
+    except ValidationError as error:
+        raise ValidationError(f"{plan.path(len(records))}: {error}") from error
+    except SerializationError as error:
+        path = plan.path(len(records))
+        raise SerializationError(f"{path}: {error}", path=error.path) from error
+    except TypeError as error:
+        raise TypeError(f"{plan.path(len(records))}: {error}") from error
+    return FlowDraft(plan, records, owns, special)
+
+
+def outside_dependencies(flow: FlowDraft, i: int) -> list[str]:
+    """The ids of the jobs outside the flow that this one depends on."""
+    return [str(job_id) for job_id in flow.owns[i].depends_on]
+
+
+def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
+    """Links the records: children to parents, in a chain each root to the one before, and the last
+    root to the existing job `parent_id`."""
+    plan, records, owns = flow.plan, flow.records, flow.owns
+    for policy in {plan.nodes[root].on_failure for root in plan.roots}:
+        checked_policy(policy)
+    all_links: dict[int, Links] = {}
+    for number, children in plan.children.items():
+        links = all_links[number] = Links()
+        _link_children(flow, all_links, children, records[number].id, links)
+    if parent_id is not None:
+        _link_children(flow, all_links, plan.roots, parent_id, None)
+    for i in flow.special:
+        if owns[i].depends_on:
+            links = all_links.get(i) or all_links.setdefault(i, _own_links(records[i]))
+            for job_id in outside_dependencies(flow, i):
+                links.add(job_id, owns[i].on_dependency_failure, child=False)
+    if chain:
+        for before, i in zip(plan.roots, plan.roots[1:], strict=False):
+            links = all_links.get(i) or all_links.setdefault(i, Links())
+            on_failure = checked_policy(plan.nodes[before].on_failure)
+            links.add(records[before].id, on_failure, child=False)
+    for i, links in all_links.items():
+        records[i].need_extras().links = links
+
+
+def _own_links(record: JobRecord) -> Links:
+    """Links for this record alone, with the parent that it has."""
+    links = links_of(record)
+    return Links() if links is None else Links(links.parent_id, links.on_failure)
+
+
+def _link_children(
+    flow: FlowDraft,
+    all_links: dict[int, Links],
+    children: Sequence[int],
+    parent_id: str,
+    links: Links | None,
+) -> None:
+    """Links the children to their parent, and the parent's `links` to its children. Children that
+    depend on nothing share one `JobExtras`, because a parent may have very many of them."""
+    nodes, records = flow.plan.nodes, flow.records
+    common: dict[str, tuple[int, JobExtras]] = {}
+    edges: dict[str, int] = {} if links is None else links.edges
+    for number in children:
+        record, text = records[number], nodes[number].on_failure
+        known = common.get(text)
+        if known is None:
+            known = common[text] = _shared_link(parent_id, checked_policy(text))
+        code, record.extras = known
+        edges[record.id] = code
+        own = all_links.get(number)
+        if own is not None:
+            own.parent_id, own.on_failure = parent_id, policy_of(code)
+    if links is not None:
+        links.unmet = len(edges)
+
+
+def _shared_link(parent_id: str, policy: int) -> tuple[int, JobExtras]:
+    """The edge to a child with that policy, and the `JobExtras` that such children share."""
+    extras = JobExtras()
+    extras.links = Links(parent_id, policy)
+    extras.common = extras_row(extras)
+    return edge(policy, child=True), extras
+
+
+class FlowParent(NamedTuple):
+    """The existing job to which a flow is added as a child. `held`: its handler asks for this, with
+    the token of its run."""
+
+    job_id: str
+    token: str | None
+    held: bool
+
+
+def add_flows(
+    state: State, plan: FlowPlan, *, chain: bool = False, parent: FlowParent | None = None
+) -> list[JobSnapshot]:
+    """Adds all jobs of the plan in one unit, and returns them in its order. `chain`: each root
+    waits for the one before. Raises `FlowError`, `GroupFullError`, and the errors of a push;
+    nothing has changed then."""
+    flow = draft_flow(state, plan)
+    named = {job_id for i in flow.special for job_id in outside_dependencies(flow, i)}
+    link_flow(flow, chain=chain, parent_id=None if parent is None else parent.job_id)
+    done_on_file = completed_on_file(state, named)
+    storage = state.storage
+    records = flow.records
+    durable = any(records[i].options.durable for i in flow.special)
+    if storage is not None and (durable or storage.troubled):
+        refuse_push(state, durable=durable)
+    parent_record = None if parent is None else look_up(state, parent.job_id)
+    if parent is not None and parent_record is None:
+        raise missing_job_error(state, parent.job_id, None)
+    queues: dict[str, QueueState] = {}
+    for record, node in zip(records, plan.nodes, strict=True):
+        queue = queues.get(node.queue)
+        if queue is None:
+            queue = queues[node.queue] = ensure_queue(state, node.queue)
+        record.queue = queue
+    shards = {queue.shard for queue in queues.values()}
+    if parent_record is not None:
+        shards.add(parent_record.queue.shard)
+        if named:
+            # a cycle through the parent can only be found while no link can change
+            shards.update(state.shards.shards)
+
+    def add(held: Sequence[Shard]) -> tuple[list[JobSnapshot], int]:
+        added = add_drafts(state, flow, parent_record, parent, held, done_on_file)
+        return added, storage.next_commit if durable and storage is not None else 0
+
+    jobs, commit = state.shards.holding(shards, add)
+    _call_after(shards)
+    if state.alarm.needs_start:
+        state.alarm.start()
+    wait_for_commit(state, commit, jobs[-1]._id)
+    return jobs
+
+
+def add_drafts(
+    state: State,
+    flow: FlowDraft,
+    parent_record: JobRecord | None,
+    parent: FlowParent | None,
+    held: Sequence[Shard],
+    done_on_file: frozenset[str],
+) -> list[JobSnapshot]:
+    """Adds all or none. The locks of all their shards are held, and that of the parent's shard."""
+    records = flow.records
+    for shard in held:
+        check_gate(state, shard)
+    now = state.now()
+    if parent is not None and parent_record is not None:
+        _refuse_parent(state, parent_record, parent, flow)
+    _refuse_drafts(state, flow, now, done_on_file)
+    for shard in held:
+        shard.gate = BROKEN
+    try:
+        if parent_record is not None:
+            _adopt_child(state, parent_record, records[-1], now)
+        jobs = _admit_all(state, flow, now, done_on_file)
+    except BaseException:
+        _remove_all(parent_record, records)
+        raise
+    for shard in held:
+        shard.gate = OPEN
+    return jobs
+
+
+def _call_after(shards: Iterable[Shard]) -> None:
+    for shard in shards:
+        if shard.after:
+            shard.call_after()
+
+
+# -- under the locks -------------------------------------------------------------------------------
+
+
+def _refuse_drafts(state: State, flow: FlowDraft, now: int, done_on_file: frozenset[str]) -> None:
+    """Raises the errors that depend on what is in the queues now. Only jobs with options can have
+    one."""
+    coming: dict[tuple[str, str], int] = {}
+    custom_ids: set[tuple[str, str]] = set()
+    for i in flow.special:
+        record, own = flow.records[i], flow.owns[i]
+        queue: QueueState = record.queue
+        refused: BunqueueError | None = None
+        if record.custom_id is not None:
+            holder = queue.custom_ids.get(record.custom_id)
+            name = (queue.name, record.custom_id)
+            if holder is not None and holder.state <= ACTIVE:
+                refused = FlowError(
+                    f"{flow.plan.path(i)}: custom_id {record.custom_id!r} of queue "
+                    f"{queue.name!r} is that of live job {holder.id}; a flow needs jobs of its own"
+                )
+            elif name in custom_ids:
+                refused = FlowError(
+                    f"{flow.plan.path(i)}: custom_id {record.custom_id!r} of queue "
+                    f"{queue.name!r} comes twice"
+                )
+            custom_ids.add(name)
+        if own.group is not None:
+            group = (queue.name, own.group)
+            n = coming[group] = coming.get(group, 0) + 1
+            refused = refused or _flow_group_error(queue, record, own, n, flow.plan.path(i), now)
+        if own.depends_on and refused is None:
+            # its other dependencies are in the flow
+            refused = _flow_dependency_error(
+                state, outside_dependencies(flow, i), done_on_file, flow.plan.path(i)
+            )
+        if refused is not None:
+            raise refused
+
+
+def _flow_group_error(
+    queue: QueueState, record: JobRecord, own: PerJobOptions, coming: int, path: str, now: int
+) -> GroupFullError | None:
+    if own.group_limit is None or own.group is None:
+        return None
+    full = group_full_error(queue, record, own, now)
+    if full is not None:
+        return GroupFullError(f"{path}: {full}")
+    group = None if queue.groups is None else queue.groups.by_name.get(own.group)
+    waiting = 0 if group is None else group.pending_total
+    if waiting + coming <= own.group_limit:
+        return None
+    return GroupFullError(
+        f"{path}: group {own.group!r} of queue {queue.name!r} has {waiting} waiting jobs, and this "
+        f"flow would add {coming}; group_limit={own.group_limit} allows no more"
+    )
+
+
+def _flow_dependency_error(
+    state: State, job_ids: Sequence[str], done_on_file: frozenset[str], path: str
+) -> FlowError | None:
+    error = first_unknown_error(state, job_ids, done_on_file)
+    return None if error is None else FlowError(f"{path}: {error}")
+
+
+def _refuse_parent(
+    state: State,
+    parent_record: JobRecord,
+    parent: FlowParent,
+    flow: FlowDraft,
+) -> None:
+    if parent_record.state == REMOVED:
+        raise not_found_error(parent_record.id)
+    if parent_record.state > ACTIVE:
+        seen = parent_record.queue.state_of(parent_record, state.now(), state.wall())
+        raise JobStateError(
+            f"job {parent_record.id} is {seen} and takes no children any more",
+            job_id=parent_record.id,
+        )
+    if parent.held:
+        refused = judge_token(parent_record, parent.token, late_ack=False)
+        if refused is not None:
+            if refused is NO_JOB:
+                raise not_found_error(parent_record.id)
+            outcome_or_lock_error(parent_record, refused)
+            raise JobStateError(
+                f"this run of job {parent_record.id} has lost its lock, so it adds no children",
+                job_id=parent_record.id,
+            )
+    above = _level_of(state, parent_record)
+    levels = flow.plan.levels
+    if above + levels > MAX_LEVELS:
+        raise FlowError(
+            f"job {parent_record.id} is at level {above} of its flow: {levels} more would be more "
+            f"than {MAX_LEVELS}"
+        )
+    for i in flow.special:
+        for job_id in outside_dependencies(flow, i):
+            cycle = _path_between(state, job_id, parent_record.id)
+            if cycle is not None:
+                path = flow.plan.path(i)
+                way = " -> ".join([parent_record.id, path, *cycle])
+                raise FlowError(f"{path} would wait for its own parent: {way}")
+
+
+def _level_of(state: State, record: JobRecord) -> int:
+    level = 1
+    seen = {record.id}
+    while level < MAX_LEVELS:
+        links = links_of(record)
+        above = None if links is None or links.parent_id is None else links.parent_id
+        found = None if above is None or above in seen else state.index.get(above)
+        if found is None:
+            break
+        seen.add(found.id)
+        record = found
+        level += 1
+    return level
+
+
+def _path_between(state: State, start: str, goal: str) -> list[str] | None:
+    """The chain of jobs, each waiting for the next, from `start` to `goal`; `None` if there is
+    none. All shards are locked."""
+    came: dict[str, str | None] = {start: None}
+    stack = [start]
+    while stack:
+        at = stack.pop()
+        if at == goal:
+            way = [at]
+            while (back := came[way[-1]]) is not None:
+                way.append(back)
+            return way[::-1]
+        record = state.index.get(at)
+        links = None if record is None else links_of(record)
+        for other in () if links is None else links.waited_for():
+            if other not in came:
+                came[other] = at
+                stack.append(other)
+    return None
+
+
+def _admit_all(
+    state: State, flow: FlowDraft, now: int, done_on_file: frozenset[str]
+) -> list[JobSnapshot]:
+    """Admits the records in their order, in which each job comes after those that it depends on."""
+    jobs = []
+    for record, own in zip(flow.records, flow.owns, strict=True):
+        # a job that depends only on others of the flow needs no look at existing jobs
+        fresh = not own.depends_on
+        job, job_state = admit(state, record.queue, record, own, now, done_on_file, fresh=fresh)
+        jobs.append(state.snapshot(job, job_state, job is not record))
+    return jobs
+
+
+def _adopt_child(state: State, parent_record: JobRecord, child: JobRecord, now: int) -> None:
+    """Adds a child to the parent. If the parent was pending, it now waits for the child."""
+    queue: QueueState = parent_record.queue
+    extras = parent_record.need_extras()
+    links = extras.links = Links() if extras.links is None else extras.links.owned()
+    tie = links_of(child)
+    links.add(child.id, 0 if tie is None else tie.on_failure, child=True)
+    state.dependencies.register(parent_record.id, (child.id,))
+    if parent_record.state == PENDING:
+        queue.unplace(parent_record, now)
+        parent_record.gate(now)
+        queue.gate(parent_record)
+    mark(queue, parent_record)
+    mark_edges(queue, parent_record, links)
+
+
+def _remove_all(parent_record: JobRecord | None, records: Sequence[JobRecord]) -> None:
+    """Marks the records as deleted after an exception, so that the rebuild that follows finds none
+    of them."""
+    for record in records:
+        if record.state != REMOVED:
+            record.remove()
+    if parent_record is not None:
+        links = links_of(parent_record)
+        if links is not None:
+            links.drop(records[-1].id)
+            if parent_record.state == GATED and not links.unmet:
+                parent_record.unblock(parent_record.entered_ms)
+
+
+# -- what a job asks about its dependencies --------------------------------------------------------
+
+
+def dependency_results(state: State, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
+    """The results of the job's completed dependencies by id, in the order of adding: `limit` of
+    them after the first `offset`. Raises `JobNotFoundError`, and `ResultExpiredError` if one is no
+    longer kept. May read the disk."""
+    found: dict[str, Any] = {}
+    stop = None if limit is None else offset + limit
+    for other, code in islice(_edges_of(state, job_id), offset, stop):
+        kind = dependency_status(state, other).kind
+        # a dependency that completed and was retried since has no result, or will get another one
+        if kind == DONE or (status_of(code) == MET and kind == GONE):
+            found[other] = _dependency_result(state, job_id, other)
+    return found
+
+
+def failed_dependencies(state: State, job_id: str) -> dict[str, str]:
+    """The errors of the dependencies that failed for good and were not ignored, by id."""
+    found = {}
+    for other, code in _edges_of(state, job_id):
+        if status_of(code) in (UNMET, SKIPPED, FAILED_CHILD):
+            seen = dependency_status(state, other)
+            if seen.kind == DEAD or status_of(code) == FAILED_CHILD:
+                found[other] = seen.error
+    return found
+
+
+def ignored_failures(state: State, job_id: str) -> dict[str, str]:
+    """The errors of the dependencies that failed for good and were ignored, by id."""
+    return {
+        other: dependency_status(state, other).error
+        for other, code in _edges_of(state, job_id)
+        if status_of(code) == IGNORED
+    }
+
+
+def unprocessed_children(state: State, job_id: str) -> list[str]:
+    """The ids of the job's children that have neither completed nor failed for good."""
+    return [
+        other
+        for other, code in _edges_of(state, job_id)
+        if is_child(code)
+        and status_of(code) in (UNMET, SKIPPED)
+        and dependency_status(state, other).kind == LIVE
+    ]
+
+
+def _edges_of(state: State, job_id: str) -> Iterator[tuple[str, int]]:
+    """The job's dependencies as they are now, without deleted ones."""
+    record, queue = find_record(state, job_id, None)
+    with queue.lock:
+        check_gate(state, queue.shard)
+        require_present(state, record)
+        links = links_of(record)
+        edges = () if links is None else tuple(links.edges.items())
+    return (edge for edge in edges if status_of(edge[1]) != UNLINKED)
+
+
+def _dependency_result(state: State, job_id: str, other: str) -> Any:
+    record = state.index.get(other)
+    if record is not None and record.state == COMPLETED and record.result_size < 0:
+        return None
+    proof = None if record is not None else state.proofs.get(other)
+    if proof is not None and not proof.has_result:
+        return None
+    data = state.results.get(other)
+    if data is None:
+        data = archive.read_kept_result(state, other)
+    if data is not None:
+        return decode(state, data, f"the result of job {other}")
+    raise expired_dependency_error(job_id, other)
+
+
+def expired_dependency_error(job_id: str, other: str) -> ResultExpiredError:
+    return ResultExpiredError(
+        f"job {job_id} waited for job {other}, whose result was evicted (keep_results) before the "
+        "wait began or after the waiting job finished, or which was retried and then removed"
+    )
+
+
+# -- removing dependencies -------------------------------------------------------------------------
+
+
+def remove_dependency(state: State, job_id: str, other: str) -> bool:
+    """The job no longer waits for the other one, which goes on by itself. Returns whether it
+    depended on it. Raises `JobNotFoundError`, `JobStateError` for a job that has completed."""
+    record, queue = find_record(state, job_id, None)
+    dropped = _remove_edges(state, queue, record, [other])
+    if dropped:
+        _clear_parent(state, other, job_id)
+        wait_for_writer(state)
+    return bool(dropped)
+
+
+def _remove_edges(
+    state: State, queue: QueueState, record: JobRecord, others: list[str]
+) -> list[str]:
+    """Removes these dependencies. The job gets ready if it waited for nothing else. Returns those
+    that it had."""
+    shard = queue.shard
+    dropped: list[str] = []
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        if record.state == COMPLETED:
+            raise JobStateError(
+                f"job {record.id} is completed and waits for nothing", job_id=record.id
+            )
+        links = links_of(record)
+        if links is None:
+            return []
+        before = len(links.edges)
+        dropped = [other for other in others if links.drop(other)]
+        if dropped:
+            _edges_removed(state, queue, record, links, dropped, before)
+        if record.state == GATED:
+            settle_gated(state, queue, record, None, state.now())
+    after_lock(state, shard)
+    return dropped
+
+
+def _edges_removed(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    links: Links,
+    dropped: list[str],
+    before: int,
+) -> None:
+    for other in state.dependencies.unregister(record.id, dropped):
+        unpin_outcome(state, queue.shard, other)
+    mark(queue, record)
+    drop_edges(queue, record, links, before)
+    mark_edges(queue, record, links)
+
+
+def _clear_parent(state: State, job_id: str, parent_id: str) -> None:
+    """The job is no longer a child of that parent."""
+    record = state.index.get(job_id)
+    if record is None:
+        return
+    queue: QueueState = record.queue
+    with queue.lock, changing(state, queue.shard):
+        links = links_of(record)
+        if state.index.get(job_id) is not record or links is None or links.parent_id != parent_id:
+            return
+        extras = record.need_extras()
+        extras.links = links.without_parent()
+        mark(queue, record)
+
+
+def remove_unprocessed_children(state: State, job_id: str) -> list[str]:
+    """Deletes the children of the job that have not started, and their children if no other job
+    waits for them. Returns the ids of the job's own children. The job gets ready if it waits for
+    nothing else. Raises the errors of `remove_dependency`."""
+    record, queue = find_record(state, job_id, None)
+    gone = _remove_edges(state, queue, record, _waiting_children(state, record))
+    stack = list(gone)
+    while stack:
+        child = state.index.get(stack.pop())
+        if child is not None:
+            below = _waiting_children(state, child)
+            if _remove_if_waiting(state, child):
+                stack += [other for other in below if not state.dependencies.waiting_for(other)]
+    if gone:
+        wait_for_writer(state)
+    return gone
+
+
+def _waiting_children(state: State, record: JobRecord) -> list[str]:
+    """The ids of the children that the job waits for and that have not started."""
+    queue: QueueState = record.queue
+    with queue.lock:
+        check_gate(state, queue.shard)
+        links = links_of(record)
+        others = [] if links is None else links.waited_for()
+        edges = {} if links is None else {other: links.edges[other] for other in others}
+    waiting = []
+    for other, code in edges.items():
+        child = state.index.get(other)
+        if is_child(code) and child is not None and child.state in (PENDING, GATED):
+            waiting.append(other)
+    return waiting
+
+
+def _remove_if_waiting(state: State, record: JobRecord) -> bool:
+    """Deletes a job that has not started, and returns whether it did. One that has started
+    meanwhile goes on without a parent."""
+    queue: QueueState = record.queue
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        waits = state.index.get(record.id) is record and record.state in (PENDING, GATED)
+        if waits:
+            remove_job(state, queue, record, state.now())
+            if not queue.active:
+                notify_if_empty(state, queue, state.now())
+    after_lock(state, shard)
+    if not waits:
+        links = links_of(record)
+        if links is not None and links.parent_id is not None:
+            _clear_parent(state, record.id, links.parent_id)
+    return waits

@@ -1,0 +1,190 @@
+"""Jobs that come through an outbox: how a row describes them, and how they are added only once.
+
+A row's jobs and a receipt for the row reach the disk in one commit. The row is deleted after that,
+and the receipt last. So a row without a receipt was never taken, whenever a process dies.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from bunqueue_py.engines.memory.ops.admit import admission_error, admit
+from bunqueue_py.engines.memory.ops.dependencies import dependency_status
+from bunqueue_py.engines.memory.ops.flows import FlowDraft, add_drafts
+from bunqueue_py.engines.memory.ops.locking import after_lock, changing, check_open, refuse_push
+from bunqueue_py.engines.memory.ops.push import completed_on_file, ensure_queue, rename_dependencies
+from bunqueue_py.engines.memory.registries.dependencies import GONE
+from bunqueue_py.engines.memory.registries.outboxes import (
+    ALIAS_KIND,
+    DELETED_BY_ADDS,
+    OUTBOX_KIND,
+    RECEIPT_KIND,
+)
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import SerializationError, StorageError, ValidationError
+from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
+from bunqueue_py.model.rows import DATA, QUEUE, JobRow, record_from
+
+FORMAT = 1
+MAX_ALIASES = 10_000
+
+
+def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -> str:
+    """The body of a row with one job, or with the jobs of a flow."""
+    described = [
+        {
+            "job": row_parts(row),
+            "options": {k: v for k, v in own._asdict().items() if v != getattr(ONLY_NAMES, k)},
+            "data": b64encode(row[DATA] or b"").decode(),
+        }
+        for row, own in jobs
+    ]
+    return json.dumps({"format": FORMAT, "flow": flow, "jobs": described}, separators=(",", ":"))
+
+
+def _read_jobs(state: State, body: str) -> tuple[list[tuple[JobRecord, PerJobOptions]], bool]:
+    """Reverses `describe_jobs`."""
+    try:
+        described = json.loads(body)
+        if described["format"] != FORMAT:
+            raise ValueError(f"format {described['format']} is of another version of bunqueue_py")
+        return [_read_job(state, job) for job in described["jobs"]], described["flow"]
+    except (TypeError, ValueError, LookupError) as error:
+        raise SerializationError(f"its body cannot be read: {error!r}") from error
+
+
+def _read_job(state: State, job: dict[str, Any]) -> tuple[JobRecord, PerJobOptions]:
+    row = row_from_parts(job["job"], b64decode(job["data"]), state.config.max_timeline)
+    record = record_from(row, ensure_queue(state, row[QUEUE]))
+    own = PerJobOptions(**job["options"])
+    # a job that this one depends on may have turned out to be a duplicate
+    ids = {str(i): state.outboxes.ids.get(str(i), str(i)) for i in own.depends_on}
+    rename_dependencies(record, ids)
+    return record, own._replace(tags=tuple(own.tags), depends_on=tuple(ids.values()))
+
+
+def register_outbox(state: State, database: str) -> str:
+    """Stores that the database has an outbox, so that the next start looks there. Returns the
+    `target` of rows for this engine."""
+    check_open(state)
+    outboxes = state.outboxes
+    if database == outboxes.name:
+        raise ValidationError(
+            "this connection is to the queue's own file: keep the application's tables in another"
+        )
+    if not os.path.exists(database):
+        raise StorageError(
+            f"the process that owns the queue cannot find the database {database!r}, so it could "
+            "not take jobs from it: give all processes access to that file under the same path"
+        )
+    if database not in outboxes.databases:
+        _store(state, OUTBOX_KIND, [database], True)
+        if state.storage is not None:
+            state.storage.flush()
+        outboxes.databases.add(database)
+    return outboxes.name
+
+
+def leave_deletion_to_adds(state: State, database: str) -> None:
+    """Stores that the relay must not write to the database. From now on the application's own
+    connections delete the rows that were taken, when they add jobs."""
+    if database not in state.outboxes.deleted_by_adds:
+        _store(state, OUTBOX_KIND, [database], DELETED_BY_ADDS)
+        state.outboxes.deleted_by_adds[database] = []
+
+
+def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
+    """A transaction that is still open has written that row. Returns the rows that it is to delete;
+    if it does not, a later one gets them."""
+    check_open(state)
+    state.outboxes.watch(database, row_id)
+    taken = state.outboxes.deleted_by_adds.get(database, [])
+    if taken:
+        state.outboxes.deleted_by_adds[database] = []
+    return taken
+
+
+def id_in_queue(state: State, job_id: str) -> str | None:
+    """The id that a job from an outbox has in the queue; `None` if it has not come in."""
+    check_open(state)
+    if job_id not in state.outboxes.ids:
+        state.outboxes.take_committed()
+    is_known = dependency_status(state, job_id).kind != GONE or completed_on_file(state, [job_id])
+    return state.outboxes.ids.get(job_id, job_id if is_known else None)
+
+
+def take_row(state: State, database: str, row_id: str, body: str) -> int:
+    """Adds the jobs of a row with its receipt, unless it has one. Returns how many there were.
+    Raises the errors of a push; nothing has changed then."""
+    if row_id in state.outboxes.receipts.get(database, ()):
+        return 0
+    jobs, is_flow = _read_jobs(state, body)
+    done_on_file = completed_on_file(state, {str(i) for _, own in jobs for i in own.depends_on})
+    if state.storage is not None and state.storage.troubled:
+        refuse_push(state, durable=False)
+
+    def add(held: Sequence[Shard]) -> None:
+        job_id = row_id
+        if row_id in state.index:
+            pass  # Ctrl-C has come between the jobs and the receipt
+        elif is_flow:
+            add_drafts(state, _as_flow(jobs), None, None, held, done_on_file)
+        else:
+            job_id = _add_job(state, *jobs[0], done_on_file)
+        if held[0].dirty is not None:
+            held[0].dirty.mark_rest(RECEIPT_KIND, row_id, [database, job_id])
+        state.outboxes.add_receipt(row_id, database, job_id)
+
+    shards = {record.queue.shard for record, _ in jobs}
+    state.shards.holding(shards, add)
+    for shard in shards:
+        after_lock(state, shard)
+    return len(jobs)
+
+
+def _add_job(
+    state: State, record: JobRecord, own: PerJobOptions, done_on_file: frozenset[str]
+) -> str:
+    queue, now = record.queue, state.now()
+    with changing(state, queue.shard):
+        refused = admission_error(state, queue, record, own, now, done_on_file)
+        if refused is not None:
+            raise refused
+        return admit(state, queue, record, own, now, done_on_file)[0].id
+
+
+def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
+    # the records are linked already; the plan only names them in errors, as `jobs[i]`
+    plan = FlowPlan("jobs")
+    plan.roots, plan.parents = list(range(len(jobs))), [None] * len(jobs)
+    return FlowDraft(plan, [record for record, _ in jobs], [own for _, own in jobs], plan.roots)
+
+
+def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
+    """Those rows are deleted permanently."""
+    outboxes = state.outboxes
+    # the application may still know a duplicate only by the id in its row
+    for row_id in row_ids:
+        if outboxes.ids.get(row_id, row_id) != row_id:
+            _store(state, ALIAS_KIND, [row_id], outboxes.ids[row_id])
+            outboxes.stored_aliases.add(row_id)
+    while len(outboxes.stored_aliases) > MAX_ALIASES:
+        _store(state, ALIAS_KIND, [outboxes.stored_aliases.pop(0)], None)
+    _store(state, RECEIPT_KIND, row_ids, None)
+    outboxes.receipts.get(database, set()).difference_update(row_ids)
+
+
+def _store(state: State, kind: str, keys: Iterable[str], body: Any) -> None:
+    shard = state.shards.shards[0]
+    with shard.lock, changing(state, shard):
+        if shard.dirty is not None:
+            for key in keys:
+                shard.dirty.mark_rest(kind, key, body)

@@ -1,0 +1,644 @@
+"""A manager and its storage: opens it and restores what it has, hands over what changes, and closes
+all shards in the end.
+"""
+
+from __future__ import annotations
+
+import logging
+from binascii import a2b_base64
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from itertools import chain
+from typing import Any
+
+from bunqueue_py._util.sync import SHARD, age_objects, collector_paused, make_lock
+from bunqueue_py.engines.memory.ops.ack import (
+    CRASH_GUARD_MS,
+    fail_run,
+    give_back,
+    wait_before_retry,
+)
+from bunqueue_py.engines.memory.ops.cleanup import trim_completed
+from bunqueue_py.engines.memory.ops.counters import (
+    MINUTES_KIND,
+    begin_tally,
+    mark_last_counts,
+    restore_minutes,
+)
+from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
+from bunqueue_py.engines.memory.ops.dependents import (
+    EDGES_KIND,
+    PROOF_KIND,
+    links_of,
+    mark_changed_edges,
+)
+from bunqueue_py.engines.memory.ops.effects import (
+    LOG_KIND,
+    QUEUE_KIND,
+    mark,
+    mark_group,
+    mark_held_key,
+    mark_history,
+    mark_new,
+    mark_queue,
+    read_log_line,
+    restore_logs,
+)
+from bunqueue_py.engines.memory.ops.finish import fail_for_good
+from bunqueue_py.engines.memory.ops.locking import (
+    STRAY_SHARE,
+    RestoredQueue,
+    rebuild,
+    rebuild_indexes,
+)
+from bunqueue_py.engines.memory.ops.schedule import LATE_MS, progress_moments, restore_schedule
+from bunqueue_py.engines.memory.registries.outboxes import (
+    ALIAS_KIND,
+    DELETED_BY_ADDS,
+    OUTBOX_KIND,
+    RECEIPT_KIND,
+)
+from bunqueue_py.engines.memory.registries.results import LogLine, Proof
+from bunqueue_py.engines.memory.shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, restore_group, restore_settings
+from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key
+from bunqueue_py.engines.memory.shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
+from bunqueue_py.engines.memory.shard.unique_keys import terms_apply
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
+from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.model.checks import checked_int, checked_name, checked_queue_name
+from bunqueue_py.model.events import STORAGE_FAILING, STORAGE_RECOVERED
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord, new_delivery
+from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.model.links import put_edges, read_chunk
+from bunqueue_py.model.options import REPLACE, SKIP, KeyTerms, is_held
+from bunqueue_py.model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
+from bunqueue_py.model.schedule import (
+    HISTORY_KIND,
+    PROGRESS_KIND,
+    SCHEDULE_KIND,
+    SCHEDULE_KINDS,
+    history_from,
+)
+from bunqueue_py.storage.base import BeginCommit, Recovered
+from bunqueue_py.types import FailureReason
+
+_log = logging.getLogger("bunqueue_py.storage")
+_WORKER_LOST = Failure(FailureReason.WORKER_LOST, "the process ended while the job was active")
+_NO_REASON = Failure(FailureReason.UNKNOWN, "the storage does not tell why the job failed")
+
+
+def collect(state: State, begin: BeginCommit) -> None:
+    """Hands all marks to the writer while all shards are locked, so that no unit is split: a verb
+    that changes several shards holds all their locks. Rebuilds the shards of interrupted verbs
+    first."""
+
+    def collect_all(shards: Sequence[Shard]) -> None:
+        for shard in shards:
+            if shard.gate == BROKEN:
+                rebuild(state, shard)
+        into = begin()
+        for shard in shards:
+            if shard.dirty is not None:
+                mark_changed_edges(shard.dirty)
+                shard.dirty.move_to(into)
+
+    state.shards.holding_all(collect_all)
+    for shard in state.shards.shards:
+        shard.call_after()
+
+
+def count_marks(state: State) -> int:
+    """About how many marked rows the writer has not got yet."""
+    return sum(0 if shard.dirty is None else len(shard.dirty) for shard in state.shards.shards)
+
+
+def storage_changed(state: State, problem: StorageError | None) -> None:
+    """Tells listeners that writing fails, and why, or that it works again."""
+    if not state.events.any:
+        return
+    carried = {"reason": STORAGE_RECOVERED}
+    if problem is not None:
+        carried = {"reason": STORAGE_FAILING, "error": str(problem)}
+    state.events.publish_health(state.now(), carried)
+
+
+def open_storage(
+    state: State, before_judging: Callable[[list[JobRecord]], None] = lambda lost: None
+) -> None:
+    """Opens the storage and restores what it has. From then on, changes are marked. Raises
+    `StorageError`; the storage is then closed again, unchanged. Raises `ValidationError` if the
+    storage cannot keep values as large as `max_data_bytes` allows; it has not been opened then.
+    `before_judging`: see `restore`."""
+    storage = state.storage
+    assert storage is not None
+    if state.config.max_data_bytes > storage.max_value_bytes:
+        raise ValidationError(
+            f"max_data_bytes must be at most {storage.max_value_bytes:,} on {storage!r}, not "
+            f"{state.config.max_data_bytes:,}"
+        )
+    recovered = storage.open(state.config.serializer.name, state.options.default, state.clock)
+    try:
+        for shard in state.shards.shards:
+            shard.dirty = Dirty(storage.marked)
+        with collector_paused():
+            restore(state, recovered, before_judging)
+            age_objects()
+    except BaseException:
+        storage.close()
+        raise
+
+
+def close_shards(state: State) -> None:
+    """Closes all shards at once, so that no push comes in later, and wakes all waiting callers, who
+    get `ManagerClosedError`. May be called again after an exception."""
+
+    def close(shards: Sequence[Shard]) -> None:
+        for shard in shards:
+            if shard.dirty is not None:
+                _give_back_jobs(state, shard)
+            _close_shard(shard)
+
+    state.shards.holding_all(close)
+    for shard in state.shards.shards:
+        shard.call_after()
+
+
+def _give_back_jobs(state: State, shard: Shard) -> None:
+    """Makes active jobs pending again without charging an attempt: a regular close loses no run.
+    The gate is not set: jobs that an exception leaves active are given back at the next open."""
+    if shard.gate == BROKEN:
+        rebuild(state, shard)
+    now = state.now()
+    for queue in shard.queues.values():
+        mark_last_counts(state, queue, now)
+        for record in list(queue.active.values()):
+            give_back(state, queue, record, now, 0, started=True)
+
+
+def disown_shards(state: State) -> None:
+    """Called in a forked child: closes all shards without taking their locks, which a thread of the
+    parent may have held."""
+    for shard in state.shards.shards:
+        shard.gate = FORKED
+        shard.lock = make_lock(f"forked shard {shard.index}", SHARD + shard.index)
+        for queue in shard.queues.values():
+            queue.lock = shard.lock
+
+
+def _close_shard(shard: Shard) -> None:
+    shard.gate = CLOSED
+    for queue in shard.queues.values():
+        queue.waiters.wake(len(queue.waiters))
+        for waiter in queue.empty_waiters:
+            waiter.wake()
+    for watchers in shard.watched.values():
+        for watcher in watchers:
+            watcher.resolve(shard, "closed", None)
+    shard.watched.clear()
+
+
+# -- restoring -------------------------------------------------------------------------------------
+
+
+def restore(
+    state: State,
+    recovered: Recovered,
+    before_judging: Callable[[list[JobRecord]], None] = lambda lost: None,
+) -> None:
+    """Restores everything that the storage has. Runs that were under way are lost, or after a
+    regular close given back without charging an attempt. Marks what this changes. `before_judging`
+    may take runs out of the list that go on in another process."""
+    now = state.now()
+    held: list[tuple[str, Any]] = []
+    logs: dict[str, list[LogLine]] = {}
+    schedules: dict[str, dict[str, Any]] = {kind: {} for kind in SCHEDULE_KINDS}
+    ties = StoredDependencies()
+    for kind, key, body in recovered.rest:
+        if kind == HELD_KEY_KIND:
+            held.append((key, body))
+        elif kind in (PROOF_KIND, EDGES_KIND):
+            with _skip_unreadable(kind, key):
+                ties.take(kind, key, body)
+        elif kind == QUEUE_KIND:
+            with _skip_unreadable(kind, key):
+                restore_settings(_queue_of(state, key), body)
+        elif kind == GROUP_KIND:
+            with _skip_unreadable(kind, key):
+                queue_name, _, group = key.partition("\0")
+                restore_group(_queue_of(state, queue_name), group, body)
+        elif kind == LOG_KIND:
+            with _skip_unreadable(kind, key):
+                job_id, line = read_log_line(key, body)
+                logs.setdefault(job_id, []).append(line)
+        elif kind == WEBHOOK_KIND:
+            with _skip_unreadable(kind, key):
+                state.webhooks.restore(key, body)
+        elif kind == MINUTES_KIND:
+            with _skip_unreadable(kind, key):
+                queue_name, _, hour = key.partition("\0")
+                restore_minutes(state, _queue_of(state, queue_name), hour, body)
+        elif kind == OUTBOX_KIND:
+            state.outboxes.databases.add(key)
+            if body == DELETED_BY_ADDS:
+                state.outboxes.deleted_by_adds[key] = []
+        elif kind == ALIAS_KIND:
+            state.outboxes.ids[key] = str(body)
+            state.outboxes.stored_aliases.add(key)
+        elif kind == RECEIPT_KIND:
+            with _skip_unreadable(kind, key):
+                state.outboxes.add_receipt(key, *body)
+        elif kind in schedules:
+            schedules[kind][key] = body
+    lost: list[JobRecord] = []
+    broken: list[StorageError] = []
+    parts, latest = _restore_jobs(state, recovered.jobs, lost, broken)
+    shift = max(0, max(latest, *progress_moments(schedules[PROGRESS_KIND]), 0) - now)
+    if shift:
+        _move_moments_back(state, shift)
+    for key, body in held:
+        with _skip_unreadable(HELD_KEY_KIND, key):
+            queue_name, _, name = key.partition("\0")
+            restore_held_key(state, _queue_of(state, queue_name), name, body, shift, now)
+    _restore_schedules(state, schedules, shift, clean=recovered.clean)
+    for record in lost:
+        _give_delivery(state, record, now)
+    for part in parts.values():
+        hold_keys(part.others, now)
+        ties.fasten(state, part.others)
+    ties.keep_proofs(state)
+    _remember_starts(state, parts, now)
+    for shard in state.shards.shards:
+        with shard.lock:
+            shard.gate = BROKEN
+            rebuild_indexes(state, shard, parts)
+            shard.gate = OPEN
+    before_judging(lost)
+    _end_lost_runs(state, lost, clean=recovered.clean)
+    _keep_unreadable(state, broken)
+    restore_logs(state, logs)
+    review_all(state)
+    apply_effects(state)
+    for shard in state.shards.shards:
+        shard.guard_until_ms = 0 if recovered.clean else now + CRASH_GUARD_MS
+        shard.call_after()
+    trim_completed(state)
+    if state.index:
+        _log.info("recovered %d jobs, %d runs were in progress", len(state.index), len(lost))
+
+
+def hold_keys(records: Iterable[JobRecord], now: int) -> None:
+    """Restores the keys that finished jobs still hold. The rebuild finds those of live jobs by
+    itself."""
+    for record in records:
+        if record.state > ACTIVE and is_held(record.key_terms) and terms_apply(record, now):
+            record.queue.unique_keys.restore_held(record)
+
+
+def restore_held_key(
+    state: State, queue: QueueState, key: str, body: Any, shift: int, now: int
+) -> None:
+    """Restores a key whose job was deleted, or deletes its row if the time is over. Moments move
+    back by `shift`. Raises `ValueError` and the like for a row that makes no sense."""
+    job_id, ttl_ms, mode, until_ms = body
+    checked_name(job_id, "job_id")
+    checked_name(key, "key")
+    checked_int(mode, "mode", SKIP, REPLACE)
+    for moment in (ttl_ms, until_ms):
+        if moment is not None:
+            checked_int(moment, "moment", 0, LIMIT - 1)
+    if until_ms is None or until_ms - shift <= now:
+        if queue.shard.dirty is not None:
+            queue.shard.dirty.mark_rest(HELD_KEY_KIND, held_key_name(queue.name, key), None)
+        return
+    holder = _key_holder(state, queue, job_id, key, ttl_ms, mode, until_ms - shift)
+    queue.unique_keys.restore_held(holder)
+    if shift:
+        mark_held_key(queue, holder)
+
+
+def _key_holder(
+    state: State,
+    queue: QueueState,
+    job_id: str,
+    key: str,
+    ttl_ms: int | None,
+    mode: int,
+    until_ms: int,
+) -> JobRecord:
+    """A record that stands for the deleted job which still holds its key."""
+    record = JobRecord(job_id, queue, "", state.options.default, 0, b"")
+    record.created_ms = record.run_at_ms = record.entered_ms = 0
+    record.unique_key, record.key_terms = key, KeyTerms(ttl_ms, mode, True, until_ms)
+    record.remove()
+    return record
+
+
+class StoredDependencies:
+    """Stored edges with rows of their own, and proofs of deleted jobs, until the records are
+    there."""
+
+    __slots__ = ("edges", "proofs")
+
+    def __init__(self) -> None:
+        self.edges: dict[str, list[tuple[str, list[tuple[str, int]]]]] = {}
+        self.proofs: dict[str, tuple[Proof, bytes | None]] = {}
+
+    def take(self, kind: str, key: str, body: Any) -> None:
+        """Reads one row. Raises `ValueError` and the like for one that makes no sense."""
+        if kind == PROOF_KIND:
+            self.proofs[key] = _read_proof(body)
+        else:
+            job_id, _, number = key.partition("\0")
+            self.edges.setdefault(job_id, []).append((number, read_chunk(body)))
+
+    def fasten(self, state: State, records: Iterable[JobRecord]) -> None:
+        """Gives the records their edges, and registers those that have not completed with their
+        dependencies."""
+        for record in records:
+            links = links_of(record)
+            if links is None:
+                continue
+            for _, pairs in sorted(self.edges.pop(record.id, [])):
+                put_edges(links, (pair for pair in pairs if pair[0] not in links.edges))
+            if links.edges and record.state != COMPLETED:
+                state.dependencies.register(record.id, links.edges)
+
+    def keep_proofs(self, state: State) -> None:
+        """Pins the proofs of jobs with dependents. Deletes the rows of other proofs, and edges of
+        deleted jobs."""
+        dirty = next(shard.dirty for shard in state.shards.shards)
+        for job_id, (proof, result) in self.proofs.items():
+            if job_id in state.dependencies.dependents and job_id not in state.index:
+                state.proofs.pin(job_id, proof)
+                if result is not None:
+                    state.results.pin(job_id, result)
+            else:
+                state.proofs.put(job_id, proof)
+                _delete_row(dirty, PROOF_KIND, job_id)
+        for job_id, chunks in self.edges.items():
+            for number, _ in chunks:
+                _delete_row(dirty, EDGES_KIND, f"{job_id}\0{number}")
+
+
+def _delete_row(dirty: Dirty | None, kind: str, key: str) -> None:
+    if dirty is not None:
+        dirty.mark_rest(kind, key, None)
+
+
+def _read_proof(body: Any) -> tuple[Proof, bytes | None]:
+    queue, finished_ms, has_result, failure, text = body
+    if not (
+        isinstance(queue, str)
+        and finished_ms.__class__ is int
+        and has_result.__class__ is bool
+        and (text is None or isinstance(text, str))
+    ):
+        raise ValueError("a proof is queue, moment, result and failure")
+    if failure is not None:
+        reason, error, stack = failure
+        failure = Failure(FailureReason(reason), str(error), tuple(map(str, stack)))
+    result = None if text is None else a2b_base64(text)
+    return Proof(queue, finished_ms, has_result, failure), result
+
+
+def _queue_of(state: State, name: str) -> QueueState:
+    """The queue of that name, created if it is new. Raises `ValueError` for an invalid name."""
+    found = state.queues.get(name)
+    if found is None:
+        checked_queue_name(name)
+    return found or state.shards.queue(state.queues, name, partial(begin_tally, state))
+
+
+def _restore_jobs(
+    state: State,
+    rows: Iterable[JobRow | StorageError],
+    lost: list[JobRecord],
+    broken: list[StorageError],
+) -> tuple[dict[str, RestoredQueue], int]:
+    """Puts the records into the index. Returns them by queue, and the latest moment in any of
+    them."""
+    index = state.index
+    parts: dict[str, RestoredQueue] = {}
+    latest = apart = 0
+    name: str | None = None
+    found: RestoredQueue
+    queue: QueueState
+    for row in rows:
+        if row.__class__ is not tuple:
+            assert isinstance(row, StorageError)
+            broken.append(row)
+            continue
+        if row[QUEUE] != name:
+            known = parts.get(row[QUEUE])
+            if known is None:
+                try:
+                    known = RestoredQueue(_queue_of(state, row[QUEUE]))
+                except ValueError as error:
+                    _log.error("job %s is skipped: %s", row[ID], error)
+                    continue
+                parts[row[QUEUE]] = known
+            name, found, queue = row[QUEUE], known, known.queue
+        record = index[row[ID]] = record_from(row, queue)
+        seq, run_at_ms, entered_ms, options = row[SEQ], row[RUN_AT], row[ENTERED], row[OPTIONS]
+        if (
+            record.state == PENDING
+            and record.extras is None
+            and found.run_at_ms <= run_at_ms <= entered_ms
+            and found.entered_ms <= entered_ms
+            and found.seq < seq
+            and not record.priority
+            and not options.lifo
+        ):
+            record.key = found.seq = seq
+            found.run_at_ms, found.entered_ms = run_at_ms, entered_ms
+            found.line.append(record)
+            if (
+                options.is_plain
+                and record.custom_id is None
+                and record.unique_key is None
+                and record.started_ms is None
+            ):
+                continue
+        else:
+            apart += 1
+            latest = max(latest, entered_ms)
+            record.key = departed_key(seq)
+            if seq > queue.seq:
+                queue.seq = seq
+            if record.state == PENDING:
+                if seq > found.seq:
+                    found.seq = seq
+                else:
+                    found.mixed = True
+                found.strays += not record.priority
+            elif record.state == ACTIVE:
+                lost.append(record)
+            elif record.state == FAILED and (
+                record.extras is None or record.extras.failure is None
+            ):
+                # only in a damaged file: a dead letter always has a reason
+                record.need_extras().failure = _NO_REASON
+        found.others.append(record)
+    count = apart + sum(len(found.line) for found in parts.values())
+    for found in parts.values():
+        queue = found.queue
+        queue.seq = max(queue.seq, found.seq)
+        latest = max(latest, found.entered_ms)
+        if count != len(index):
+            # only a damaged file has an id twice
+            found.mixed = True
+        if found.mixed or found.strays * STRAY_SHARE > len(found.line):
+            found.dissolve()
+            found.others = [r for r in found.others if index[r.id] is r]
+    return parts, latest
+
+
+def _move_moments_back(state: State, shift: int) -> None:
+    """The wall clock is behind moments that were stored, and the timeline starts at the wall clock.
+    Moves every stored moment back, so that ready jobs stay ready and every wait keeps its
+    length."""
+    _log.warning(
+        "the clock is %d ms earlier than at the last shutdown; timestamps are shifted back", shift
+    )
+    for record in state.index.values():
+        extras = record.extras
+        if extras is None or not extras.anchored:
+            record.run_at_ms = max(0, record.run_at_ms - shift)
+        record.entered_ms = max(0, record.entered_ms - shift)
+        record.created_ms = max(0, record.created_ms - shift)
+        if record.started_ms is not None:
+            record.started_ms = max(0, record.started_ms - shift)
+        terms = record.key_terms
+        if isinstance(terms, KeyTerms) and terms.until_ms:
+            terms.until_ms = max(1, terms.until_ms - shift)
+        if extras is not None and extras.dead_letter is not None:
+            extras.dead_letter.since_ms = max(0, extras.dead_letter.since_ms - shift)
+        if extras is not None and extras.last_retry_ms is not None:
+            extras.last_retry_ms = max(0, extras.last_retry_ms - shift)
+        mark(record.queue, record)
+    for queue in state.queues.values():
+        groups = () if queue.groups is None else queue.groups.by_name.values()
+        for limits in (queue.limits, *(group.limits for group in groups)):
+            if limits is None:
+                continue
+            if limits.cool_until_ms:
+                limits.cool_until_ms = max(1, limits.cool_until_ms - shift)
+            if limits.window_ends_ms is not None:
+                limits.window_ends_ms = max(1, limits.window_ends_ms - shift)
+        if queue.paused_ms is not None:
+            queue.paused_ms = max(0, queue.paused_ms - shift)
+        mark_queue(queue)
+        for group in groups:
+            mark_group(queue, group)
+
+
+@contextmanager
+def _skip_unreadable(kind: str, key: str) -> Iterator[None]:
+    """Skips a row that makes no sense: logs it, and leaves it in the file."""
+    try:
+        yield
+    except (TypeError, ValueError, LookupError, AttributeError) as error:
+        _log.error("%s of %r cannot be parsed and is skipped: %r", kind, key, error)
+
+
+def _restore_schedules(
+    state: State, found: dict[str, dict[str, Any]], shift: int, *, clean: bool
+) -> None:
+    schedules = state.schedules
+    # a process that died may not have done what was due in its last minute
+    grace_ms = 0 if clean else LATE_MS
+    schedules.missed_by_time = state.now() - grace_ms
+    schedules.missed_by_wall = state.wall() - grace_ms
+    for name, body in found[SCHEDULE_KIND].items():
+        with _skip_unreadable(SCHEDULE_KIND, name):
+            queue_name, _, schedule_id = name.partition("\0")
+            queue = _queue_of(state, queue_name)
+            come = found[PROGRESS_KIND].get(name)
+            with queue.lock:
+                restore_schedule(state, queue, schedule_id, body, come, shift)
+    for name, body in found[HISTORY_KIND].items():
+        queue_name, _, schedule_id = name.partition("\0")
+        schedule = schedules.find(queue_name, schedule_id)
+        if schedule is not None:
+            with _skip_unreadable(HISTORY_KIND, name):
+                for job_id, (added_ms, end) in history_from(body).items():
+                    schedules.note_job(schedule, job_id, max(0, added_ms - shift), end)
+                if shift:
+                    mark_history(schedule)
+
+
+def _remember_starts(state: State, parts: dict[str, RestoredQueue], now: int) -> None:
+    """Fills the windows of rate limits with the starts that are known from the records."""
+    windows: dict[tuple[QueueState, str | None], RateWindow] = {}
+    for queue in state.queues.values():
+        if queue.limits is not None and queue.limits.window is not None:
+            windows[queue, None] = queue.limits.window
+        for group in () if queue.groups is None else queue.groups.by_name.values():
+            if group.limits is not None and group.limits.window is not None:
+                windows[queue, group.name] = group.limits.window
+    if not windows:
+        return
+    starts: dict[tuple[QueueState, str | None], list[int]] = {key: [] for key in windows}
+    for record in chain.from_iterable(part.others for part in parts.values()):
+        if record.started_ms is None:
+            continue
+        names = {None, None if record.extras is None else record.extras.group}
+        for key in ((record.queue, name) for name in names):
+            if key in windows and now - windows[key].per_ms < record.started_ms <= now:
+                starts[key].append(record.started_ms)
+    for key, window in windows.items():
+        window.starts.extend(sorted(starts[key])[-window.max :])
+
+
+def _give_delivery(state: State, record: JobRecord, now: int) -> None:
+    """Gives an active record a delivery without an owner, for `fail_run` to end."""
+    delivery = new_delivery(record, state.new_token(), None, None, None, True)
+    delivery.beat_ms, delivery.suspected_ms = now, None
+    record.delivery, record.last_token = delivery, delivery.token
+
+
+def _end_lost_runs(state: State, lost: list[JobRecord], *, clean: bool) -> None:
+    for record in lost:
+        queue: QueueState = record.queue
+        # without the lock, because a custom back-off is code of the application
+        wait_ms = 0 if clean else wait_before_retry(state, record, _WORKER_LOST.error)
+        with queue.lock:
+            now = state.now()
+            queue.shard.gate = BROKEN
+            if clean:
+                give_back(state, queue, record, now, 0, started=True)
+            else:
+                fail_run(state, queue, record, _WORKER_LOST, wait_ms, now, lost=True)
+            queue.shard.gate = OPEN
+
+
+def _keep_unreadable(state: State, broken: list[StorageError]) -> None:
+    """Makes a dead letter of each job whose row cannot be decoded, with the bytes of its data."""
+    for error in broken:
+        raw: tuple[Any, ...] = getattr(error, "raw", ())
+        job_id, name = (raw[0], raw[1]) if len(raw) > 1 else (None, None)
+        if not isinstance(job_id, str) or not isinstance(name, str) or job_id in state.index:
+            _log.error("a row of the storage was skipped: %s", error)
+            continue
+        try:
+            queue = _queue_of(state, name)
+        except ValueError as why:
+            _log.error("the row of job %s was skipped: %s; and %s", job_id, error, why)
+            continue
+        data = raw[8] if len(raw) > 8 and isinstance(raw[8], bytes) else b""
+        record = JobRecord(job_id, queue, "undecodable", state.options.default, 0, data)
+        with queue.lock:
+            now = state.now()
+            queue.shard.gate = BROKEN
+            record.created_ms = record.run_at_ms = record.entered_ms = now
+            queue.admitted += 1
+            state.index[job_id] = record
+            queue.place(record, now)
+            mark_new(queue, record)
+            failure = Failure(FailureReason.UNDECODABLE, bounded(str(error)))
+            fail_for_good(state, queue, record, failure, now)
+            queue.shard.gate = OPEN

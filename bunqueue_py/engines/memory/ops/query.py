@@ -1,0 +1,275 @@
+"""Reads jobs, counts and states, also page by page while jobs change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Any
+
+from bunqueue_py.engines.memory.ops import archive
+from bunqueue_py.engines.memory.ops.locking import changing, check_gate, check_open, look_up
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.shard.pages import (
+    ACTIVE,
+    ANCHORED,
+    DEAD,
+    DELAYED,
+    DONE,
+    END,
+    GATED,
+    GROUP_HEAPS,
+    GROUP_LANES,
+    HEAP,
+    HIGH_LANES,
+    LANE,
+    LOW_LANES,
+    Cursor,
+    first_page,
+    next_page,
+)
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import ResultExpiredError, SerializationError
+from bunqueue_py.model.job import COMPLETED, JobRecord
+from bunqueue_py.model.rows import RESULT_SIZE, JobSnapshot
+from bunqueue_py.types import JobCounts, JobState
+
+ALL_STATES = (
+    JobState.WAITING,
+    JobState.PRIORITIZED,
+    JobState.DELAYED,
+    JobState.WAITING_CHILDREN,
+    JobState.ACTIVE,
+    JobState.COMPLETED,
+    JobState.FAILED,
+)
+
+
+def get_job(state: State, job_id: str) -> JobSnapshot | None:
+    """A snapshot of the job; `None` if there is none. Reads the disk if only the file has the
+    job."""
+    while True:
+        record = look_up(state, job_id)
+        if record is None:
+            row = archive.read_archived_job(state, job_id)
+            if row is not None:
+                return archive.archived_snapshot(state, row)
+            if job_id not in state.index:
+                return None
+            continue  # another thread has brought it back
+        queue: QueueState = record.queue
+        with queue.lock:
+            check_gate(state, queue.shard)
+            if state.index.get(job_id) is record:
+                return snapshot_now(state, queue, record)
+        if not archive.file_keeps_completed(state):
+            return None
+
+
+def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> JobSnapshot | None:
+    """A snapshot of the queue's newest job with that custom id; `None` if there is none."""
+    if state.outboxes.databases:
+        check_open(state)
+        state.outboxes.catch_up()
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return None
+    with queue.lock:
+        check_gate(state, queue.shard)
+        record = queue.custom_ids.get(custom_id)
+        if record is None:
+            return None
+        return snapshot_now(state, queue, record)
+
+
+def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> JobSnapshot:
+    """A snapshot with the job's present state. The shard's lock is held."""
+    judged = queue.state_of(record, state.now(), state.wall())
+    return state.snapshot(record, judged).detach()
+
+
+def get_state(state: State, job_id: str) -> JobState:
+    """The job's present state; `UNKNOWN` if there is no such job."""
+    view = get_job(state, job_id)
+    return JobState.UNKNOWN if view is None else view._state
+
+
+def get_result(state: State, job_id: str) -> Any:
+    """The result of a completed job; `None` for a job in any other state or without a result.
+
+    Raises `ResultExpiredError` if the result was deleted to make room for newer ones.
+    """
+    record = look_up(state, job_id)
+    if record is not None:
+        has_result = record.state == COMPLETED and record.result_size >= 0
+    else:
+        proof = state.proofs.get(job_id)
+        has_result = proof is not None and proof.failure is None and proof.has_result
+        if proof is None:
+            row = archive.read_archived_job(state, job_id)
+            has_result = row is not None and row[RESULT_SIZE] >= 0
+    if not has_result:
+        return None
+    try:
+        return decode_result(state, job_id)
+    except ResultExpiredError:
+        if record is None:
+            raise
+        with record.queue.lock:
+            if record.state == COMPLETED and state.results.get(job_id) is None:
+                raise
+    # another thread has retried or removed the job meanwhile
+    return get_result(state, job_id)
+
+
+def decode_result(state: State, job_id: str) -> Any:
+    """The decoded result of a job, from memory or the file. Raises `ResultExpiredError` if it is no
+    longer kept. Called without a lock."""
+    data = state.results.get(job_id)
+    if data is None:
+        data = archive.read_kept_result(state, job_id)
+    if data is None:
+        raise ResultExpiredError(
+            f"job {job_id} completed, but its result was evicted: only the "
+            f"{state.config.keep_results:,} most recently used results (keep_results) are kept, "
+            f"up to {state.config.max_completed_bytes:,} bytes (max_completed_bytes)"
+        )
+    return decode(state, data, f"the result of job {job_id}")
+
+
+def decode(state: State, data: bytes, what: str) -> Any:
+    """Decodes the value. Any error of the serializer becomes a `SerializationError`."""
+    try:
+        return state.loads(data)
+    except (SerializationError, MemoryError):
+        raise
+    except Exception as error:  # the application's serializer may raise anything
+        raise SerializationError(f"{what} cannot be decoded: {error!r}") from error
+
+
+def get_jobs(
+    state: State,
+    queue_name: str,
+    states: Sequence[JobState],
+    offset: int,
+    limit: int,
+    *,
+    newest_first: bool,
+    with_data: bool,
+) -> list[JobSnapshot]:
+    """A page of the jobs in those states, in the order in which they entered them."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return []
+    with queue.lock:
+        check_gate(state, queue.shard)
+        now, wall = state.now(), state.wall()
+        records = queue.listing(states, now, wall, newest_first=newest_first)
+        return [
+            state.snapshot(record, queue.state_of(record, now, wall)).detach(with_data=with_data)
+            for record in islice(records, offset, offset + limit)
+        ]
+
+
+def counts(state: State, queue_name: str) -> JobCounts:
+    """The number of the queue's jobs in each state."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return JobCounts()
+    with queue.lock:
+        check_gate(state, queue.shard)
+        return queue.counts(state.now(), state.wall())
+
+
+def counts_per_priority(state: State, queue_name: str) -> dict[int, int]:
+    """The number of waiting jobs of each priority."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return {}
+    with queue.lock:
+        check_gate(state, queue.shard)
+        return queue.counts_per_priority()
+
+
+def total_counts(state: State) -> JobCounts:
+    """The sum of the counts of all queues. The queues are read one after the other."""
+    sums: dict[str, int] = {}
+    for name in list(state.queues):
+        for part, n in vars(counts(state, name)).items():
+            sums[part] = sums.get(part, 0) + n
+    return JobCounts(**sums)
+
+
+def is_paused(state: State, queue_name: str) -> bool:
+    queue = state.queues.get(queue_name)
+    return queue is not None and queue.paused
+
+
+def queue_names(state: State) -> list[str]:
+    """The sorted names of all queues."""
+    return sorted(state.queues)
+
+
+def make_queue(state: State, name: str) -> None:
+    """Creates the queue if it is new."""
+    ensure_queue(state, name)
+
+
+# -- page by page ----------------------------------------------------------------------------------
+
+
+PAGE = 500
+_SHELVES = {
+    JobState.COMPLETED: {DONE},
+    JobState.FAILED: {DEAD},
+    JobState.WAITING_CHILDREN: {GATED},
+    JobState.ACTIVE: {ACTIVE},
+    JobState.DELAYED: {DELAYED, ANCHORED},
+    # delayed jobs that were due at the start have been moved to these
+    JobState.WAITING: {LANE, LOW_LANES, HEAP, GROUP_LANES, GROUP_HEAPS},
+    JobState.PRIORITIZED: {HIGH_LANES, HEAP, GROUP_HEAPS},
+}
+
+
+def iter_jobs(state: State, queue_name: str, states: Sequence[JobState]) -> Iterator[JobSnapshot]:
+    """Every job of the queue in those states, page by page. No lock is held between pages, and
+    memory is needed for one page only. No job comes twice. A job that keeps its state and place
+    comes once; one that changes or is added meanwhile may be missing."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return
+    shelves = {shelf for each in states for shelf in _SHELVES[each]}
+    at = _first_cursor(state, queue)
+    while at.shelf != END:
+        if at.shelf not in shelves:
+            at = at._replace(shelf=at.shelf + 1)
+            continue
+        page, at = _read_page(state, queue, at, states)
+        yield from page
+
+
+def _first_cursor(state: State, queue: QueueState) -> Cursor:
+    """Moves due jobs to the ready ones, in batches, and returns the start of the first page."""
+    shard = queue.shard
+    while True:
+        with queue.lock, changing(state, shard):
+            now = state.now()
+            moved = queue.promote_due(now, state.wall())
+            if moved:
+                queue.wake(moved, now)
+            cursor = first_page(queue)
+        if not moved:
+            return cursor
+
+
+def _read_page(
+    state: State, queue: QueueState, at: Cursor, states: Sequence[JobState]
+) -> tuple[list[JobSnapshot], Cursor]:
+    with queue.lock, changing(state, queue.shard):
+        now, wall = state.now(), state.wall()
+        records, after = next_page(queue, at, PAGE)
+        judged = [(record, queue.state_of(record, now, wall)) for record in records]
+        return [
+            state.snapshot(record, seen).detach() for record, seen in judged if seen in states
+        ], after

@@ -1,0 +1,711 @@
+"""Schedulers: added, changed, removed and listed; and what they do at their times, one job for each
+planned time.
+
+With a file, a firing is staged: its job and the scheduler's progress are marked in one unit, and
+others see the job only when that is committed. A crash before loses both, a crash after keeps both.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py.engines.memory.ops.admit import NOTHING, admission_error, admit, group_full_error
+from bunqueue_py.engines.memory.ops.effects import (
+    arm_schedule,
+    emit,
+    mark_history,
+    mark_new,
+    mark_progress,
+    mark_schedule,
+    mark_schedule_gone,
+)
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    after_lock,
+    changing,
+    check_gate,
+    check_open,
+    refuse_push,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.push import encode, ensure_queue
+from bunqueue_py.engines.memory.registries.schedules import Schedule, Staged, Template
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import departed_key
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import (
+    CronError,
+    ManagerClosedError,
+    SerializationError,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.model.events import log
+from bunqueue_py.model.failure import describe
+from bunqueue_py.model.job import ACTIVE, JobRecord
+from bunqueue_py.model.options import (
+    ONLY_NAMES,
+    AnyTerms,
+    JobSpec,
+    KeyTerms,
+    Options,
+    PerJobOptions,
+    StoredTags,
+)
+from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.schedule import (
+    Definition,
+    Progress,
+    ScheduledJob,
+    Scheduler,
+    definition_from,
+    history_view,
+    option_parts,
+    options_of,
+    planned_moments,
+    progress_from,
+    scheduler_view,
+)
+from bunqueue_py.model.timing import CORRECTION_MS, Timing
+from bunqueue_py.storage.base import longest_in_json
+from bunqueue_py.types import JobState
+
+_log = logging.getLogger("bunqueue_py.schedules")
+
+
+def define_schedule(
+    state: State,
+    timing: Timing,
+    limit: int | None,
+    flags: tuple[bool, bool, bool, bool],
+    job: JobSpec,
+) -> tuple[Definition, Template]:
+    """The checked definition, and the template of its jobs. `flags`: see `Definition`. Raises
+    `ValidationError` or `SerializationError`."""
+    if not isinstance(job, JobSpec):
+        raise ValidationError(f"job must be a JobSpec, not {shown(job)}")
+    try:
+        name = state.options.name(job.name)
+        given = _resolve_options(state, job.options)
+        parts = option_parts(job.options)
+        storage = state.storage
+        bound = None if storage is None else longest_in_json(storage)
+        data = encode(state, job.data, "data", bound)
+    except ValidationError as error:
+        raise ValidationError(f"job: {error}") from error
+    except SerializationError as error:
+        raise SerializationError(f"job: {error}", path=error.path) from error
+    return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *given)
+
+
+def template_of(state: State, definition: Definition) -> Template:
+    """The template of a stored definition."""
+    options = options_of(definition.options)
+    if "tags" in options:
+        options = {**options, "tags": StoredTags(options["tags"])}
+    given = _resolve_options(state, options)
+    return Template(state.options.name(definition.name), definition.data, *given)
+
+
+def _resolve_options(
+    state: State, options: dict[str, Any]
+) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyTerms]:
+    return state.options.resolve(dict(options), state.wall)
+
+
+def upsert_schedule(
+    state: State, queue_name: str, schedule_id: str, definition: Definition, template: Template
+) -> Scheduler:
+    """Adds the scheduler, or changes it. One with the same definition stays as it is. With another
+    one it goes on from the next run, and keeps its count."""
+    if state.storage is not None and state.storage.troubled:
+        refuse_push(state, durable=False)
+    queue = ensure_queue(state, queue_name)
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        schedule = state.schedules.find(queue_name, schedule_id)
+        known = schedule is not None and schedule.definition == definition
+        if schedule is None or not known:
+            # before any change, since it may raise
+            progress = _next_progress(state, schedule, definition)
+            if schedule is None:
+                schedule = Schedule(queue, schedule_id, definition, template)
+                state.schedules.add(schedule)
+            schedule.definition, schedule.template = definition, template
+            schedule.progress = progress
+            mark_schedule(state, queue, schedule)
+            arm_schedule(state, schedule, progress.planned_ms)
+        view = _schedule_view(state, schedule)
+    after_change(state, shard)
+    return view
+
+
+def _next_progress(state: State, schedule: Schedule | None, definition: Definition) -> Progress:
+    """The progress of a scheduler that is new or has changed, with its next planned run."""
+    now = state.wall() if definition.timing.by_wall else state.now()
+    if schedule is None:
+        return first_progress(definition, now)
+    return changed_progress(schedule.definition, schedule.progress, definition, now)
+
+
+def changed_progress(
+    old: Definition, progress: Progress, definition: Definition, now: int
+) -> Progress:
+    """The progress of a scheduler that gets another definition."""
+    timing = definition.timing
+    if timing != old.timing:
+        first = first_progress(definition, now)
+        last, before = progress.last_ms, old.timing
+        planned = first.planned_ms
+        by_wall = timing.by_wall or before.by_wall
+        if last is not None and last <= now and not (definition.immediately or by_wall):
+            # keeps the phase. A moment ahead of now comes from the wall clock, of a cron expression
+            # that the scheduler had before
+            planned = timing.following(last, now)
+        progress = progress._replace(planned_ms=planned, resume_ms=first.resume_ms)
+    elif progress.planned_ms is None:
+        progress = progress._replace(planned_ms=timing.next_ms(now))
+    return _unless_stopped(definition, progress)
+
+
+def paused_progress(definition: Definition, progress: Progress, paused: bool, now: int) -> Progress:
+    """The progress of a scheduler that is paused, or goes on from now."""
+    planned = None if paused else definition.timing.next_ms(now)
+    return _unless_stopped(definition, progress._replace(paused=paused, planned_ms=planned))
+
+
+def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
+    """The progress, without a next run if the scheduler is paused or has reached its limit."""
+    if progress.paused or (definition.limit is not None and progress.runs >= definition.limit):
+        return progress._replace(planned_ms=None, resume_ms=None)
+    return progress
+
+
+def first_progress(definition: Definition, now: int) -> Progress:
+    timing = definition.timing
+    first = timing.next_ms(now)
+    if not definition.immediately:
+        return Progress(first)
+    second = None if first is None or not timing.by_wall else timing.next_ms(first)
+    if first is not None and second is not None and (first - now) * 2 < second - first:
+        # the next planned run is so near that the run of now takes its place
+        return Progress(now, first)
+    return Progress(now, now)
+
+
+def remove_schedule(state: State, queue_name: str, schedule_id: str) -> bool:
+    """Deletes the scheduler; jobs that it has added stay. Returns whether there was one."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return False
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        schedule = state.schedules.find(queue_name, schedule_id)
+        if schedule is None:
+            return False
+        mark_schedule_gone(queue, schedule)
+        state.schedules.remove(schedule)
+    wait_for_writer(state)
+    return True
+
+
+def set_schedule_paused(
+    state: State, queue_name: str, schedule_id: str, paused: bool
+) -> bool | None:
+    """Pauses the scheduler, or has it go on from now. Returns whether that changed anything; `None`
+    if there is no such scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    queue: QueueState = schedule.queue
+    with queue.lock, changing(state, queue.shard):
+        if schedule.gone:
+            return None
+        if schedule.progress.paused is paused:
+            return False
+        now = state.wall() if schedule.definition.timing.by_wall else state.now()
+        schedule.progress = paused_progress(schedule.definition, schedule.progress, paused, now)
+        mark_progress(state, queue, schedule)
+        arm_schedule(state, schedule, schedule.progress.planned_ms)
+    after_change(state, queue.shard)
+    return True
+
+
+def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> JobSnapshot | None:
+    """Adds the scheduler's job outside its plan, and waits until that is on disk. Returns `None` if
+    there is no such scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    if state.storage is not None:
+        refuse_push(state, durable=True)
+    queue: QueueState = schedule.queue
+    with queue.lock, changing(state, queue.shard):
+        if schedule.gone:
+            return None
+        now = state.now()
+        record, own = scheduled_record(state.new_id(), queue, schedule.template)
+        refused = None if own is None else admission_error(state, queue, record, own, now, NOTHING)
+        if refused is not None:
+            raise refused
+        found, job_state = admit(state, queue, record, own, now)
+        if found is record:
+            state.schedules.note_job(schedule, record.id, now)
+            mark_history(schedule)
+        job = state.snapshot(found, job_state, found is not record)
+        commit = 0 if state.storage is None else state.storage.next_commit
+    after_change(state, queue.shard, commit, job._id)
+    return job
+
+
+def schedule_history(state: State, queue_name: str, schedule_id: str) -> list[ScheduledJob] | None:
+    """The scheduler's last jobs, newest first; `None` if there is no such scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    queue: QueueState = schedule.queue
+
+    def state_of(job_id: str) -> JobState:
+        record = state.index.get(job_id)
+        if record is None:
+            return JobState.WAITING if job_id == schedule.staged else JobState.UNKNOWN
+        return queue.state_of(record, state.now(), state.wall())
+
+    with queue.lock:
+        check_gate(state, queue.shard)
+        return history_view(schedule.history, state_of)
+
+
+def get_schedule(state: State, queue_name: str, schedule_id: str) -> Scheduler | None:
+    """The scheduler as it is now; `None` if there is none."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    return None if schedule is None else _schedule_view(state, schedule)
+
+
+def list_schedules(state: State, queue_name: str | None, with_data: bool) -> list[Scheduler]:
+    """The schedulers of the queue (`None`: of all queues), by queue and id. Leaves out and logs
+    those whose data cannot be decoded; `get_schedule` raises `SerializationError` for them."""
+    check_open(state)
+    found = []
+    for schedule in state.schedules.of(queue_name):
+        try:
+            found.append(_schedule_view(state, schedule, with_data))
+        except SerializationError as error:
+            name = f"{schedule.queue.name}/{schedule.id}"
+            _log.warning("scheduler %s is skipped: %s", name, error)
+    return found
+
+
+def preview_schedule(
+    state: State, queue_name: str, schedule_id: str, n: int
+) -> list[datetime] | None:
+    """The next `n` planned times, or fewer if there are no more; `None` if there is no such
+    scheduler."""
+    check_open(state)
+    schedule = state.schedules.find(queue_name, schedule_id)
+    if schedule is None:
+        return None
+    return planned_moments(schedule.definition, schedule.progress, n)
+
+
+def _schedule_view(state: State, schedule: Schedule, with_data: bool = True) -> Scheduler:
+    # both objects are replaced, never changed, so reading them needs no lock
+    definition, progress = schedule.definition, schedule.progress
+    return scheduler_view(
+        schedule.queue.name, schedule.id, definition, progress, state.loads if with_data else None
+    )
+
+
+def progress_moments(bodies: dict[str, Any]) -> list[int]:
+    """The moments of the timeline at which these rows of progress were written."""
+    return [b[0] for b in bodies.values() if isinstance(b, list) and b and type(b[0]) is int]
+
+
+def restore_schedule(
+    state: State, queue: QueueState, schedule_id: str, body: Any, come: Any, shift: int
+) -> None:
+    """Restores a scheduler from its stored definition and progress. `shift`: by how much all
+    moments of the timeline move back. Raises `ValueError` and the like."""
+    definition = definition_from(body)
+    schedule = Schedule(queue, schedule_id, definition, template_of(state, definition))
+    timing, changed = definition.timing, come is None or bool(shift)
+    problem = timing.problem()
+    if problem is not None:
+        _log.warning("scheduler %r of queue %r does not run: %s", schedule_id, queue.name, problem)
+    if come is None:
+        progress = first_progress(definition, state.wall() if timing.by_wall else state.now())
+    else:
+        progress, _, wall = progress_from(come)
+        if progress.fired_ms is not None:
+            progress = progress._replace(fired_ms=progress.fired_ms - shift)
+        planned = progress.planned_ms
+        if planned is None:
+            pass
+        elif not timing.by_wall:
+            resume, last = progress.resume_ms, progress.last_ms
+            planned = timing.folded(planned - shift, state.now())
+            progress = progress._replace(
+                planned_ms=planned,
+                resume_ms=None if resume is None else planned,
+                last_ms=None if last is None else last - shift,
+            )
+        elif problem is None and state.wall() < wall - CORRECTION_MS:
+            progress = progress._replace(planned_ms=timing.next_ms(state.wall()))
+            changed = True
+    schedule.progress = progress
+    state.schedules.add(schedule)
+    if changed:
+        mark_progress(state, queue, schedule)
+    arm_schedule(state, schedule, progress.planned_ms)
+
+
+# -- firing ----------------------------------------------------------------------------------------
+
+
+LATE_MS = 60_000
+"""A run that comes later than this, because the process was frozen or the clock jumped, counts as
+missed."""
+
+MAX_COUNTED = 100
+"""Maximum number of missed runs of a cron expression that are counted."""
+
+POSTPONED_MS = 60_000
+_tuple = tuple.__new__
+
+
+class Firing(NamedTuple):
+    """What a scheduler does at its time. `missed`: the number of planned times without a job, from
+    `planned_ms` on. `fires`: whether a job comes in. `next_ms`: the next planned time."""
+
+    planned_ms: int
+    missed: int
+    fires: bool
+    next_ms: int | None
+
+
+def check_clocks(state: State, late_ms: int) -> None:
+    """Called first in a pass that comes `late_ms` late: notes whether the process was frozen, and
+    whether the wall clock was changed."""
+    schedules = state.schedules
+    now, wall = state.now(), state.wall()
+    jump = wall - now - schedules.offset_ms
+    schedules.offset_ms = wall - now
+    if jump < 0:
+        schedules.missed_by_wall += jump
+    if late_ms > LATE_MS:
+        schedules.missed_by_time = max(schedules.missed_by_time, now - LATE_MS)
+    if late_ms + jump > LATE_MS:
+        schedules.missed_by_wall = max(schedules.missed_by_wall, wall - LATE_MS)
+    if jump < -CORRECTION_MS:
+        _log.warning("the wall clock was set back by %d s: schedulers follow it", -jump // 1000)
+        for schedule in schedules.by_wall():
+            _replan(state, schedule)
+
+
+def _replan(state: State, schedule: Schedule) -> None:
+    queue: QueueState = schedule.queue
+    try:
+        planned = schedule.definition.timing.next_ms(state.wall())
+    except (CronError, ValidationError):
+        return  # it cannot run here
+    with queue.lock:
+        check_gate(state, queue.shard)
+        if schedule.gone or schedule.progress.paused or not schedule.definition.timing.by_wall:
+            return
+        schedule.progress = schedule.progress._replace(planned_ms=planned, resume_ms=None)
+        mark_progress(state, queue, schedule)
+        arm_schedule(state, schedule, planned)
+
+
+def fire_due(state: State, has_worker: Callable[[str], bool], limit: int) -> int:
+    """Fires up to `limit` schedulers whose time has come; returns how many."""
+    due = state.schedules.due(state.now(), state.wall(), limit)
+    for schedule in due:
+        try:
+            _fire(state, schedule, has_worker)
+        except ManagerClosedError:
+            raise
+        except Exception as error:  # one that breaks must not keep the others from their time
+            is_new, schedule.error = schedule.error is None, describe(error)[0]
+            _postpone(state, schedule)
+            if is_new:
+                text = "scheduler %r of queue %r does not run; it is retried until it does"
+                log(_log, logging.ERROR, text, schedule.id, schedule.queue.name, exc_info=error)
+        else:
+            schedule.error = None
+    return len(due)
+
+
+def _postpone(state: State, schedule: Schedule) -> None:
+    with schedule.queue.lock:
+        clock = state.wall() if schedule.definition.timing.by_wall else state.now()
+        if not schedule.gone:
+            arm_schedule(state, schedule, clock + POSTPONED_MS)
+
+
+def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -> None:
+    queue: QueueState = schedule.queue
+    shard = queue.shard
+    definition, progress = schedule.definition, schedule.progress
+    # without the lock, since cron expressions take time
+    clock = state.wall() if definition.timing.by_wall else state.now()
+    schedules = state.schedules
+    until = schedules.missed_by_wall if definition.timing.by_wall else schedules.missed_by_time
+    try:
+        verdict = plan_firing(
+            definition, progress, clock, until, MAX_COUNTED if state.events.any else 1
+        )
+    except (CronError, ValidationError):
+        # this machine lacks the time zone or the extra, as `health()` reports; it may be installed
+        # later
+        _postpone(state, schedule)
+        return
+    reason = None
+    if verdict is not None and verdict.fires:
+        if definition.skip_if_no_worker and not has_worker(queue.name):
+            reason = "no_worker"
+        elif state.storage is not None and state.storage.troubled:
+            reason = _storage_problem(state)
+    with queue.lock, changing(state, shard):
+        if schedule.gone:
+            return
+        if verdict is None or schedule.progress is not progress:
+            # the scheduler was changed meanwhile, or its time has not come
+            arm_schedule(state, schedule, schedule.progress.planned_ms)
+            return
+        if schedule.definition is not definition:
+            return  # it stays due, and the next pass looks again
+        now = state.now()
+        planned_ms, missed, fires, next_ms = verdict
+        if missed:
+            _emit_schedule_event(state, schedule, "cron_missed", planned_ms, now, count=missed)
+        if fires:
+            next_ms = _add_job(state, schedule, planned_ms, next_ms, reason, clock, now)
+        else:
+            schedule.progress = progress._replace(planned_ms=next_ms, resume_ms=None)
+        if shard.dirty is not None:
+            mark_progress(state, queue, schedule)
+        # the present pass sets the alarm for the next due scheduler
+        state.schedules.arm(schedule, next_ms)
+    if shard.after or state.alarm.needs_start:
+        after_lock(state, shard)
+
+
+def plan_firing(
+    definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
+) -> Firing | None:
+    """What the scheduler does at that moment of its clock; `None` if its time has not come."""
+    timing, planned, resume = definition.timing, progress.planned_ms, progress.resume_ms
+    if planned is None or planned > clock:
+        return None
+    missed = resume is None and planned < missed_until
+    begin = planned if resume is None else resume
+    first = planned if missed else timing.next_ms(begin)
+    if not missed and (first is None or first > clock):
+        # in time, which is the usual case: `first` is the next planned time
+        return _tuple(Firing, (planned, 0, True, first))
+    assert first is not None
+    count = timing.count(first, clock, max_counted)
+    next_ms = timing.following(begin, clock)
+    return Firing(planned, count, not missed or definition.catch_up, next_ms)
+
+
+def _storage_problem(state: State) -> str | None:
+    try:
+        assert state.storage is not None
+        state.storage.refuse(durable=False)
+    except StorageError:
+        return "storage"
+    return None
+
+
+def _add_job(
+    state: State,
+    schedule: Schedule,
+    planned_ms: int,
+    next_ms: int | None,
+    reason: str | None,
+    clock: int,
+    now: int,
+) -> int | None:
+    """Adds one job, or skips it for `reason`, and updates the progress. Returns the next planned
+    time."""
+    definition, queue = schedule.definition, schedule.queue
+    _, _, runs, skipped, _, _, last_id, _ = schedule.progress
+    if reason is None and definition.prevent_overlap and _would_overlap(state, schedule, last_id):
+        reason = "overlap"
+    record, own = scheduled_record(state.new_id(), queue, schedule.template)
+    if reason is None and own is not None:
+        reason = _reason_to_skip(queue, record, own, now)
+    if reason is not None:
+        schedule.progress = schedule.progress._replace(
+            planned_ms=next_ms, resume_ms=None, skipped=skipped + 1
+        )
+        _emit_schedule_event(state, schedule, "cron_skipped", planned_ms, now, reason=reason)
+        return next_ms
+    state.schedules.note_firing(clock - planned_ms)
+    runs += 1
+    if definition.limit is not None and runs >= definition.limit:
+        next_ms = None
+    state.schedules.note_job(schedule, record.id, now)
+    if state.storage is None:
+        _emit_schedule_event(state, schedule, "cron_fired", planned_ms, now, record.id)
+        admit(state, queue, record, own, now)
+    else:
+        _stage(state, schedule, record, own, planned_ms, now)
+        mark_history(schedule)
+    schedule.progress = _tuple(
+        Progress, (next_ms, None, runs, skipped, planned_ms, now, record.id, False)
+    )
+    return next_ms
+
+
+def scheduled_record(
+    job_id: str, queue: QueueState | None, template: Template
+) -> tuple[JobRecord, PerJobOptions | None]:
+    name, data, options, priority, own, custom_id, key, terms = template
+    record = JobRecord(job_id, queue, name, options, priority, data)
+    if own is None:
+        return record, None
+    record.custom_id, record.unique_key = custom_id, key
+    # each job needs terms of its own, since they have moments
+    record.key_terms = (
+        KeyTerms(terms.ttl_ms, terms.mode, terms.held) if isinstance(terms, KeyTerms) else terms
+    )
+    return record, own
+
+
+def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> bool:
+    """Whether the last planned job is unfinished, or one that `run_now` has added since."""
+    if last_id is not None and schedule.staged == last_id:
+        return True
+    for job_id in (*reversed(schedule.history), last_id or ""):
+        record = state.index.get(job_id)
+        if record is not None and record.state <= ACTIVE:
+            return True
+        if job_id == last_id:
+            break
+    return False
+
+
+def _reason_to_skip(
+    queue: QueueState, record: JobRecord, own: PerJobOptions, now: int
+) -> str | None:
+    """Why the job cannot come in now, if so."""
+    holder = None if record.custom_id is None else queue.custom_ids.get(record.custom_id)
+    if holder is not None and holder.state <= ACTIVE:
+        return "duplicate"
+    if record.unique_key is not None and queue.unique_keys.duplicate_of(record, now) is not None:
+        return "duplicate"
+    if own.group_limit is not None and group_full_error(queue, record, own, now) is not None:
+        return "group_full"
+    return None
+
+
+def _stage(
+    state: State,
+    schedule: Schedule,
+    record: JobRecord,
+    own: PerJobOptions | None,
+    planned: int,
+    now: int,
+) -> None:
+    """Marks the job for the file. It is in no index until that is on disk."""
+    queue: QueueState = schedule.queue
+    assert state.storage is not None
+    record.created_ms = record.run_at_ms = record.entered_ms = now
+    queue.seq += 1
+    record.key = departed_key(queue.seq)
+    if own is not None:
+        record.run_at_ms += own.delay_ms
+        if own.tags:
+            record.need_extras().tags = own.tags
+        if own.group is not None:
+            record.need_extras().group = own.group
+    mark_new(queue, record)
+    schedule.staged = record.id
+    state.schedules.staged.append(
+        Staged(state.storage.next_commit, schedule, record, own or ONLY_NAMES, planned)
+    )
+
+
+def publish_staged(state: State) -> int:
+    """Admits the staged jobs that are on disk, and asks the storage to report the next commit.
+    Returns how many."""
+    staged, storage = state.schedules.staged, state.storage
+    assert storage is not None
+    published = 0
+    while staged and not state.schedules.asked:
+        commit = staged[0].commit
+        if not _is_committed(state, commit):
+            break
+        while staged and staged[0].commit <= commit:
+            _publish_job(state, staged[0])
+            staged.popleft()
+            published += 1
+    return published
+
+
+def _is_committed(state: State, commit: int) -> bool:
+    """Whether that commit is on disk. If not, and the writer works, `asked` is set until it is."""
+    schedules = state.schedules
+
+    def tell() -> None:
+        schedules.asked = False
+        state.alarm.set(state.now())
+
+    # first, because the answer may come at once, from another thread
+    schedules.asked = True
+    assert state.storage is not None
+    ticket = state.storage.on_committed(commit, tell)
+    if ticket is None or ticket.error is not None:
+        schedules.asked = False
+    return ticket is None
+
+
+def _publish_job(state: State, item: Staged) -> None:
+    record, schedule = item.record, item.schedule
+    queue: QueueState = record.queue
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        if record.id in state.index:
+            return  # already admitted, before an exception
+        now = state.now()
+        _emit_schedule_event(state, schedule, "cron_fired", item.planned_ms, now, record.id)
+        job, _ = admit(state, queue, record, item.own, now)
+        dirty = shard.dirty
+        assert dirty is not None
+        # the writer has the job, so a deletion must reach the file too
+        dirty.fresh.discard(record.id)
+        if job is not record:
+            # another job has got its id or key since it was staged
+            dirty.delete(record.id, len(record.data), -1)
+            _emit_schedule_event(
+                state, schedule, "cron_skipped", item.planned_ms, now, reason="duplicate"
+            )
+        if schedule.staged == record.id:
+            schedule.staged = None
+    shard.call_after()
+
+
+def _emit_schedule_event(
+    state: State,
+    schedule: Schedule,
+    kind: str,
+    planned_ms: int,
+    now: int,
+    job_id: str | None = None,
+    **carried: Any,
+) -> None:
+    if state.events.any:
+        carried["scheduler"], carried["planned_at_ms"] = schedule.id, planned_ms
+        emit(state, schedule.queue, kind, job_id, now, carried)

@@ -1,0 +1,118 @@
+"""Verbs for commands and dashboards: all queues at a glance, searches, recent flows. They hold a
+lock only to collect records, and look at them afterwards."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import islice
+
+from bunqueue_py.engines.memory.ops.counters import totals_of
+from bunqueue_py.engines.memory.ops.locking import check_gate, check_open
+from bunqueue_py.engines.memory.ops.query import snapshot_now
+from bunqueue_py.engines.memory.shard.counters import last_hour
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import merged
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.figures import QueueOverview, queue_overview
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.rows import INLINE_BYTES, JobSnapshot
+from bunqueue_py.model.search import ALL_JOBS, JobFilter, flow_roots
+from bunqueue_py.types import JobState
+
+GROUPS_AT_ONCE = 32
+
+Found = tuple[list[JobSnapshot], int, int, int]
+"""The fields of a `SearchResult`."""
+
+
+def overview(state: State) -> list[QueueOverview]:
+    """All queues, sorted by name. They are read one after the other."""
+    check_open(state)
+    slots: Counter[str] = Counter()
+    for worker in state.workers.entries():
+        slots[worker.queue] += worker.status.concurrency
+    queues = state.queues.copy()
+    return [_overview_of(state, queues[name], slots[name]) for name in sorted(queues)]
+
+
+def _overview_of(state: State, queue: QueueState, slots: int) -> QueueOverview:
+    with queue.lock:
+        check_gate(state, queue.shard)
+        now, wall = state.now(), state.wall()
+        counts = queue.counts(now, wall)
+        paused, paused_ms = queue.paused, queue.paused_ms
+        hours = {} if queue.tally is None else queue.tally.recent_hours(totals_of(queue), now)
+        groups = [] if queue.groups is None else list(queue.groups.by_name.values())
+        moments = queue.ready.first_entered()
+        for index, shift in ((queue.delayed, 0), (queue.anchored, now - wall)):
+            due = index.next_ms() if index.members else None
+            if due is not None and due + shift <= now:
+                moments.append(due + shift)
+    for i in range(0, len(groups), GROUPS_AT_ONCE):
+        with queue.lock:
+            check_gate(state, queue.shard)
+            moments += [
+                ms for g in groups[i : i + GROUPS_AT_ONCE] for ms in g.ready.first_entered()
+            ]
+    waited_ms = now - min(moments) if moments else None
+    return queue_overview(
+        queue.name, counts, waited_ms, paused, paused_ms, slots, last_hour(hours, now)
+    )
+
+
+def find_jobs(
+    state: State,
+    queue_name: str,
+    states: Sequence[JobState],
+    wanted: JobFilter,
+    offset: int,
+    limit: int,
+    look_at: int,
+) -> Found:
+    """Searches the `look_at` jobs that have entered those states last."""
+    check_open(state)
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return [], 0, 0, 0
+    needed = min(look_at, offset + limit) if wanted == ALL_JOBS else look_at
+    total, streams = 0, []
+    for each in states:
+        with queue.lock:
+            check_gate(state, queue.shard)
+            now, wall = state.now(), state.wall()
+            if count := queue.count_listed(each, now, wall):
+                total += count
+                streams += queue.streams(each, now, wall, newest_first=True, copy=needed)
+    # a job may have gone on to the next state meanwhile
+    records = dict.fromkeys(islice(merged(streams, newest_first=True), needed))
+    looked_at = min(total, look_at)
+    matches = [record for record in records if wanted.matches(record)]
+    jobs = [j for j in _snapshots(state, matches[offset : offset + limit]) if j._state in states]
+    return jobs, looked_at if wanted == ALL_JOBS else len(matches), looked_at, total
+
+
+def recent_flows(state: State, limit: int, look_at: int) -> Found:
+    """The roots of flows among the `look_at` jobs that were added last, newest first."""
+    check_open(state)
+    while True:
+        try:
+            total, records = len(state.index), list(islice(reversed(state.index.values()), look_at))
+            break
+        except RuntimeError:  # another thread has added or deleted a job
+            continue
+    roots = flow_roots(records)
+    return _snapshots(state, roots[:limit]), len(roots), len(records), max(total, len(records))
+
+
+def _snapshots(state: State, records: Iterable[JobRecord]) -> list[JobSnapshot]:
+    """Snapshots of the jobs that still exist. Long data is left out."""
+    jobs = []
+    for record in records:
+        queue: QueueState = record.queue
+        with queue.lock:
+            check_gate(state, queue.shard)
+            if state.index.get(record.id) is record:
+                job = snapshot_now(state, queue, record)
+                jobs.append(job.detach(with_data=len(record.data) <= INLINE_BYTES))
+    return jobs

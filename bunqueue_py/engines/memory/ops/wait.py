@@ -1,0 +1,350 @@
+"""Waiting for a job's outcome, or for a queue to be empty. Also why a wait has not ended, where
+that can be known.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.engines.memory.ops import archive
+from bunqueue_py.engines.memory.ops.locking import check_gate, look_up
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.query import decode, decode_result
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Watcher
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.engines.runtime.waiters import Waiter
+from bunqueue_py.errors import (
+    JobFailedError,
+    JobNotFoundError,
+    ManagerClosedError,
+    WaitTimeoutError,
+)
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.rows import RESULT_SIZE
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    import asyncio
+
+
+def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
+    """The state of a job that did not finish in time, and the cause. `blocking`: the caller blocks
+    its thread."""
+    record = state.index.get(job_id)
+    if record is None:
+        return "it no longer exists"
+    queue: QueueState = record.queue
+    workers = _living_workers(state, queue)
+    caller = held_up_by_caller(state, queue, record, blocking=blocking)
+    with queue.lock:
+        check_gate(state, queue.shard)
+        now, wall = state.now(), state.wall()
+        job_state = queue.state_of(record, now, wall)
+        parts = [explain.describe_job(record, job_state, now, wall, partial(_place_of, state))]
+        if caller is not None:
+            parts.append(caller)
+        elif record.state == PENDING:
+            parts += _obstacles(state, queue, record, workers)
+    return "; ".join(parts)
+
+
+def _not_empty(state: State, queue: QueueState) -> WaitTimeoutError:
+    workers = _living_workers(state, queue)
+    caller = held_up_by_caller(state, queue, None, blocking=True)
+    causes, due = [] if caller is None else [caller], None
+    with queue.lock:
+        check_gate(state, queue.shard)
+        now = state.now()
+        left = queue.counts(now, state.wall())
+        if caller is None and queue.pending:
+            causes = _obstacles(state, queue, None, workers)
+            due = None if queue.ready_count else queue.next_due(now, state.wall())
+    return explain.not_empty_error(queue.name, left, causes, None if due is None else due - now)
+
+
+def held_up_by_caller(
+    state: State, queue: QueueState, record: JobRecord | None, *, blocking: bool
+) -> str | None:
+    """See `Caller.holds_up`."""
+    caller = explain.Caller.here(state, blocking=blocking)
+    if not any(caller):
+        return None
+    own = None if caller.job is None else state.index.get(caller.job._id)
+    job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
+    owners = [] if delivery is None else [delivery.owner]
+    runs = own is not None and own.state == ACTIVE
+    return caller.holds_up(queue.name, _living_workers(state, queue), job_id, owners, runs=runs)
+
+
+def _living_workers(state: State, queue: QueueState) -> list[explain.WorkerLoad]:
+    return [
+        explain.WorkerLoad(w.name, w.concurrency, w.busy, w.paused, w.opens_ms(state.now()), w.loop)
+        for entry in state.workers.of_queue(queue.name)
+        if (w := entry.status).alive
+    ]
+
+
+def _place_of(state: State, job_id: str) -> tuple[JobState, str] | None:
+    # the job may be in another shard, whose lock is not held: this is its state of a moment ago
+    record = state.index.get(job_id)
+    if record is None:
+        return None
+    return record.queue.state_of(record, state.now(), state.wall()), record.queue.name
+
+
+def _obstacles(
+    state: State, queue: QueueState, record: JobRecord | None, workers: list[explain.WorkerLoad]
+) -> list[str]:
+    """What keeps a pending job (`None`: any job of the queue) from being started. The shard's lock
+    is held."""
+    now, groups = state.now(), queue.groups
+
+    def limit(limits: Limits | None, active: int, default: int | None = None) -> explain.Limit:
+        limits = limits or Limits()
+        return explain.Limit(limits.room(active, now, default) <= 0, limits.opens_ms(now))
+
+    name = None if record is None or record.extras is None else record.extras.group
+    of_group = None
+    if name is not None and groups is not None and (group := groups.by_name.get(name)):
+        of_group = name, group.paused, limit(group.limits, group.active, groups.default_concurrency)
+    return explain.describe_obstacles(
+        state,
+        queue.name,
+        workers,
+        pulled=bool(queue.waiters.line),
+        paused=queue.paused,
+        limit=limit(queue.limits, len(queue.active)),
+        group=of_group,
+    )
+
+
+def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
+    """Returns the result once the job has completed.
+
+    Raises `JobFailedError` if it has failed for good, `JobNotFoundError` for an unknown or deleted
+    job, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`.
+    """
+    watcher = Watcher(Waiter())
+    queue = _watch(state, job_id, watcher)
+    if queue is None:
+        return _past_outcome(state, job_id)
+    try:
+        if watcher.outcome is None:
+            if timeout_ms != 0:
+                _warn_of_endless_wait(state, queue, job_id, blocking=True)
+            _sleep_until_resolved(state, watcher, job_id, timeout_ms)
+        return _read_outcome(state, job_id, watcher)
+    finally:
+        if watcher.outcome is None:
+            _unwatch(queue, job_id, watcher)
+
+
+async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | None = None) -> Any:
+    """`wait_for_result` for a coroutine. Blocks no thread. The timeout uses the clock of the event
+    loop."""
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    done = asyncio.Event()
+    watcher = Watcher(None, lambda: _set_in_loop(loop, done))
+    queue = _watch(state, job_id, watcher)
+    if queue is None:
+        return _past_outcome(state, job_id)
+    alarm = None if timeout_ms is None else loop.call_later(timeout_ms / 1000, done.set)
+    try:
+        if watcher.outcome is None:
+            if timeout_ms != 0:
+                _warn_of_endless_wait(state, queue, job_id, blocking=False)
+            await done.wait()
+        if watcher.outcome is None:
+            raise _unfinished(state, job_id, blocking=False)
+        return _read_outcome(state, job_id, watcher)
+    except GeneratorExit:
+        # collected with its loop, see `pull_async`
+        queue.shard.after.append(partial(_unwatch, queue, job_id, watcher))
+        raise
+    except BaseException:
+        if watcher.outcome is None:
+            _unwatch(queue, job_id, watcher)
+        raise
+    finally:
+        if alarm is not None:
+            alarm.cancel()
+
+
+def call_when_done(
+    state: State, job_id: str, tell: Callable[[Any, Exception | None], None]
+) -> Callable[[], None]:
+    """Has `tell` called, with no lock held, with what `wait_for_result` will return or raise.
+    Returns a function that ends the wait."""
+    watcher = Watcher(None)
+
+    def read() -> None:
+        try:
+            result = _read_outcome(state, job_id, watcher)
+        except Exception as error:
+            tell(None, error)
+        else:
+            tell(result, None)
+
+    watcher.loop_call = read
+    try:
+        queue = _watch(state, job_id, watcher)
+        if queue is None:
+            tell(_past_outcome(state, job_id), None)
+    except Exception as error:
+        tell(None, error)
+        queue = None
+    if queue is None:
+        return lambda: None
+    _warn_of_endless_wait(state, queue, job_id, blocking=False)
+    queue.shard.call_after()
+    return partial(_unwatch, queue, job_id, watcher)
+
+
+def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:
+    # the loop may have been closed meanwhile
+    with contextlib.suppress(RuntimeError):
+        loop.call_soon_threadsafe(done.set)
+
+
+def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> None:
+    """Returns once no job of the queue is pending or active. Raises `WaitTimeoutError`."""
+    state.outboxes.take_committed()
+    queue = ensure_queue(state, queue_name)
+    deadline = None if timeout_ms is None else state.now() + timeout_ms
+    waiter = Waiter()
+    warned = timeout_ms == 0
+    try:
+        while True:
+            with queue.lock:
+                check_gate(state, queue.shard)
+                if queue.is_idle:
+                    return
+                waiter.rearm()
+                if waiter not in queue.empty_waiters:
+                    queue.empty_waiters.append(waiter)
+            _request_flush(state)
+            if not warned:
+                warned = True
+                _warn_of_endless_wait(state, queue, None, blocking=True)
+            now = state.now()
+            if deadline is not None and now >= deadline:
+                raise _not_empty(state, queue)
+            state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
+    finally:
+        with queue.lock:
+            if waiter in queue.empty_waiters:
+                queue.empty_waiters.remove(waiter)
+
+
+def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
+    """Registers the watcher, or gives it the outcome at once if the job has ended. Returns `None`
+    if there is no such job."""
+    record = look_up(state, job_id)
+    if record is None:
+        return None
+    queue: QueueState = record.queue
+    active = False
+    with queue.lock:
+        check_gate(state, queue.shard)
+        if record.state == COMPLETED:
+            data = state.results.get(job_id) if record.result_size >= 0 else None
+            evicted = data is None and record.result_size >= 0
+            watcher.resolve(queue.shard, "evicted" if evicted else "completed", data)
+        elif record.state == FAILED:
+            assert record.extras is not None
+            watcher.resolve(queue.shard, "failed", record.extras.failure)
+        elif state.index.get(job_id) is not record:
+            return None
+        else:
+            active = record.state == ACTIVE
+            queue.shard.watched.setdefault(job_id, []).append(watcher)
+    if active:
+        _request_flush(state)
+    return queue
+
+
+def _request_flush(state: State) -> None:
+    """Has workers report their outcomes now: one may keep some back for a batch. Without a planned
+    pass of the beat thread there is none, and a pass that no thread makes would look like a frozen
+    process."""
+    if state.beat.due_ms < NEVER:
+        state.beat.set(state.now())
+
+
+def _unwatch(queue: QueueState, job_id: str, watcher: Watcher) -> None:
+    with queue.lock:
+        watchers = queue.shard.watched.get(job_id)
+        if watchers and watcher in watchers:
+            watchers.remove(watcher)
+            if not watchers:
+                del queue.shard.watched[job_id]
+
+
+def _sleep_until_resolved(
+    state: State, watcher: Watcher, job_id: str, timeout_ms: int | None
+) -> None:
+    assert watcher.waiter is not None
+    deadline = None if timeout_ms is None else state.now() + timeout_ms
+    while watcher.outcome is None:
+        left = None if deadline is None else deadline - state.now()
+        if left is not None and left <= 0:
+            raise _unfinished(state, job_id, blocking=True)
+        state.clock.wait(watcher.waiter.lock, left)
+
+
+def _unfinished(state: State, job_id: str, *, blocking: bool) -> WaitTimeoutError:
+    why = unfinished_job(state, job_id, blocking=blocking)
+    return explain.unfinished_error(job_id, why)
+
+
+def _warn_of_endless_wait(
+    state: State, queue: QueueState, job_id: str | None, *, blocking: bool
+) -> None:
+    """Logs a warning if the caller itself keeps the job or queue from being finished. Without a
+    timeout it would never learn why."""
+    record = None if job_id is None else state.index.get(job_id)
+    if job_id is None or record is not None:
+        why = held_up_by_caller(state, queue, record, blocking=blocking)
+        if why is not None:
+            state.waits.warning(f"a wait may never end, since {why}")
+
+
+def _read_outcome(state: State, job_id: str, watcher: Watcher) -> Any:
+    assert watcher.outcome is not None
+    kind, value = watcher.outcome
+    if kind == "completed":
+        assert value is None or isinstance(value, bytes)
+        return None if value is None else decode(state, value, f"the result of job {job_id}")
+    if kind == "failed":
+        assert isinstance(value, Failure)
+        raise JobFailedError(job_id, str(value.reason), value.error, value.stack)
+    if kind == "closed":
+        raise ManagerClosedError(f"the manager was closed while job {job_id} was awaited")
+    if kind == "evicted":
+        return decode_result(state, job_id)
+    raise explain.removed_error(job_id)
+
+
+def _past_outcome(state: State, job_id: str) -> Any:
+    proof = state.proofs.get(job_id)
+    if proof is None:
+        row = archive.read_archived_job(state, job_id)
+        if row is not None:
+            return decode_result(state, job_id) if row[RESULT_SIZE] >= 0 else None
+        raise JobNotFoundError(
+            f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
+        )
+    if proof.failure is not None:
+        failure = proof.failure
+        raise JobFailedError(job_id, str(failure.reason), failure.error, failure.stack)
+    return decode_result(state, job_id) if proof.has_result else None

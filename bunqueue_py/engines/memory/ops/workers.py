@@ -1,0 +1,450 @@
+"""What workers report beside the ends of runs: that they start, live and leave, renewed leases,
+jobs given back, progress and log lines. And how a run is cancelled.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from bunqueue_py.engines.memory.ops.ack import (
+    NOT_ISSUED,
+    give_back,
+    give_back_unstarted,
+    judge_token,
+    outcome_or_lock_error,
+)
+from bunqueue_py.engines.memory.ops.change import find_record, require_present
+from bunqueue_py.engines.memory.ops.effects import (
+    cancel_reason,
+    delete_log_lines,
+    emit,
+    mark,
+    mark_log_line,
+)
+from bunqueue_py.engines.memory.ops.finish import fail_for_good, plan_queue_deletion
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    changing,
+    check_gate,
+    check_open,
+    commit_to_await,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.registries.results import LogLine
+from bunqueue_py.engines.memory.shard.deadlines import LEASE
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+from bunqueue_py.errors import JobNotFoundError, JobStateError, LockError, ManagerClosedError
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
+from bunqueue_py.types import FailureReason
+
+# -- workers start and leave -----------------------------------------------------------------------
+
+
+WORKER_STALE, WORKER_BACK = "worker_stale", "worker_back"
+"""The reasons of `health` events about workers."""
+
+
+def worker_joined(state: State, entry: WorkerEntry) -> None:
+    state.workers.join(entry)
+    _emit_worker_event(state, entry, "worker_joined", None)
+
+
+def worker_left(state: State, entry: WorkerEntry, reason: str) -> None:
+    """The worker is gone: `reason` is `closed`, `died` or `silent`. Does nothing the second
+    time."""
+    if state.workers.leave(entry.id) is not None:
+        queue = state.queues.get(entry.queue)
+        if queue is not None:
+            plan_queue_deletion(state, queue)
+        _emit_worker_event(state, entry, "worker_left", reason)
+
+
+def worker_silent(state: State, entry: WorkerEntry, now: int) -> None:
+    """The worker has sent no sign of life for too long."""
+    entry.stale_ms = now
+    if state.events.any:
+        carried = {"reason": WORKER_STALE, "subject": entry.id}
+        state.events.publish_health(now, carried)
+
+
+def worker_heard(state: State, entry: WorkerEntry, now: int) -> int:
+    """The worker has sent a sign of life. Returns 1 if it had been reported as silent, else 0."""
+    entry.suspected_ms = None
+    if entry.stale_ms is None:
+        return 0
+    entry.stale_ms = None
+    if state.events.any:
+        state.events.publish_health(now, {"reason": WORKER_BACK, "subject": entry.id})
+    return 1
+
+
+def _emit_worker_event(state: State, entry: WorkerEntry, kind: str, reason: str | None) -> None:
+    if not state.events.any:
+        return
+    try:
+        queue: QueueState = ensure_queue(state, entry.queue)
+        shard = queue.shard
+        with queue.lock, changing(state, shard):
+            emit(state, queue, kind, None, state.now(), {"subject": entry.id, "reason": reason})
+    except ManagerClosedError:
+        # a closed queue has no listeners
+        return
+
+
+# -- while a handler runs --------------------------------------------------------------------------
+
+
+PROGRESS_EVENT_MS = 100
+
+
+def renew(state: State, job_id: str, token: str | None, duration_ms: int | None) -> bool:
+    """Renews the lease of a run: it ends after its usual time from now, or after `duration_ms`,
+    which then is its usual time. For a run without a lock, this is a heartbeat. Returns False if
+    the run has ended. Raises `LockError` for a token that is missing or was never issued."""
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return False
+    queue: QueueState = record.queue
+    with queue.lock, changing(state, queue.shard):
+        refused = judge_token(record, token, late_ack=False)
+        if refused is None:
+            delivery = record.delivery
+            assert delivery is not None
+            if duration_ms is not None:
+                _set_lease(state, queue, delivery, duration_ms)
+            elif delivery.lease_ms is not None:
+                delivery.expires_ms = state.now() + delivery.lease_ms
+            else:
+                delivery.beat_ms = state.now()
+                delivery.suspected_ms = None
+            return True
+    outcome_or_lock_error(record, refused)
+    return False
+
+
+def renew_batch(state: State, items: Sequence[tuple[str, str | None]]) -> list[bool]:
+    """Calls `renew` for each. A token that was never issued gives False here. Any other error is
+    raised only after all have been renewed, so that the others do not lose their locks."""
+    check_open(state)
+    renewed = []
+    broken: Exception | None = None
+    for job_id, token in items:
+        try:
+            renewed.append(renew(state, job_id, token, None))
+        except LockError:
+            renewed.append(False)
+        except ManagerClosedError:
+            raise
+        except Exception as error:  # raised below
+            broken = error
+    if broken is not None:
+        raise broken
+    return renewed
+
+
+def _set_lease(state: State, queue: QueueState, delivery: Delivery, duration_ms: int) -> None:
+    shard = queue.shard
+    due = state.now() + duration_ms
+    if delivery.expires_ms is None and delivery.deadline_ms is not None:
+        # it had no lock: from now on the lease replaces the stall check
+        delivery.deadline_ms = None
+        shard.deadlines.count_stale()
+    delivery.lease_ms = duration_ms
+    if delivery.deadline_ms is None or due < delivery.deadline_ms:
+        if delivery.deadline_ms is not None:
+            shard.deadlines.count_stale()
+        delivery.deadline_ms = due
+        shard.deadlines.push(due, LEASE, delivery)
+    delivery.expires_ms = due
+    if due < state.alarm.due_ms:
+        state.alarm.set(due)
+
+
+def release_unstarted(state: State, items: Sequence[tuple[str, str | None]]) -> None:
+    """Gives back jobs of one queue, by id and token, that were pulled together and whose handlers
+    have not started."""
+    queue = next((r.queue for r in (state.index.get(i) for i, _ in items) if r is not None), None)
+    if queue is None:
+        check_open(state)
+        return
+    give_back_unstarted(state, queue, items)
+    wait_for_writer(state)
+
+
+def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool:
+    """Gives an active job back without charging an attempt. It gets its old place, or waits
+    `delay_ms`. Returns False if the run has ended. Raises `LockError` like `renew`."""
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return False
+    queue: QueueState = record.queue
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        refused = judge_token(record, token, late_ack=False)
+        if refused is None:
+            give_back(state, queue, record, state.now(), delay_ms, started=True)
+    if refused is None:
+        after_change(state, shard)
+        return True
+    outcome_or_lock_error(record, refused)
+    return False
+
+
+def update_progress(
+    state: State, job_id: str, token: str | None, percent: int | float, message: str | None
+) -> None:
+    """Stores the progress of the current run. Emits at most ten events a second for each job.
+
+    Raises `JobNotFoundError`, or `LockError` for any token but the current one.
+    """
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        raise JobNotFoundError(f"job {job_id} is gone; its progress was not kept", job_id=job_id)
+    queue: QueueState = record.queue
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        refused = judge_token(record, token, late_ack=False)
+        if refused is None:
+            extras = record.need_extras()
+            finishing = percent >= 100 > extras.progress
+            extras.progress, extras.progress_message = percent, message
+            mark(queue, record)
+            owner = None if record.delivery is None else record.delivery.owner
+            on_progress = owner.on_progress if owner.__class__ is DeliveryOwner else None
+            if state.events.any or on_progress is not None:
+                now = state.now()
+                last = extras.progress_event_ms
+                if last is None or now - last >= PROGRESS_EVENT_MS or finishing:
+                    extras.progress_event_ms = now
+                    if state.events.any:
+                        carried = {"percent": percent, "message": message}
+                        emit(state, queue, "progress", job_id, now, carried)
+                    if on_progress is not None and token is not None:
+                        on_progress(job_id, token)
+    if refused is None:
+        wait_for_writer(state)
+        return
+    if record.state == REMOVED:
+        raise JobNotFoundError(f"job {job_id} is gone; its progress was not kept", job_id=job_id)
+    if refused is not NOT_ISSUED:
+        raise LockError(
+            f"this run of job {job_id} has lost its lock; its progress was not kept",
+            job_id=job_id,
+        )
+    outcome_or_lock_error(record, refused)
+
+
+_BATCH = 256
+
+
+def release_owner(state: State, owner: str, queue_name: str | None = None) -> int:
+    """Gives back all active jobs of that owner, in one queue or in all, without charging an
+    attempt. Works in batches. Returns how many. O(active)."""
+    check_open(state)
+    released = 0
+    for queue in list(state.queues.values()):
+        if queue_name is not None and queue.name != queue_name:
+            continue
+        held = held_by(queue, owner)
+        for i in range(0, len(held), _BATCH):
+            released += _release_batch(state, queue, held[i : i + _BATCH])
+    return released
+
+
+def release_lost(state: State, entry: WorkerEntry) -> int:
+    """Gives back the jobs of a worker that has left or died, unless another one works under the
+    same name. Returns how many."""
+    if state.workers.has_owner(entry.status.name, besides=entry):
+        return 0
+    try:
+        return release_owner(state, entry.status.name, entry.queue)
+    except ManagerClosedError:
+        # the close has given all jobs back, or they were only in memory
+        return 0
+
+
+def held_by(queue: QueueState, owner: str) -> list[Delivery]:
+    """The deliveries of that owner. Takes no lock, since the list is made in one step; each is
+    checked again before it is given back."""
+    deliveries = (record.delivery for record in list(queue.active.values()))
+    return [d for d in deliveries if d is not None and d.owner == owner]
+
+
+def _release_batch(state: State, queue: QueueState, batch: list[Delivery]) -> int:
+    released = 0
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        for delivery in batch:
+            record = delivery.record
+            if record.delivery is delivery:
+                give_back(state, queue, record, now, 0, started=delivery.begun)
+                released += 1
+    after_change(state, shard)
+    return released
+
+
+# -- cancelling a run ------------------------------------------------------------------------------
+
+
+def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -> bool:
+    """Fails an active job for good, with the reason `cancelled`, and tells its handler. Returns
+    False if it has finished. Raises `JobNotFoundError`, `JobStateError` for a job that waits."""
+    record, queue = find_record(state, job_id, queue_name)
+    shard = queue.shard
+    text = cancel_text(why)
+    with queue.lock, changing(state, shard):
+        require_present(state, record)
+        if record.state in (COMPLETED, FAILED):
+            return False
+        if record.state != ACTIVE:
+            raise JobStateError(
+                f"job {job_id} does not run, so there is nothing to cancel; discard() ends a job "
+                "that waits",
+                job_id=job_id,
+            )
+        now = state.now()
+        failure = Failure(FailureReason.CANCELLED, text)
+        row = record.attempt_row(failure, now)
+        if state.events.any:
+            emit(state, queue, "cancelled", job_id, now, {"error": text})
+        fail_for_good(state, queue, record, failure, now, charged=row)
+        commit = commit_to_await(state, record)
+    after_change(state, shard, commit, job_id)
+    return True
+
+
+def cancel_text(why: str | None) -> str:
+    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
+
+
+def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellation:
+    """The `Cancellation` of the run with that token, already set if the run has ended. Raises
+    `LockError` for a token that is missing or was never issued."""
+    if token is None:
+        raise looked_up_error(job_id)
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return Cancellation(state.clock, LOCK_LOST)
+    queue: QueueState = record.queue
+    with queue.lock:
+        check_gate(state, queue.shard)
+        delivery = record.delivery
+        if delivery is not None and delivery.token == token:
+            return _cancellation_for(state, delivery)
+        issued, _ = record.issued(token)
+        if not issued:
+            raise LockError(
+                f"job {job_id} is not held by this token: it was never issued for it", job_id=job_id
+            )
+        return Cancellation(state.clock, _reason_of_past_run(record, token))
+
+
+def looked_up_error(job_id: str) -> LockError:
+    return LockError(
+        f"this Job {job_id} was only looked up: only a Job that was passed to a handler or "
+        "returned by pull() has a run that can be cancelled",
+        job_id=job_id,
+    )
+
+
+def announce_closing(state: State, job_id: str, token: str | None) -> None:
+    """Tells the handler of this run that its worker closes. The run keeps its lock."""
+    record = state.index.get(job_id)
+    if record is None:
+        return
+    queue: QueueState = record.queue
+    with queue.lock:
+        check_gate(state, queue.shard)
+        delivery = record.delivery
+        if delivery is not None and judge_token(record, token, late_ack=False) is None:
+            _cancellation_for(state, delivery).set(CLOSING)
+
+
+def _cancellation_for(state: State, delivery: Delivery) -> Cancellation:
+    found: Cancellation | None = getattr(delivery, "cancellation", None)
+    if found is None:
+        found = delivery.cancellation = Cancellation(state.clock)
+    return found
+
+
+def _reason_of_past_run(record: JobRecord, token: str) -> str:
+    """Why a run ended whose `Cancellation` is asked for only now. Only the reason of the latest one
+    is known."""
+    extras = record.extras
+    if (
+        extras is None
+        or not extras.attempts
+        or not extras.retired
+        or extras.retired[-1][0] != token
+    ):
+        return LOCK_LOST
+    reason = cancel_reason(extras.attempts[-1].failure)
+    return LOCK_LOST if reason == STALLED else reason
+
+
+# -- log lines -------------------------------------------------------------------------------------
+
+
+def add_log(state: State, job_id: str, token: str | None, text: str, level: str) -> None:
+    """Adds a line to the log of the job that runs. Raises `JobNotFoundError`, or `LockError` for
+    any token but the current one."""
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        raise _log_line_error(job_id)
+    queue: QueueState = record.queue
+    shard = queue.shard
+    gone: dict[str, int] = {}
+    with queue.lock, changing(state, shard):
+        refused = judge_token(record, token, late_ack=False)
+        if refused is None:
+            line, gone = state.logs.add(job_id, level, state.now(), text)
+            mark_log_line(shard, job_id, line)
+    if gone:
+        _delete_evicted_lines(state, gone)
+    if refused is None:
+        wait_for_writer(state)
+        return
+    if record.state == REMOVED:
+        raise _log_line_error(job_id)
+    if refused is not NOT_ISSUED:
+        raise LockError(
+            f"job {job_id}: this run has lost its lock ({refused.reason}); its log line was not "
+            "kept",
+            job_id=job_id,
+        )
+    outcome_or_lock_error(record, refused)
+
+
+def _log_line_error(job_id: str) -> JobNotFoundError:
+    return JobNotFoundError(f"job {job_id} is gone; its log line was not kept", job_id=job_id)
+
+
+def log_page(state: State, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
+    """Lines of the job's log, and how many it has ever written. Empty for an unknown job."""
+    check_open(state)
+    return state.logs.page(job_id, offset, limit)
+
+
+def _delete_evicted_lines(state: State, gone: dict[str, int]) -> None:
+    """Deletes log lines from the file that had to make room. Each job's shard is locked for that,
+    so that no older mark can follow. Called without a lock."""
+    for job_id, lines in gone.items():
+        record = state.index.get(job_id)
+        if record is None:
+            continue  # the job was deleted, with its rows
+        queue: QueueState = record.queue
+        with queue.lock:
+            # the job may have written again since: its new lines replace the old rows
+            again = state.logs.page(job_id, 0, lines)[0]
+            delete_log_lines(queue.shard, job_id, len(again), lines)

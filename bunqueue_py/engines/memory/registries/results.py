@@ -1,0 +1,273 @@
+"""The results of completed jobs, proofs of deleted jobs, and the logs of jobs. All three are
+bounded."""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.model.failure import Failure
+
+
+class ResultStore:
+    """The encoded results that were used most recently: at most `limit`, and `max_bytes` in all.
+
+    It is a plain `OrderedDict`. Every job with a result passes through here, and a cache class
+    would cost several times as much.
+    """
+
+    __slots__ = ("_limit", "_lock", "_max_bytes", "_results", "pinned", "size")
+
+    def __init__(self, limit: int, max_bytes: int) -> None:
+        #: results that an unfinished job may still read; they do not count for the bounds
+        self.pinned: dict[str, bytes] = {}
+        self._limit = limit
+        self._max_bytes = max_bytes
+        #: the total size in bytes
+        self.size = 0
+        self._lock = make_lock("results", LEAF)
+        self._results: OrderedDict[str, bytes] = OrderedDict()
+
+    def __len__(self) -> int:
+        return len(self._results)
+
+    def put(self, job_id: str, data: bytes) -> None:
+        """Stores the result; the least recently used ones make room."""
+        with self._lock:
+            results = self._results
+            if job_id in results:
+                self.size -= len(results[job_id])
+            results[job_id] = data
+            self.size = size = self.size + len(data)
+            if size > self._max_bytes or len(results) > self._limit:
+                self._make_room()
+
+    def _make_room(self) -> None:
+        # a single result may be larger than the bound, so that a caller that waits for it gets it
+        results = self._results
+        while len(results) > self._limit or (self.size > self._max_bytes and len(results) > 1):
+            _, data = results.popitem(last=False)
+            self.size -= len(data)
+
+    def get(self, job_id: str) -> bytes | None:
+        """The encoded result, or `None`. It counts as used now."""
+        with self._lock:
+            data = self._results.get(job_id)
+            if data is not None:
+                self._results.move_to_end(job_id)
+            elif self.pinned:
+                return self.pinned.get(job_id)
+            return data
+
+    def drop(self, job_id: str) -> None:
+        """Deletes the result, if there is one."""
+        with self._lock:
+            data = self._results.pop(job_id, None)
+            if data is not None:
+                self.size -= len(data)
+            if self.pinned:
+                self.pinned.pop(job_id, None)
+
+    def pin(self, job_id: str, data: bytes | None = None) -> None:
+        """Keeps the result until `unpin`: `data`, or what is stored here if that is not given."""
+        with self._lock:
+            kept = self._results.pop(job_id, None)
+            if kept is not None:
+                self.size -= len(kept)
+            if data is None:
+                data = kept
+            if data is not None:
+                self.pinned[job_id] = data
+
+    def unpin(self, job_id: str) -> None:
+        """Counts the result for the bounds again, as one that was used now."""
+        if job_id not in self.pinned:
+            return
+        with self._lock:
+            data = self.pinned.get(job_id)
+            if data is None:
+                return
+            # stored before it is unpinned, so that other threads find it at every moment
+            before = self._results.pop(job_id, None)
+            self._results[job_id] = data
+            self.size += len(data) - (0 if before is None else len(before))
+            del self.pinned[job_id]
+            if self.size > self._max_bytes or len(self._results) > self._limit:
+                self._make_room()
+
+
+class Proof(NamedTuple):
+    """What is remembered of a finished job that was deleted. `failure` is `None` if it
+    completed."""
+
+    queue: str
+    finished_ms: int
+    has_result: bool
+    failure: Failure | None
+
+
+ProofFields = tuple[str, int, bool, Failure | None]
+"""A `Proof` or a plain tuple, which is made faster, and which the garbage collector passes over."""
+
+
+class ProofStore:
+    """Proofs of the jobs that were deleted last: 50,000, and up to 1,000 more.
+
+    They are kept in dictionaries of 1,000, which are dropped whole, the oldest first. Deleting
+    single entries from one large dictionary is slow, since they have long left the CPU's caches.
+    """
+
+    LIMIT = 50_000
+    CHUNK = 1_000
+    __slots__ = ("_chunks", "_lock", "pinned")
+
+    def __init__(self) -> None:
+        #: proofs that an unfinished job may still need; they do not count for the bound
+        self.pinned: dict[str, Proof] = {}
+        self._lock = make_lock("proofs", LEAF)
+        self._chunks: deque[dict[str, ProofFields]] = deque([{}], self.LIMIT // self.CHUNK + 1)
+
+    def __len__(self) -> int:
+        with self._lock:
+            return sum(map(len, self._chunks))
+
+    def put(self, job_id: str, proof: ProofFields) -> None:
+        """Stores the proof; old ones make room."""
+        newest = self._chunks[-1]
+        newest[job_id] = proof  # atomic, so only a new dictionary needs the lock
+        if len(newest) >= self.CHUNK:
+            with self._lock:
+                if newest is self._chunks[-1]:
+                    self._chunks.append({})
+
+    def get(self, job_id: str) -> Proof | None:
+        """The proof, or `None`. If the job was deleted twice, the newer one."""
+        with self._lock:
+            if self.pinned and job_id in self.pinned:
+                return self.pinned[job_id]
+            for chunk in reversed(self._chunks):
+                found = chunk.get(job_id)
+                if found is not None:
+                    return Proof(*found)
+        return None
+
+    def pin(self, job_id: str, proof: Proof) -> None:
+        """Keeps the proof until `unpin`."""
+        with self._lock:
+            self.pinned[job_id] = proof
+
+    def unpin(self, job_id: str) -> None:
+        """Counts the proof for the bound again, as the newest."""
+        proof = self.pinned.get(job_id)
+        if proof is not None:
+            # in this order, so that other threads always find it
+            self.put(job_id, proof)
+            with self._lock:
+                if self.pinned.get(job_id) is proof:
+                    del self.pinned[job_id]
+
+
+LINES = 100
+"""Maximum number of lines that are kept of each job, the newest ones."""
+MAX_BYTES = 64 * 1024 * 1024
+
+
+class LogLine(NamedTuple):
+    """One line of a job's log. `number` counts the job's lines from 0."""
+
+    number: int
+    level: str
+    at_ms: int
+    text: str
+
+
+class LogStore:
+    """The logs of the `limit` jobs that wrote last: the newest 100 lines of each, and at most 64
+    MiB."""
+
+    __slots__ = ("_limit", "_lock", "jobs", "size")
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._lock = make_lock("logs", LEAF)
+        #: may be read without the lock, to see whether a job has a log
+        self.jobs: OrderedDict[str, deque[LogLine]] = OrderedDict()
+        #: the approximate size of all lines in bytes
+        self.size = 0
+
+    def __len__(self) -> int:
+        return len(self.jobs)
+
+    def add(self, job_id: str, level: str, at_ms: int, text: str) -> tuple[LogLine, dict[str, int]]:
+        """Adds a line. Returns it, and the jobs whose logs were deleted to make room, each with its
+        number of lines."""
+        with self._lock:
+            lines = self.jobs.get(job_id)
+            if lines is None:
+                lines = self.jobs[job_id] = deque(maxlen=LINES)
+            else:
+                self.jobs.move_to_end(job_id)
+            if len(lines) == LINES:
+                self.size -= _size_of_line(lines[0])
+            line = LogLine(lines[-1].number + 1 if lines else 0, level, at_ms, text)
+            lines.append(line)
+            self.size += _size_of_line(line)
+            return line, self._make_room()
+
+    def _make_room(self) -> dict[str, int]:
+        gone: dict[str, int] = {}
+        while len(self.jobs) > self._limit or (self.size > MAX_BYTES and len(self.jobs) > 1):
+            job_id, lines = self.jobs.popitem(last=False)
+            self.size -= sum(map(_size_of_line, lines))
+            gone[job_id] = len(lines)
+        return gone
+
+    def restore(self, job_id: str, lines: list[LogLine]) -> dict[str, int]:
+        """Adds the lines that a file has kept of the job. Returns the deleted logs, as `add`
+        does."""
+        with self._lock:
+            self.jobs[job_id] = kept = deque(lines, LINES)
+            self.size += sum(map(_size_of_line, kept))
+            return self._make_room()
+
+    def page(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
+        """Up to `limit` of the job's lines, from the `offset`-th kept one on, and the number of
+        lines that it has ever written."""
+        with self._lock:
+            lines = self.jobs.get(job_id)
+            if not lines:
+                return [], 0
+            return list(lines)[offset : offset + limit], lines[-1].number + 1
+
+    def drop(self, job_id: str) -> int:
+        """Deletes the job's log; returns how many lines it had."""
+        with self._lock:
+            lines = self.jobs.pop(job_id, None)
+            if lines is None:
+                return 0
+            self.size -= sum(map(_size_of_line, lines))
+            return len(lines)
+
+    def lines(self) -> Iterator[tuple[str, list[LogLine]]]:
+        """Every job that has a log, with its lines."""
+        with self._lock:
+            found = [(job_id, list(lines)) for job_id, lines in self.jobs.items()]
+        return iter(found)
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        with self._lock:
+            assert len(self.jobs) <= max(1, self._limit), "more logs than there may be"
+            assert self.size == sum(_size_of_line(x) for xs in self.jobs.values() for x in xs), (
+                "size"
+            )
+            for lines in self.jobs.values():
+                numbers = [line.number for line in lines]
+                first = numbers[0]
+                assert numbers == list(range(first, first + len(lines))), "numbers of lines"
+
+
+def _size_of_line(line: LogLine) -> int:
+    return len(line.text) + 100

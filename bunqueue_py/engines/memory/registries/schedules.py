@@ -1,0 +1,337 @@
+"""The schedulers of all queues, ordered by when they fire next."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+from heapq import heapify, heappop, heappush, heapreplace
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.model.options import AnyTerms, Options, PerJobOptions
+from bunqueue_py.model.schedule import MAX_HISTORY, Definition, History, Progress
+from bunqueue_py.types import JobState
+
+SWEEP_AT = 64
+"""An index with fewer stale entries than this is not swept."""
+
+
+class Template(NamedTuple):
+    """What every job of a scheduler is made from. Without `own` it has no id, key or terms."""
+
+    name: str
+    data: bytes
+    options: Options
+    priority: int
+    own: PerJobOptions | None
+    custom_id: str | None
+    key: str | None
+    terms: AnyTerms
+
+
+_UNPLANNED = Progress(None)
+
+
+@dataclass(eq=False, slots=True)
+class Schedule:
+    """One scheduler. It is guarded by the lock of its queue's shard; `queue` is the `QueueState`.
+
+    `definition` and `progress` are replaced, never changed. `armed_ms` is the moment at which it
+    stands in an index, `None` if it stands in none; `armed_by_wall` says in which. `staged` is the
+    id of its last job while that is on its way to the disk. `error`: what its last firing raised.
+    """
+
+    queue: Any
+    id: str
+    definition: Definition
+    template: Template
+    progress: Progress = _UNPLANNED
+    number: int = 0
+    armed_ms: int | None = None
+    armed_by_wall: bool = False
+    gone: bool = False
+    staged: str | None = None
+    history: History = field(default_factory=dict)
+    error: str | None = None
+
+
+class Staged(NamedTuple):
+    """A job that is published when its commit is on disk. `planned_ms`: the moment for which it was
+    planned, by its scheduler's clock."""
+
+    commit: int
+    schedule: Schedule
+    record: Any
+    own: PerJobOptions
+    planned_ms: int
+
+
+class _Index:
+    """Schedulers by their next moments, by one of the two clocks: a heap of (moment, number,
+    scheduler).
+
+    The entry of a scheduler that has moved or left stays as a stale one, until it comes to the head
+    or half of the heap is stale. The head is never stale.
+    """
+
+    __slots__ = ("_by_wall", "heap", "stale")
+
+    def __init__(self, *, by_wall: bool) -> None:
+        self._by_wall = by_wall
+        self.stale = 0
+        self.heap: list[tuple[int, int, Schedule]] = []
+
+    def _counts(self, entry: tuple[int, int, Schedule]) -> bool:
+        schedule = entry[2]
+        return schedule.armed_ms == entry[0] and schedule.armed_by_wall is self._by_wall
+
+    def leave(self) -> None:
+        """Notes that an entry has become stale."""
+        heap = self.heap
+        self.stale += 1
+        if self.stale > SWEEP_AT and self.stale * 2 > len(heap):
+            # a scheduler that returned to an old moment has two entries there: keep one
+            kept = list({entry[:2]: entry for entry in heap if self._counts(entry)}.values())
+            heapify(kept)
+            # one assignment, since other threads read the head without the lock
+            heap[:] = kept
+            self.stale = 0
+        self.tidy()
+
+    def tidy(self) -> None:
+        """Removes stale entries from the head."""
+        while self.stale and self.heap and not self._counts(self.heap[0]):
+            heappop(self.heap)
+            self.stale -= 1
+
+    def due(self, clock: int, limit: int) -> list[tuple[int, Schedule]]:
+        """Up to `limit` schedulers that are due at that moment, in order. They stay in the
+        index."""
+        heap = self.heap
+        if not heap or heap[0][0] > clock:
+            return []
+        taken: list[tuple[int, int, Schedule]] = []
+        while heap and heap[0][0] <= clock and len(taken) < limit:
+            entry = heappop(heap)
+            if self._counts(entry) and not (taken and taken[-1] == entry):
+                taken.append(entry)
+            else:
+                self.stale -= 1
+        for entry in taken:
+            heappush(heap, entry)
+        return [(moment, schedule) for moment, _, schedule in taken]
+
+    def only(self, clock: int) -> Schedule | None:
+        """The head, if it alone is due at that moment. Needs no lock."""
+        heap = self.heap
+        size = len(heap)
+        try:
+            if not size or heap[0][0] > clock or (size > 1 and heap[1][0] <= clock):
+                return None
+            return None if size > 2 and heap[2][0] <= clock else heap[0][2]
+        except IndexError:  # another thread has just removed some
+            return None
+
+    def standing(self) -> list[tuple[int, Schedule]]:
+        """All schedulers in order, each with its moment."""
+        entries = {entry[:2]: entry for entry in self.heap if self._counts(entry)}
+        return [(moment, entries[moment, number][2]) for moment, number in sorted(entries)]
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        heap = self.heap
+        assert all(heap[(i - 1) >> 1][:2] <= e[:2] for i, e in enumerate(heap) if i), "heap order"
+        assert not heap or self._counts(heap[0]), "the head does not count"
+        stale = len(heap) - len(self.standing())
+        assert stale == self.stale, f"{stale} are stale, and not {self.stale}"
+
+
+def _by_due(schedule: Schedule) -> tuple[int, int]:
+    assert schedule.armed_ms is not None
+    return schedule.armed_ms, schedule.number
+
+
+def _late_by(entry: tuple[int, Schedule]) -> int:
+    return entry[0]
+
+
+class Schedules:
+    """All schedulers by queue and id, and in two indexes by their next moments: one for the
+    timeline, one for the wall clock. Every operation takes O(log n).
+
+    `offset_ms` is how far the wall clock was ahead of the timeline at the last look. `staged` are
+    the jobs on their way to the disk, in the order of their commits; `asked` says whether the
+    storage will notify us when the first is there. `late_ms` is how late the latest firing was.
+    What was planned before `missed_by_time` or `missed_by_wall`, each by its clock, and has not
+    fired, counts as missed: no process ran, it was frozen, or the clock jumped over the moment.
+    """
+
+    def __init__(self, offset_ms: int) -> None:
+        self._lock = make_lock("schedules", LEAF)
+        self._by_time = _Index(by_wall=False)
+        self._by_wall = _Index(by_wall=True)
+        self._members: dict[int, Schedule] = {}
+        self._next_number = 0
+        self.of_queue: dict[str, dict[str, Schedule]] = {}
+        #: by the id of each job in a history, its scheduler
+        self.of_job: dict[str, Schedule] = {}
+        self.offset_ms = offset_ms
+        self.staged: deque[Staged] = deque()
+        self.asked = False
+        self.fired = 0
+        self.late_ms = 0
+        self.missed_by_time = self.missed_by_wall = 0
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def find(self, queue: str, schedule_id: str) -> Schedule | None:
+        """The scheduler of that queue and id."""
+        return self.of_queue.get(queue, {}).get(schedule_id)
+
+    def of(self, queue: str | None) -> list[Schedule]:
+        """The schedulers of the queue, or of all queues, sorted by queue and id."""
+        with self._lock:
+            names = [queue] if queue is not None else sorted(self.of_queue)
+            found = [self.of_queue.get(name, {}) for name in names]
+            return [part[schedule_id] for part in found for schedule_id in sorted(part)]
+
+    def add(self, schedule: Schedule) -> None:
+        """Adds a new scheduler, not armed yet."""
+        with self._lock:
+            self._next_number += 1
+            schedule.number = self._next_number
+            self._members[schedule.number] = schedule
+            self.of_queue.setdefault(schedule.queue.name, {})[schedule.id] = schedule
+
+    def remove(self, schedule: Schedule) -> None:
+        """Removes the scheduler from everything."""
+        with self._lock:
+            self._move(schedule, None, schedule.armed_by_wall)
+            schedule.gone = True
+            del self._members[schedule.number]
+            name = schedule.queue.name
+            del self.of_queue[name][schedule.id]
+            if not self.of_queue[name]:
+                del self.of_queue[name]
+        for job_id in schedule.history:
+            self.of_job.pop(job_id, None)
+
+    def note_job(
+        self, schedule: Schedule, job_id: str, at_ms: int, end: JobState = JobState.UNKNOWN
+    ) -> None:
+        """Adds a job to the scheduler's history, under the lock of its shard."""
+        history = schedule.history
+        history[job_id] = at_ms, end
+        self.of_job[job_id] = schedule
+        if len(history) > MAX_HISTORY:
+            oldest = next(iter(history))
+            self.of_job.pop(oldest, None)
+            del history[oldest]
+
+    def arm(self, schedule: Schedule, at_ms: int | None) -> int | None:
+        """Sets when the scheduler fires next, by the clock of its timing (`None`: never). Returns
+        that moment by the timeline."""
+        by_wall = schedule.definition.timing.by_wall
+        with self._lock:
+            index = self._by_wall if by_wall else self._by_time
+            heap = index.heap
+            if at_ms is not None and heap and heap[0][2] is schedule:
+                # the usual case: it has just fired
+                schedule.armed_ms = at_ms
+                heapreplace(heap, (at_ms, schedule.number, schedule))
+                if index.stale:
+                    index.tidy()
+            elif schedule.armed_ms != at_ms or schedule.armed_by_wall is not by_wall:
+                if at_ms is not None:
+                    heappush(heap, (at_ms, schedule.number, schedule))
+                self._move(schedule, at_ms, by_wall)
+            if at_ms is None:
+                return None
+            return at_ms - self.offset_ms if by_wall else at_ms
+
+    def _move(self, schedule: Schedule, at_ms: int | None, by_wall: bool) -> None:
+        """Moves the scheduler to that place; its old entry becomes stale."""
+        left = None
+        if schedule.armed_ms is not None:
+            left = self._by_wall if schedule.armed_by_wall else self._by_time
+        schedule.armed_ms, schedule.armed_by_wall = at_ms, by_wall
+        if left is not None:
+            left.leave()
+
+    def due(self, now: int, wall: int, limit: int) -> list[Schedule]:
+        """Up to `limit` schedulers that are due, the one that is due for longest first. They stay
+        in the indexes. The caller checks under the shard's lock that they are still due."""
+        if not self._by_wall.heap or not self._by_time.heap:
+            alone = self._by_time.only(now) or self._by_wall.only(wall)
+            if alone is not None:
+                return [alone]
+        with self._lock:
+            found = self._by_time.due(now, limit) if self._by_time.heap else []
+            by_wall = self._by_wall.due(wall, limit) if self._by_wall.heap else []
+            if found and by_wall:
+                late = [(now - moment, s) for moment, s in found]
+                late += [(wall - moment, s) for moment, s in by_wall]
+                late.sort(key=_late_by, reverse=True)
+                return [schedule for _, schedule in late[:limit]]
+            return [schedule for _, schedule in found or by_wall]
+
+    def note_firing(self, late_ms: int) -> None:
+        """Counts a job that was published `late_ms` after its moment."""
+        self.fired += 1
+        self.late_ms = late_ms
+
+    def by_wall(self) -> list[Schedule]:
+        """The armed schedulers that follow the wall clock."""
+        with self._lock:
+            return [schedule for _, schedule in self._by_wall.standing()]
+
+    def problems(self) -> list[tuple[Schedule, str]]:
+        """The schedulers that fail, or whose next time cannot be computed here, and why."""
+        with self._lock:
+            armed = [each for each in self._members.values() if each.armed_ms is not None]
+        found = ((each, each.definition.timing.problem() or each.error) for each in armed)
+        return [(each, problem) for each, problem in found if problem is not None]
+
+    def next_ms(self, now: int, wall: int) -> int | None:
+        """When the next scheduler is due, by the timeline; `None` if none is armed. If another
+        thread is just moving it, this may be its old moment."""
+        by_time, by_wall, due = self._by_time.heap, self._by_wall.heap, None
+        try:
+            if by_time:
+                due = by_time[0][0]
+            if by_wall:
+                ahead = by_wall[0][0] - (wall - now)
+                if due is None or ahead < due:
+                    return ahead
+        except IndexError:  # another thread has just removed the last one
+            return self.next_ms(now, wall)
+        return due
+
+    def moved(self, now: int, wall: int) -> bool:
+        """Whether the wall clock was changed since the last look in a way that matters: by a second
+        or more, or so that a scheduler is due."""
+        jump = wall - now - self.offset_ms
+        if not jump or not self._by_wall.heap:
+            return False
+        if not -1000 < jump < 1000:
+            return True
+        try:
+            return jump > 0 and self._by_wall.heap[0][0] <= wall
+        except IndexError:  # another thread has just removed the last one
+            return False
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        with self._lock:
+            known = [s for part in self.of_queue.values() for s in part.values()]
+            assert {s.number for s in known} == set(self._members), "members"
+            assert all(self._members[s.number] is s and not s.gone for s in known), "members"
+            for by_wall, index in ((False, self._by_time), (True, self._by_wall)):
+                wanted = [s for s in known if s.armed_ms is not None and s.armed_by_wall is by_wall]
+                standing = [schedule for _, schedule in index.standing()]
+                assert standing == sorted(wanted, key=_by_due), "index"
+                index.check()
+            for name, part in self.of_queue.items():
+                assert part, "a queue without schedulers"
+                assert all(s.queue.name == name and s.id == key for key, s in part.items())

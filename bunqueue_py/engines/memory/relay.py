@@ -1,0 +1,312 @@
+"""`Relay`: moves committed jobs from outboxes into the queue.
+
+SQLite does not tell of commits. So each write to an outbox is announced, and the relay reads the
+table until it sees that row. It deletes rows only when the writes have paused, since a second
+writer can make transactions of the application fail. Where even that would make them fail,
+it leaves the rows for the application's next add to delete. With nothing left to do, it has no
+thread.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
+from bunqueue_py.clock import SystemIds
+from bunqueue_py.engines.memory.ops.outbox import drop_receipts, take_row
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError
+from bunqueue_py.storage.outbox import DatabaseLocked, Row, deleted_rows, lock_and_delete, read_rows
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+
+POLL_MS = 10
+PAUSE_MS = 1_000
+"""Rows are deleted after this time without a write, or when `MAX_RECEIPTS` have been taken."""
+MAX_RECEIPTS = 10_000
+RETRY_MS = 5_000
+"""After this time, rows that were refused and databases that failed are tried again."""
+_PATIENCE_S = 2.0
+"""How long a caller that needs the committed rows now waits for a locked database."""
+_UNKNOWN = "a row that was written before the start"
+
+
+@dataclass
+class _Watch:
+    """A database that may have rows to take or to delete."""
+
+    database: str
+    #: The id of the row that was written last, and the last of these whose transaction has ended.
+    #: There is one writer at a time, so all earlier transactions have ended too.
+    written: str = _UNKNOWN
+    ended: str | None = None
+    #: rows up to this number have been read
+    last_number: int = 0
+    written_ms: int = 0
+    delete_ms: int = 0
+    retry_ms: int = 0
+    #: since when a read is due, and has not succeeded
+    unread_ms: int = 0
+    #: why rows were refused, by their id
+    refused: dict[str, str] = field(default_factory=dict)
+    error: str | None = None
+    #: an error has kept a row that was announced from being read
+    missed_row: bool = False
+    #: a caller has waited for its lock in vain, and no read has succeeded since
+    stays_locked: bool = False
+
+    @property
+    def awaits_commit(self) -> bool:
+        """Whether new rows may appear at any moment."""
+        return self.ended != self.written
+
+    def problems(self) -> dict[str, str | None]:
+        """What keeps its jobs from the queue, by the key of the fault."""
+        name, error, rows = f"the outbox in {self.database!r}", None, None
+        if self.error is not None:
+            error = f"{name} cannot be emptied: {self.error}"
+        if refused := list(self.refused.items()):
+            rows = (
+                f"{name} has rows that cannot be enqueued ({len(refused):,}), such as "
+                f"{refused[0][0]}: {refused[0][1]}"
+            )
+        return {name: error, f"rows of {name}": rows}
+
+
+def _is_deleted(path: str) -> bool:
+    """Unlike `not os.path.exists`, false for a file in a folder that may not be read."""
+    try:
+        os.stat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
+class Relay:
+    """Takes the rows of one engine. Without threads, `step` does that."""
+
+    def __init__(self, state: State, *, threaded: bool) -> None:
+        self._state = state
+        self._threaded = threaded
+        self._lock = make_lock("watched outboxes", LEAF)
+        #: held from reading rows until they have receipts, and to drop receipts
+        self._taking = threading.RLock()
+        self._watches: dict[str, _Watch] = {}
+        self._thread: threading.Thread | None = None
+        self._runs = False
+        self._wake = threading.Event()
+        outboxes, storage = state.outboxes, state.storage
+        outboxes.watch, outboxes.take_committed = self.watch, self.take_committed
+        outboxes.catch_up = self.catch_up
+        if isinstance(storage, SqliteStorage):
+            outboxes.name = storage.real_path
+        else:
+            outboxes.name = f"memory {SystemIds().job_id()}"
+
+    def start(self) -> None:
+        """Takes what was committed while no manager was open."""
+        self.take_at_start()
+        for database in list(self._state.outboxes.databases):
+            self.watch(database, _UNKNOWN)
+
+    def take_at_start(self) -> None:
+        """The part of `start` that needs no thread, for an engine that is not open yet."""
+        for database in list(self._state.outboxes.databases):
+            with suppress(DatabaseLocked, StorageError):
+                self._take(_Watch(database), _PATIENCE_S / 10)
+
+    def watch(self, database: str, row_id: str) -> None:
+        """A transaction that is still open has written that row."""
+        now, no_thread = self._state.now(), None
+        with self._lock:
+            if database not in self._watches:
+                self._watches[database] = _Watch(database, ended=_UNKNOWN, retry_ms=now + RETRY_MS)
+            watch = self._watches[database]
+            if not watch.awaits_commit:
+                watch.unread_ms = now
+                self._wake.set()
+            watch.written, watch.written_ms, watch.ended = row_id, now, None
+            if len(self._receipts(database)) < MAX_RECEIPTS:
+                watch.delete_ms = now + PAUSE_MS
+            if self._threaded and not self._runs:
+                try:
+                    self._thread = spawn("outbox", self._run)
+                    self._runs = True
+                except RuntimeError as error:
+                    no_thread = f"jobs wait in outboxes until a later add starts a thread: {error}"
+        # if Python is ending, `close` takes the rows
+        if no_thread and threading.main_thread().is_alive():
+            self._state.faults.begin("outbox thread", no_thread)
+        else:
+            self._state.faults.end("outbox thread")
+
+    def take_committed(self) -> None:
+        """Takes the rows that are committed now. Raises `StorageError` for a database that stays
+        locked; `health()` tells of other errors."""
+        for watch in list(self._watches.values()):
+            try:
+                self._take_now(watch, _PATIENCE_S)
+            except DatabaseLocked as error:
+                raise StorageError(
+                    f"jobs may wait in the outbox in {watch.database!r}, which is locked: this "
+                    "call is possible only after the transaction that holds the lock commits"
+                ) from error
+
+    def catch_up(self) -> None:
+        """Takes the rows that are committed now, from the databases that can be read."""
+        for watch in list(self._watches.values()):
+            try:
+                # the caller's own transaction may hold the lock, and make many more lookups
+                self._take_now(watch, 0 if watch.stays_locked else _PATIENCE_S)
+            except DatabaseLocked:
+                watch.stays_locked = True
+
+    def _take_now(self, watch: _Watch, patience_s: float) -> None:
+        if watch.awaits_commit:
+            with suppress(StorageError):  # the next step meets it too, and reports it
+                self._take(watch, patience_s)
+            self._report(watch)
+
+    def _report(self, watch: _Watch) -> None:
+        with self._taking:  # or an older report could replace a newer one
+            for key, text in watch.problems().items():
+                if text is None:
+                    self._state.faults.end(key)
+                else:
+                    self._state.faults.begin(key, text)
+
+    def close(self, timeout: float | None) -> bool:
+        """Ends the thread, and takes the last rows. Returns whether the thread ended in time."""
+        with self._lock:
+            self._threaded = False
+            self._wake.set()
+        if self._thread is not None and not join_thread(self._thread, timeout):
+            return False
+        if timeout == 0:
+            return True
+        for watch in list(self._watches.values()):
+            watch.delete_ms = 0
+            self._look_at(watch)
+        for database in list(self._state.outboxes.deleted_by_adds):
+            with suppress(DatabaseLocked, StorageError):  # the rows keep their receipts
+                self._delete_taken(database, alone=True)
+        return True
+
+    def _run(self) -> None:
+        while True:
+            with self._lock:
+                self._runs = self._threaded and bool(self._watches)
+                if not self._runs:
+                    return
+                self._wake.clear()
+                now = self._state.now()
+                wait_ms = min(
+                    0 if watch.awaits_commit else watch.delete_ms - now
+                    for watch in self._watches.values()
+                )
+            self._wake.wait(max(POLL_MS, wait_ms) / 1000)
+            self.step()
+
+    def step(self) -> int:
+        """Does what is due for each database. Returns how many jobs came in."""
+        if not self._watches:
+            return 0
+        return sum(self._look_at(watch) for watch in list(self._watches.values()))
+
+    def _look_at(self, watch: _Watch) -> int:
+        now, written = self._state.now(), watch.written
+        if not watch.awaits_commit and now < watch.delete_ms:
+            return 0
+        taken, is_empty = 0, False
+        try:
+            taken += self._take(watch, 0, anew=bool(watch.refused) and now >= watch.retry_ms)
+            watch.unread_ms = now
+            if now >= watch.delete_ms:
+                watch.delete_ms = now + (RETRY_MS if watch.refused else PAUSE_MS)
+                by_adds = watch.database in self._state.outboxes.deleted_by_adds
+                if by_adds:
+                    has_ended = self._offer_taken(watch, now)
+                else:
+                    self._delete_taken(watch.database)
+                    has_ended = True  # we had the write lock
+                taken += self._take(watch, 0, anew=True)
+                if has_ended:  # so a row that is not there now was rolled back
+                    watch.ended = written
+                watch.error, watch.missed_row = None, False
+                is_empty = not watch.refused and (by_adds or not self._receipts(watch.database))
+        except DatabaseLocked as error:
+            watch.error = str(error) if now - watch.unread_ms > RETRY_MS else None
+        except Exception as error:
+            watch.missed_row |= watch.ended != written and written != _UNKNOWN
+            watch.ended, watch.delete_ms, watch.error = written, now + RETRY_MS, str(error)
+            # a deleted database has no jobs for us; each start looks whether it is back
+            if not watch.missed_row and _is_deleted(watch.database):
+                is_empty, watch.error, watch.refused = True, None, {}
+        self._report(watch)
+        with self._lock:
+            if is_empty and not watch.awaits_commit and self._watches.get(watch.database) is watch:
+                del self._watches[watch.database]
+        return taken
+
+    def _take(self, watch: _Watch, patience_s: float, *, anew: bool = False) -> int:
+        """Takes the new rows, or tries all `anew`. Returns how many jobs came in."""
+        taken = 0
+        with self._taking:
+            refused = {} if anew else watch.refused
+            if anew:
+                watch.last_number, watch.retry_ms = 0, self._state.now() + RETRY_MS
+            while rows := read_rows(watch.database, watch.last_number, patience_s):
+                for row in rows:
+                    try:
+                        taken += self._take_row(watch.database, row)
+                    except (StorageError, ManagerClosedError):
+                        raise
+                    except Exception as error:
+                        refused[row.id] = str(error)
+                    watch.last_number = row.number
+                    if row.id == watch.written:
+                        watch.ended = row.id
+            watch.refused, watch.stays_locked = refused, False
+        return taken
+
+    def _take_row(self, database: str, row: Row) -> int:
+        if row.target == self._state.outboxes.name:
+            return take_row(self._state, database, row.id, row.body)
+        if os.path.isabs(row.target) and not os.path.exists(row.target):
+            raise BunqueueError(f"it is for the queue in {row.target!r}, and there is no such file")
+        return 0
+
+    def _receipts(self, database: str) -> set[str]:
+        return self._state.outboxes.receipts.get(database, set())
+
+    def _stored_receipts(self, database: str) -> set[str]:
+        """The rows that may be deleted, because their jobs are on disk."""
+        with self._taking:
+            row_ids = set(self._receipts(database))
+        if row_ids and self._state.storage is not None:
+            self._state.storage.flush(RETRY_MS)
+        return row_ids
+
+    def _delete_taken(self, database: str, *, alone: bool = False) -> None:
+        row_ids = self._stored_receipts(database)
+        lock_and_delete(database, row_ids, alone=alone)
+        with self._taking:
+            drop_receipts(self._state, database, row_ids)
+
+    def _offer_taken(self, watch: _Watch, now: int) -> bool:
+        """Leaves the taken rows for the next add to delete. Returns whether the transactions that
+        have written so far are known to have ended."""
+        row_ids = self._stored_receipts(watch.database)
+        deleted = deleted_rows(watch.database, row_ids)
+        with self._taking:
+            drop_receipts(self._state, watch.database, deleted)
+        self._state.outboxes.deleted_by_adds[watch.database] = list(row_ids - deleted)
+        if not watch.awaits_commit:
+            return True
+        if now < watch.written_ms + PAUSE_MS:
+            return False
+        # only the lock can tell of a rollback; it is released without a commit
+        lock_and_delete(watch.database, ())
+        return True

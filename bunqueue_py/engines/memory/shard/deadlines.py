@@ -1,0 +1,251 @@
+"""The deadlines of a shard: when leases, timeouts, ttls and kept jobs expire, runs without a lock
+count as stalled, and dead letters are retried. Guarded by the shard's lock.
+
+A delivery without a lock has one deadline of kind STALL, at `deadline_ms`. A heartbeat only records
+its time; when the deadline passes, it is moved on.
+"""
+
+from __future__ import annotations
+
+from heapq import heapify, heappop, heappush
+from itertools import count
+from typing import TYPE_CHECKING
+
+from bunqueue_py.model.job import COMPLETED, FAILED, GATED, PENDING, Delivery, JobRecord
+from bunqueue_py.model.settings import StallSettings
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.memory.shard.shard import Shard
+
+
+LEASE, TIMEOUT, TTL, RETENTION, STALL, DEAD_EXPIRY, DEAD_RETRY = range(7)
+
+Subject = Delivery | JobRecord
+Entry = tuple[int, int, int, Subject]
+
+SWEEP_AT = 64
+"""Up to this number of stale entries no sweep begins."""
+AT_ONCE = 512
+"""Maximum number of entries that one call sweeps or skips as stale."""
+SWEEP_STEP, SWEEP_EVERY = 128, 16
+"""A sweep of more entries than that continues by 128 entries whenever 16 more have become stale."""
+
+
+class Deadlines:
+    """A heap of (due, number, kind, subject), which may have stale entries.
+
+    An entry stays in the heap when it no longer matters. `count_stale` only counts it, and it is
+    skipped when it becomes the first one. When half of the heap is stale, a sweep deletes stale
+    entries. A renewed lease gets its new entry when the old one is due. So every call is O(1),
+    except for the O(log n) of a push.
+
+    `old` has the entries that a sweep under way has not checked yet. It is a heap as well: the
+    sweep takes entries from its end, and it stays one. `stale` counts the entries that became stale
+    since the last sweep began. When it exceeds `sweep_at`, the sweep continues, or it is checked
+    whether one is due.
+    """
+
+    __slots__ = ("heap", "numbers", "old", "stale", "sweep_at")
+
+    def __init__(self) -> None:
+        self.heap: list[Entry] = []
+        self.old: list[Entry] = []
+        self.numbers = count(1)
+        self.stale = 0
+        self.sweep_at = SWEEP_AT
+
+    def __len__(self) -> int:
+        return len(self.heap) + len(self.old)
+
+    def entries(self) -> list[Entry]:
+        """Returns all entries, stale ones too, in no order. O(n)."""
+        return self.old + self.heap
+
+    def push(self, due_ms: int, kind: int, subject: Subject) -> None:
+        """Adds a deadline for the subject."""
+        heappush(self.heap, (due_ms, next(self.numbers), kind, subject))
+
+    def count_stale(self, entries: int = 1) -> None:
+        """Counts entries that no longer matter. O(1), or sweeps up to 512 entries."""
+        self.stale = stale = self.stale + entries
+        if stale > self.sweep_at:
+            self.sweep()
+
+    def delete_run(self, delivery: Delivery | None) -> None:
+        """Marks the deadlines of a delivery that has ended as stale: its lease or stall check, and
+        its timeout.
+
+        An entry that is the first in the heap is deleted at once. So runs that end in the order in
+        which they began leave nothing stale behind.
+        """
+        if delivery is None:
+            return
+        entries = 0 if delivery.deadline_ms is None else 1
+        if delivery.timeout_ms is not None:
+            entries += 1
+        heap = self.heap
+        if heap and heap[0][3] is delivery:
+            heappop(heap)
+            entries -= 1
+        if entries != 0:
+            self.count_stale(entries)
+
+    def sweep(self) -> None:
+        """Continues the sweep, or begins one if half of the heap is stale."""
+        if not self.old:
+            if self.stale * 2 <= len(self.heap):
+                # the heap has grown since the last sweep
+                self._plan_sweep()
+                return
+            self.begin_sweep()
+        self.sweep_some(SWEEP_STEP if len(self.old) > AT_ONCE else AT_ONCE)
+
+    def begin_sweep(self) -> None:
+        """Begins a sweep of all entries. There must be none under way."""
+        self.stale = 0
+        self.old, self.heap = self.heap, []
+
+    def sweep_some(self, limit: int) -> int:
+        """Checks up to `limit` more entries; returns how many of them were stale."""
+        old = self.old
+        bite = old[-limit:]
+        # nearly all are leases of runs that have ended, which this recognizes without a call
+        kept = [
+            entry
+            for entry in bite
+            if (entry[2] or entry[3].record.delivery is entry[3])  # type: ignore[union-attr]
+            and not is_stale(entry)
+        ]
+        if self.heap:
+            for entry in kept:
+                heappush(self.heap, entry)
+        else:
+            heapify(kept)
+            self.heap = kept
+        # an exception before this line leaves some entries twice, which does no harm
+        del old[-limit:]
+        self._plan_sweep()
+        return len(bite) - len(kept)
+
+    def first(self) -> Entry | None:
+        """Returns the earliest entry that still matters, and deletes the stale ones before it.
+
+        If there are more than 512 stale ones, it may return a stale one.
+        """
+        for _ in range(AT_ONCE):
+            heap = self._earliest_heap()
+            if not heap or not is_stale(heap[0]):
+                break
+            self._pop_stale(heap)
+        heap = self._earliest_heap()
+        return heap[0] if heap else None
+
+    def next_ms(self) -> int | None:
+        """When `first` is due; `None` if there are no entries."""
+        first = self.first()
+        return None if first is None else first[0]
+
+    def take_due(self, now: int, most: int) -> tuple[list[Entry], bool]:
+        """Takes out up to `most` due entries that still matter, earliest first, and returns them
+        with whether there may be more. Skips at most 512 stale ones."""
+        due: list[Entry] = []
+        for _ in range(AT_ONCE):
+            heap = self._earliest_heap()
+            if not heap or heap[0][0] > now:
+                break
+            if len(due) >= most:
+                return due, True
+            if is_stale(heap[0]):
+                self._pop_stale(heap)
+            else:
+                due.append(heappop(heap))
+        else:
+            return due, True
+        if not self.old:
+            # the heap is smaller now, so a smaller number is half of it
+            self._plan_sweep()
+        return due, False
+
+    def _earliest_heap(self) -> list[Entry]:
+        """Returns the heap whose first entry is the earliest."""
+        heap, old = self.heap, self.old
+        return old if old and (not heap or old[0] < heap[0]) else heap
+
+    def _pop_stale(self, heap: list[Entry]) -> None:
+        """Deletes the first entry, which is stale."""
+        heappop(heap)
+        # entries of `old` may have become stale before the sweep began, so they are not counted
+        if heap is self.heap and self.stale:
+            self.stale -= 1
+
+    def _plan_sweep(self) -> None:
+        """Sets the number of stale entries at which `count_stale` calls `sweep` again."""
+        size = len(self.heap)
+        self.sweep_at = self.stale + SWEEP_EVERY if self.old else max(SWEEP_AT, size // 2)
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        for heap in (self.heap, self.old):
+            assert all(heap[(i - 1) >> 1][:2] <= e[:2] for i, e in enumerate(heap) if i), "order"
+
+
+def is_stale(entry: Entry) -> bool:
+    """Whether the entry no longer matters."""
+    due_ms, _, kind, subject = entry
+    if isinstance(subject, Delivery):
+        if subject.record.delivery is not subject:
+            return True
+        if kind == STALL:
+            return subject.deadline_ms != due_ms or subject.expires_ms is not None
+        # a lock that was shortened has an earlier entry as well
+        return kind == LEASE and subject.deadline_ms != due_ms
+    if kind == TTL:
+        return subject.state not in (PENDING, GATED) or subject.started_ms is not None
+    if kind == RETENTION:
+        return subject.state not in (COMPLETED, FAILED)
+    dead_letter = None if subject.extras is None else subject.extras.dead_letter
+    if subject.state != FAILED or dead_letter is None:
+        return True
+    return due_ms != (dead_letter.expires_ms if kind == DEAD_EXPIRY else dead_letter.next_retry_ms)
+
+
+CONFIRM_MS = 5_000
+"""How long a run that is suspected to be stalled still has for a heartbeat, by default."""
+
+
+def stall_deadline(delivery: Delivery, settings: StallSettings) -> int:
+    """When a silent delivery becomes suspected or, if it is suspected already, lost."""
+    if delivery.suspected_ms is not None:
+        shard: Shard = delivery.record.queue.shard
+        return delivery.suspected_ms + shard.confirm_ms
+    record = delivery.record
+    own = record.options.stall_timeout_ms
+    silent = delivery.beat_ms + (settings.interval_ms if own is None else own)
+    started = record.started_ms
+    return silent if started is None else max(silent, started + settings.grace_ms)
+
+
+def watch_for_stall(
+    deadlines: Deadlines, delivery: Delivery, settings: StallSettings
+) -> int | None:
+    """Sets or deletes the stall deadline of a delivery, by the settings; returns it."""
+    if delivery.deadline_ms is not None:
+        delivery.deadline_ms = None
+        deadlines.count_stale()
+    if not settings.enabled:
+        delivery.suspected_ms = None
+        return None
+    due = delivery.deadline_ms = stall_deadline(delivery, settings)
+    deadlines.push(due, STALL, delivery)
+    return due
+
+
+def check_stall_watch(delivery: Delivery, settings: StallSettings) -> None:
+    """Asserts that a delivery has a stall deadline if and only if the settings ask for one."""
+    if delivery.expires_ms is None:
+        assert (delivery.deadline_ms is not None) is settings.enabled, (
+            "watched against the settings"
+        )
+        assert settings.enabled or delivery.suspected_ms is None, "suspected, but not watched"
+    else:
+        assert delivery.deadline_ms is not None, "a lock without a deadline"

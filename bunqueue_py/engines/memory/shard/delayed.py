@@ -1,0 +1,252 @@
+"""`DelayedIndex`: jobs that wait for a time. Guarded by the shard's lock."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from itertools import islice
+
+from sortedcontainers import SortedList
+
+from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS, Stamped, stamped
+from bunqueue_py.model.job import NOWHERE, PENDING, JobRecord
+
+_SEQ_MASK = (1 << SEQ_BITS) - 1
+_SHIFT = 4
+_FAN = 1 << _SHIFT
+
+
+class AdmissionOrder:
+    """The keys of delayed jobs in order of admission. A key is a time followed by an admission
+    number.
+
+    The first of `levels` has the keys. Each entry of a later level is the largest of 16 entries of
+    the level below. So `above` skips any number of keys that are not wanted in O(log n). A deleted
+    key is replaced by its admission number alone, which is above no bound, until the lists are
+    rebuilt. `append` and `discard` are O(log n).
+    """
+
+    __slots__ = ("levels",)
+
+    def __init__(self, keys: Iterable[int] = ()) -> None:
+        self.levels: list[list[int]] = [list(keys)]
+        while len(self.levels[-1]) > _FAN:
+            self._add_level()
+
+    def _add_level(self) -> None:
+        below = self.levels[-1]
+        self.levels.append([max(below[i : i + _FAN]) for i in range(0, len(below), _FAN)])
+
+    def __len__(self) -> int:
+        return len(self.levels[0])
+
+    def append(self, key: int) -> None:
+        """Adds a key whose admission number is the highest so far."""
+        levels = self.levels
+        at = len(levels[0])
+        levels[0].append(key)
+        for i in range(1, len(levels)):
+            level = levels[i]
+            at >>= _SHIFT
+            if at == len(level):
+                level.append(key)
+            elif level[at] < key:
+                level[at] = key
+            else:
+                return
+        if len(levels[-1]) > _FAN:
+            self._add_level()
+
+    def discard(self, key: int) -> None:
+        """Deletes a key."""
+        below = self.levels[0]
+        seq = key & _SEQ_MASK
+        at = bisect_left(below, seq, key=_seq_in)
+        below[at] = seq
+        for i in range(1, len(self.levels)):
+            level = self.levels[i]
+            at >>= _SHIFT
+            if level[at] != key:
+                return
+            level[at] = max(below[at << _SHIFT : (at + 1) << _SHIFT])
+            below = level
+
+    def above(self, bound: int, *, newest_first: bool = False) -> Iterator[int]:
+        """Iterates over the keys above `bound`, in order of admission. Skips others in O(log n)."""
+        levels = self.levels
+        top = height = len(levels) - 1
+        way, edge = (-1, _FAN - 1) if newest_first else (1, 0)
+        at = len(levels[top]) - 1 if newest_first else 0
+        while 0 <= at < len(levels[height]):
+            largest = levels[height][at]
+            if largest > bound:
+                if height:
+                    # at least one key below this entry is wanted
+                    height -= 1
+                    at = min((at << _SHIFT) + edge, len(levels[height]) - 1)
+                    continue
+                yield largest
+            at += way
+            while height < top and at % _FAN == edge:
+                height += 1
+                at >>= _SHIFT
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        seqs = [key & _SEQ_MASK for key in self.levels[0]]
+        assert seqs == sorted(set(seqs)), "entries out of order"
+        assert self.levels == AdmissionOrder(self.levels[0]).levels, "levels of the entries"
+
+
+def _seq_in(key: int) -> int:
+    return key & _SEQ_MASK
+
+
+_TIDY_AT = 64
+"""Up to this number of keys of jobs that have left may stay in `entries`."""
+
+
+class DelayedIndex:
+    """Pending jobs ordered by `run_at_ms`. Callers compare that with the clock that the index is
+    for.
+
+    The jobs are in two sorted lists, for priorities above 0 and for the others. So counting the due
+    jobs takes one bisection in each. `push` and `remove` are O(log n), counts O(log n), and taking
+    n due jobs O(n).
+
+    `entries` has the keys in order of admission. Keys of due jobs that were taken out stay in it
+    until they are more than half of it. `tally` has the number of jobs by priority.
+    """
+
+    __slots__ = ("entries", "members", "plain", "prioritized", "tally")
+
+    def __init__(self) -> None:
+        self.plain: SortedList[int] = SortedList()
+        self.prioritized: SortedList[int] = SortedList()
+        #: by key, in order of admission
+        self.members: dict[int, JobRecord] = {}
+        self.entries = AdmissionOrder()
+        self.tally: dict[int, int] = {}
+
+    def __len__(self) -> int:
+        return len(self.members)
+
+    def push(self, record: JobRecord, seq: int) -> None:
+        """Adds a pending record. `seq` must be above those of all records added before."""
+        key = record.key = record.run_at_ms << SEQ_BITS | seq
+        self.members[key] = record
+        self.entries.append(key)
+        (self.prioritized if record.priority > 0 else self.plain).add(key)
+        self.tally[record.priority] = self.tally.get(record.priority, 0) + 1
+
+    def remove(self, record: JobRecord) -> None:
+        """Takes out the record."""
+        key = record.key
+        del self.members[key]
+        (self.prioritized if record.priority > 0 else self.plain).remove(key)
+        self._uncount(record.priority)
+        self.entries.discard(key)
+        self._limit_entries()
+        record.key = NOWHERE
+
+    def reprioritize(self, record: JobRecord, priority: int) -> None:
+        """Gives the record another priority. It keeps its place in the order of admission."""
+        key = record.key
+        (self.prioritized if record.priority > 0 else self.plain).remove(key)
+        self._uncount(record.priority)
+        record.priority = priority
+        (self.prioritized if priority > 0 else self.plain).add(key)
+        self.tally[priority] = self.tally.get(priority, 0) + 1
+
+    def _limit_entries(self) -> None:
+        if len(self.entries) > _TIDY_AT + 2 * len(self.members):
+            self.entries = AdmissionOrder(self.members)
+
+    def _uncount(self, priority: int) -> None:
+        left = self.tally[priority] - 1
+        if left:
+            self.tally[priority] = left
+        else:
+            del self.tally[priority]
+
+    def holds(self, record: JobRecord) -> bool:
+        """Whether the record is in here."""
+        return self.members.get(record.key) is record
+
+    def next_ms(self) -> int | None:
+        """When the next job is due; `None` if there is none."""
+        heads = [keys[0] for keys in (self.plain, self.prioritized) if keys]
+        return min(heads) >> SEQ_BITS if heads else None
+
+    def count_due(self, now: int) -> tuple[int, int]:
+        """Returns the number of due jobs with priority 0 or less, and of those above 0."""
+        bound = now << SEQ_BITS | _SEQ_MASK
+        return self.plain.bisect_right(bound), self.prioritized.bisect_right(bound)
+
+    def take_due(self, now: int, limit: int) -> list[JobRecord]:
+        """Takes out up to `limit` due records, first those with a priority above 0. They keep their
+        keys, which have their admission numbers."""
+        due: list[JobRecord] = []
+        bound = now << SEQ_BITS | _SEQ_MASK
+        for keys in (self.prioritized, self.plain):
+            n = min(keys.bisect_right(bound), limit - len(due))
+            if n <= 0:
+                continue
+            due += [self.members.pop(key) for key in keys[:n]]
+            del keys[:n]
+        for record in due:
+            self._uncount(record.priority)
+        # their keys stay in `entries`, where due jobs are skipped
+        self._limit_entries()
+        return due
+
+    def after(self, key: int, limit: int) -> list[JobRecord]:
+        """Returns up to `limit` records with a key above `key`, soonest first."""
+        keys: list[int] = []
+        for each in (self.plain, self.prioritized):
+            keys += islice(each.irange(key, inclusive=(False, True)), limit)
+        return [self.members[key] for key in sorted(keys)[:limit]]
+
+    def not_due(self, now: int, limit: int) -> list[JobRecord]:
+        """Returns up to `limit` records that are not due, soonest first."""
+        return self.after(now << SEQ_BITS | _SEQ_MASK, limit)
+
+    def due(
+        self, now: int, shift: int, *, prioritized: bool, newest_first: bool = False
+    ) -> Iterator[Stamped]:
+        """Iterates over the due records in the order in which they became due, stamped with that
+        time plus `shift`."""
+        keys = self.prioritized if prioritized else self.plain
+        bound = keys.bisect_right(now << SEQ_BITS | _SEQ_MASK)
+        for key in keys.islice(0, bound, reverse=newest_first):
+            yield (key >> SEQ_BITS) + shift, key & _SEQ_MASK, self.members[key]
+
+    def waiting(self, now: int, *, newest_first: bool = False) -> Iterator[Stamped]:
+        """Iterates over the records that are not due, in order of admission.
+
+        Each takes O(log n), however many due ones are between them. After the wall clock was set
+        back, it also has to skip records that were taken out as due.
+        """
+        for key in self.entries.above(now << SEQ_BITS | _SEQ_MASK, newest_first=newest_first):
+            record = self.members.get(key)
+            if record is not None:
+                yield stamped(record)
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        keys = [*self.plain, *self.prioritized]
+        assert len(keys) == len(self.members) and set(keys) == set(self.members), "members"
+        assert list(self.plain) == sorted(self.plain), "order"
+        self.entries.check()
+        came = [key for key in self.entries.levels[0] if key in self.members]
+        assert came == list(self.members), "order of admission"
+        assert len(self.entries) <= _TIDY_AT + 2 * len(self.members), (
+            "too many keys of jobs that have left"
+        )
+        assert all(self.members[key].priority > 0 for key in self.prioritized)
+        assert all(self.members[key].priority <= 0 for key in self.plain)
+        assert self.tally == Counter(r.priority for r in self.members.values()), "tally"
+        for key, record in self.members.items():
+            assert record.key == key and key >> SEQ_BITS == record.run_at_ms, "key of a member"
+            assert record.state == PENDING, "a delayed job that is not pending"

@@ -1,0 +1,214 @@
+"""`Dirty`: the changes of a shard that the writer has not taken yet. Guarded by the shard's
+lock."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.rows import (
+    DATA,
+    ID,
+    INLINE_BYTES,
+    JobRow,
+    Marks,
+    no_marks,
+    row_of,
+    stored_row,
+    with_older_result,
+)
+
+GROUP_KIND = "group"
+HELD_KEY_KIND = "held_key"
+
+
+def group_name(queue: str, group: str) -> str:
+    """Returns the key of a group's settings in the storage. A queue's name has no NUL."""
+    return f"{queue}\0{group}"
+
+
+def held_key_name(queue: str, key: str) -> str:
+    """Returns the key in the storage of a deduplication key that is held for a deleted job."""
+    return f"{queue}\0{key}"
+
+
+def minutes_name(queue: str, hour: int) -> str:
+    """Returns the key in the storage of the tallies of one hour."""
+    return f"{queue}\0{hour}"
+
+
+MAX_CHANGED = 2500
+"""Maximum number of rows that are made at once. It takes a few milliseconds, and holds the lock."""
+
+
+class Dirty:
+    """The latest value of everything that has changed since the last commit. Each call is O(1).
+
+    `changed`: the records that have changed. Their rows are made at the commit, or when there are
+    many, because most jobs change again before that. `inline`: short results of completed jobs, for
+    their rows. `fresh`: the ids of jobs that were never passed to the writer. If one is deleted
+    before the commit, nothing is written. `changed_edges`: jobs with many edges of which some have
+    changed. `notify_writer`: called with the first change after a commit, under the shard's lock,
+    so it must not block.
+    """
+
+    __slots__ = (
+        "changed",
+        "changed_edges",
+        "fresh",
+        "inline",
+        "jobs",
+        "notify_writer",
+        "payloads",
+        "rest",
+        "results",
+        "touched",
+    )
+
+    def __init__(self, notify_writer: Callable[[], None]) -> None:
+        self.notify_writer = notify_writer
+        self.changed: dict[str, JobRecord] = {}
+        self.fresh: set[str] = set()
+        self.inline: dict[str, bytes] = {}
+        self.touched = False
+        self.changed_edges: dict[str, JobRecord] = {}
+        self.jobs, self.payloads, self.results, self.rest = no_marks()
+
+    def add(self, record: JobRecord) -> None:
+        """Marks a new job."""
+        # in this order, so that an exception in between leaves no mark that a deletion would miss
+        self.fresh.add(record.id)
+        if len(record.data) > INLINE_BYTES:
+            self.payloads[record.id] = record.data
+        self.mark(record)
+
+    def mark(self, record: JobRecord) -> None:
+        """Marks the row of a job. Long payloads and results are marked by `set_payload` and
+        `set_result`."""
+        if not self.touched:
+            self.touch()
+        changed = self.changed
+        changed[record.id] = record
+        if len(changed) >= MAX_CHANGED:
+            self.make_rows()
+
+    def make_rows(self) -> None:
+        """Makes the rows of all changed jobs."""
+        jobs, inline = self.jobs, self.inline
+        for job_id, record in self.changed.items():
+            # the two differ only for a running job
+            make = row_of if record.delivery is None else stored_row
+            row = make(record, seq_of(record) or 0, inline.get(job_id) if inline else None)
+            if record.result_size >= 0:
+                row = with_older_result(row, jobs.get(job_id))
+            jobs[job_id] = row
+        # only now, so that an exception above loses no changes
+        self.changed = {}
+        self.inline = {}
+
+    def put_row(self, row: JobRow) -> None:
+        """Marks a row that the caller has made."""
+        if not self.touched:
+            self.touch()
+        self.jobs[row[ID]] = with_older_result(row, self.jobs.get(row[ID]))
+
+    def rewrite(self, row: JobRow, result: bytes | None) -> None:
+        """Marks everything of a job, whatever is on disk. Used after a rebuild.
+
+        Without `result`, a long result on disk stays.
+        """
+        self.put_row(row)
+        data = row[DATA]
+        if data is not None and len(data) > INLINE_BYTES:
+            self.payloads[row[ID]] = data
+        if result is not None and len(result) > INLINE_BYTES:
+            self.results[row[ID]] = result
+
+    def set_payload(self, job_id: str, data: bytes, before: int) -> None:
+        """Marks a new payload if it is long. `before` is the length of the old one. The caller also
+        has to mark the row."""
+        self._mark_long(self.payloads, job_id, data, before)
+
+    def set_result(self, job_id: str, data: bytes | None, before: int) -> None:
+        """Marks a new result. `before` is the length of the old one, -1 if there was none."""
+        if data is not None and len(data) <= INLINE_BYTES:
+            self.inline[job_id] = data
+        else:
+            self.inline.pop(job_id, None)
+        self._mark_long(self.results, job_id, data, before)
+
+    def delete(self, job_id: str, data_size: int, result_size: int) -> None:
+        """Marks a job as deleted. The sizes are those of its payload and result, -1 for none."""
+        self.changed.pop(job_id, None)
+        self.inline.pop(job_id, None)
+        if job_id in self.fresh:
+            self.jobs.pop(job_id, None)
+            self.payloads.pop(job_id, None)
+            self.results.pop(job_id, None)
+            self.fresh.discard(job_id)
+            return
+        if not self.touched:
+            self.touch()
+        self.jobs[job_id] = None
+        if data_size > INLINE_BYTES:
+            self.payloads[job_id] = None
+        if result_size > INLINE_BYTES:
+            self.results[job_id] = None
+
+    def mark_rest(self, kind: str, key: str, body: Any) -> None:
+        """Marks something else than a job. `body` is data for JSON, `None` deletes it."""
+        if not self.touched:
+            self.touch()
+        self.rest[kind, key] = body
+
+    def move_to(self, into: list[Marks]) -> None:
+        """Appends all changes to `into`, and begins with none."""
+        if not self.touched:
+            return
+        self.make_rows()
+        # This comes first. After an exception below, the same changes may be passed on twice, which
+        # does no harm. But a job that the writer knows must not count as fresh.
+        self.fresh = set()
+        into.append(Marks(self.jobs, self.payloads, self.results, self.rest))
+        self.jobs, self.payloads, self.results, self.rest = no_marks()
+        self.touched = False
+
+    def __len__(self) -> int:
+        return (
+            len(self.changed)
+            + len(self.jobs)
+            + len(self.payloads)
+            + len(self.results)
+            + len(self.rest)
+        )
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        assert self.touched or not (len(self) or self.changed_edges), (
+            "marks that will never be written"
+        )
+        assert self.inline.keys() <= self.changed.keys(), "a result without its row"
+        assert self.fresh <= self.changed.keys() | self.jobs.keys(), "a new job without its row"
+        for job_id, row in self.jobs.items():
+            assert row is None or row[ID] == job_id, "a row under another id"
+            assert row is not None or job_id not in self.fresh, "a fresh job is deleted on disk"
+
+    def touch(self) -> None:
+        """Reports the first change after a commit. Callers that mark without the methods above call
+        it."""
+        self.notify_writer()
+        self.touched = True
+
+    def _mark_long(
+        self, long_values: dict[str, bytes | None], job_id: str, data: bytes | None, before: int
+    ) -> None:
+        if not self.touched:
+            self.touch()
+        if data is not None and len(data) > INLINE_BYTES:
+            long_values[job_id] = data
+        elif job_id in self.fresh:
+            long_values.pop(job_id, None)
+        elif before > INLINE_BYTES:
+            long_values[job_id] = None

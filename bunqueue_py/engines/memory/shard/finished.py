@@ -1,0 +1,226 @@
+"""The finished jobs of one queue: `Finished` has the completed ones, `DeadLetters` the failed ones.
+Guarded by the shard's lock.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Iterator
+from itertools import chain, islice
+
+from bunqueue_py._util.durations import MAX_DURATION_MS
+from bunqueue_py.engines.memory.shard.deadlines import DEAD_EXPIRY, DEAD_RETRY, Deadlines
+from bunqueue_py.model.job import COMPLETED, FAILED, DeadLetterInfo, JobRecord
+from bunqueue_py.model.settings import DlqSettings
+from bunqueue_py.types import FailureReason
+
+CHUNK = 256
+
+
+class Finished:
+    """Completed records by id, oldest first, in a row of dictionaries of at most 256 entries.
+
+    Jobs are nearly always added at one end and deleted at the other. By then the processor's caches
+    have long lost them. A small dictionary is soon cached again, a large one never. Only `newest`,
+    the last dictionary, may be empty.
+
+    `add` and `oldest` are O(1). So is `discard` for the oldest records, and O(log n) for others
+    (O(n) in steps of 256 where all ended in one millisecond).
+    """
+
+    __slots__ = ("_chunks", "newest", "size")
+
+    def __init__(self) -> None:
+        self.newest: dict[str, JobRecord] = {}
+        self._chunks: deque[dict[str, JobRecord]] = deque([self.newest])
+        self.size = 0
+
+    def __len__(self) -> int:
+        return self.size
+
+    def add(self, record: JobRecord) -> None:
+        """Adds a record that completed no earlier than all others."""
+        newest = self.newest
+        newest[record.id] = record
+        self.size += 1
+        if len(newest) >= CHUNK:
+            self.turn()
+
+    def turn(self) -> None:
+        """Begins a new dictionary, because the newest one is full."""
+        self.newest = {}
+        self._chunks.append(self.newest)
+
+    def discard(self, record: JobRecord) -> bool:
+        """Deletes the record; returns whether it was in here."""
+        chunks, job_id = self._chunks, record.id
+        oldest = chunks[0]
+        if oldest.get(job_id) is record and len(oldest) > 1:
+            del oldest[job_id]
+            self.size -= 1
+            return True
+        low, high = 0, len(chunks)
+        while low < high:
+            middle = (low + high) // 2
+            if _first_ms(chunks[middle], record.entered_ms + 1) <= record.entered_ms:
+                low = middle + 1
+            else:
+                high = middle
+        for i in range(low - 1, -1, -1):
+            chunk = chunks[i]
+            if chunk.get(job_id) is record:
+                del chunk[job_id]
+                self.size -= 1
+                if not chunk and chunk is not self.newest:
+                    del chunks[i]
+                return True
+            if _first_ms(chunk, record.entered_ms) < record.entered_ms:
+                break
+        return False
+
+    def oldest(self) -> JobRecord | None:
+        """Returns the record that completed first; `None` if there is none."""
+        for record in self._chunks[0].values():
+            return record
+        return None
+
+    def values(self, *, newest_first: bool = False) -> Iterator[JobRecord]:
+        """Returns the records, oldest first or newest first."""
+        if newest_first:
+            return chain.from_iterable(reversed(c.values()) for c in reversed(self._chunks))
+        return chain.from_iterable(chunk.values() for chunk in self._chunks)
+
+    def first(self, limit: int) -> list[JobRecord]:
+        """Returns the oldest `limit` records."""
+        return list(islice(self.values(), limit))
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        chunks = self._chunks
+        assert chunks[-1] is self.newest, "the newest is not the last"
+        assert all(list(chunks)[:-1]), "an empty chunk"
+        assert all(len(chunk) <= CHUNK for chunk in chunks), "a chunk too large"
+        records = list(self.values())
+        assert self.size == len(records), "count of completed"
+        assert all(chunk[r.id] is r for chunk in chunks for r in chunk.values()), "key"
+        assert all(r.state == COMPLETED for r in records), "completed"
+        moments = [r.entered_ms for r in records]
+        assert moments == sorted(moments), "order of ending"
+
+
+def _first_ms(chunk: dict[str, JobRecord], empty: int) -> int:
+    """When the first record of the chunk completed; `empty` if there is none."""
+    for record in chunk.values():
+        return record.entered_ms
+    return empty
+
+
+_DECIDED = (FailureReason.DISCARDED, FailureReason.CANCELLED)
+"""Jobs that failed because a caller asked for it. They are not retried automatically."""
+
+
+class DeadLetters:
+    """Failed records in the order in which they arrived, at most `settings.max_entries`.
+
+    Each has a `DeadLetterInfo`, and up to two deadlines, at its `expires_ms` and `next_retry_ms`.
+    `add`, `arm`, `disarm` and `remove` are O(1), plus O(log n) for a deadline.
+    """
+
+    __slots__ = ("records", "settings")
+
+    def __init__(self, settings: DlqSettings | None = None) -> None:
+        self.settings = DlqSettings() if settings is None else settings
+        self.records: OrderedDict[str, JobRecord] = OrderedDict()
+
+    def __len__(self) -> int:
+        return len(self.records)
+
+    def add(self, record: JobRecord, deadlines: Deadlines) -> int | None:
+        """Adds a failed record and its deadlines; returns the earlier deadline, if it has one.
+
+        If the job was here before and an automatic retry has failed, it keeps its `since_ms`.
+        """
+        self.records[record.id] = record
+        extras = record.need_extras()
+        if extras.dead_letter is None:
+            extras.dead_letter = DeadLetterInfo(record.entered_ms)
+        elif extras.dead_letter.since_ms > record.entered_ms:
+            # from a damaged file, or a file written with another clock
+            extras.dead_letter.since_ms = record.entered_ms
+        return self.arm(record, deadlines)
+
+    def excess(self) -> list[JobRecord]:
+        """Returns the oldest records beyond `max_entries`, without deleting them."""
+        too_many = len(self.records) - self.settings.max_entries
+        return list(islice(self.records.values(), too_many)) if too_many > 0 else []
+
+    def remove(self, record: JobRecord) -> None:
+        """Deletes the record."""
+        del self.records[record.id]
+
+    def arm(self, record: JobRecord, deadlines: Deadlines) -> int | None:
+        """Gives a record without deadlines those of the settings; returns the earlier one."""
+        dead_letter, settings = dead_letter_info(record), self.settings
+        # those from a file follow the settings at the time when it was written
+        dead_letter.expires_ms = dead_letter.next_retry_ms = None
+        moments = []
+        if settings.max_age_ms is not None:
+            dead_letter.expires_ms = dead_letter.since_ms + settings.max_age_ms
+            deadlines.push(dead_letter.expires_ms, DEAD_EXPIRY, record)
+            moments.append(dead_letter.expires_ms)
+        if self._may_retry(record, dead_letter):
+            # a shift of 48 already exceeds the cap
+            wait = settings.retry_interval_ms << min(dead_letter.auto_retries, 48)
+            moments.append(
+                self.retry_at(record, record.entered_ms + min(wait, MAX_DURATION_MS), deadlines)
+            )
+        return min(moments, default=None)
+
+    def retry_at(self, record: JobRecord, due_ms: int, deadlines: Deadlines) -> int:
+        """Plans an automatic retry; returns `due_ms`."""
+        dead_letter_info(record).next_retry_ms = due_ms
+        deadlines.push(due_ms, DEAD_RETRY, record)
+        return due_ms
+
+    def disarm(self, record: JobRecord, deadlines: Deadlines) -> None:
+        """Deletes the record's deadlines, if it has any."""
+        dead_letter = None if record.extras is None else record.extras.dead_letter
+        if dead_letter is None:
+            return
+        entries = (dead_letter.expires_ms is not None) + (dead_letter.next_retry_ms is not None)
+        dead_letter.expires_ms = dead_letter.next_retry_ms = None
+        if entries:
+            deadlines.count_stale(entries)
+
+    def _may_retry(self, record: JobRecord, dead_letter: DeadLetterInfo) -> bool:
+        settings = self.settings
+        if not settings.auto_retry or dead_letter.auto_retries >= settings.max_retries:
+            return False
+        assert record.extras is not None and record.extras.failure is not None
+        return record.extras.failure.reason not in _DECIDED
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        settings = self.settings
+        assert len(self.records) <= settings.max_entries, "too many dead letters"
+        for job_id, record in self.records.items():
+            assert record.id == job_id and record.state == FAILED, (
+                "a dead letter that has not failed"
+            )
+            assert record.extras is not None and record.extras.failure is not None, (
+                "no failure kept"
+            )
+            dead_letter = dead_letter_info(record)
+            due = None
+            if settings.max_age_ms is not None:
+                due = dead_letter.since_ms + settings.max_age_ms
+            assert dead_letter.expires_ms == due, "expiry against the settings"
+            planned = dead_letter.next_retry_ms is not None
+            assert planned is self._may_retry(record, dead_letter), "retry against the settings"
+            assert dead_letter.since_ms <= record.entered_ms, "failed again before it failed first"
+
+
+def dead_letter_info(record: JobRecord) -> DeadLetterInfo:
+    """Returns the information on a record that is a dead letter."""
+    assert record.extras is not None and record.extras.dead_letter is not None
+    return record.extras.dead_letter

@@ -1,0 +1,472 @@
+"""The groups of a queue. Each has a ready queue of its own, and they take turns. Guarded by the
+shard's lock.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterator
+from heapq import heappop, heappush
+from itertools import count
+
+from bunqueue_py.engines.memory.shard.ready_queue import Arrivals, ReadyQueue, seq_of
+from bunqueue_py.model.job import ACTIVE, JobRecord
+from bunqueue_py.model.limits import UNBOUNDED, Limits
+from bunqueue_py.model.options import Options
+
+
+class Group:
+    """One group: its ready jobs, the number of its running ones, and its settings.
+
+    `delayed` has the number of its delayed jobs by priority. `limits` are created with the first
+    limit. `number` is higher than those of all groups created before.
+    """
+
+    __slots__ = (
+        "active",
+        "arrivals",
+        "delayed",
+        "limits",
+        "name",
+        "number",
+        "paused",
+        "ready",
+        "stored",
+        "timer_ms",
+    )
+
+    def __init__(self, name: str, number: int, arrivals: Arrivals) -> None:
+        self.name = name
+        self.number = number
+        self.arrivals = arrivals
+        self.paused = False
+        self.limits: Limits | None = None
+        #: whether its settings have a row in the storage
+        self.stored = False
+        self.clear()
+
+    def clear(self) -> None:
+        """Empties what can be rebuilt from the records."""
+        self.ready = ReadyQueue(self.arrivals)
+        self.active = 0
+        self.delayed: dict[int, int] | None = None
+        self.timer_ms: int | None = None
+
+    @property
+    def pending_total(self) -> int:
+        """Number of its ready and delayed jobs."""
+        return len(self.ready) + (sum(self.delayed.values()) if self.delayed else 0)
+
+    def pending(self) -> dict[int, int]:
+        """Returns the number of its ready and delayed jobs by priority. O(distinct priorities)."""
+        counts = self.ready.tally()
+        if self.delayed:
+            counts.update(self.delayed)
+        return dict(counts)
+
+    def is_limited(self, now: int) -> bool:
+        """Whether it has a limit that has not expired."""
+        return self.limits is not None and not self.limits.is_idle(now)
+
+    def is_empty(self, now: int) -> bool:
+        """Whether it has neither jobs nor settings."""
+        return not (
+            self.active or len(self.ready) or self.delayed or self.paused or self.is_limited(now)
+        )
+
+    def need_limits(self) -> Limits:
+        """Returns its limits; creates them if there are none yet."""
+        if self.limits is None:
+            self.limits = Limits()
+        return self.limits
+
+
+_TIDY_AT = 64
+"""Up to this number of deleted groups may stay in `numbered`."""
+
+
+class Groups:
+    """All groups of one queue.
+
+    `line` has the groups that have a ready job and may start one, in the order of their turns. A
+    group that its limits hold back is not in it, and costs the others nothing. If it may start a
+    job again after some time, it is in `timers`, a heap that may have stale entries. `expiring` is
+    a heap of groups that have no jobs, only settings that expire; the group is deleted then.
+
+    `limited_groups`: the names of groups with a limit. `ready` and `prioritized`: the number of
+    ready jobs of all groups. `others`: the number of those by priority, without priority 0.
+    `numbered`: the numbers of the groups in order, for listings that continue later; some of the
+    groups may have been deleted. Every call is O(1) or O(log n) in jobs and groups, except for
+    `update_all`.
+    """
+
+    __slots__ = (
+        "_numbers",
+        "arrivals",
+        "by_name",
+        "by_number",
+        "defaults",
+        "expiring",
+        "limited_groups",
+        "line",
+        "numbered",
+        "on_delete",
+        "others",
+        "prioritized",
+        "ready",
+        "timers",
+    )
+
+    def __init__(
+        self, arrivals: Arrivals | None = None, on_delete: Callable[[str], None] | None = None
+    ) -> None:
+        self.arrivals = Arrivals() if arrivals is None else arrivals
+        #: called with the name of a group before it is deleted, if its settings are stored
+        self.on_delete = on_delete
+        self.by_name: dict[str, Group] = {}
+        #: by worker, the concurrency that it asks for in every group
+        self.defaults: dict[object, int] = {}
+        self._numbers = count(1)
+        self.clear_jobs()
+
+    def clear_jobs(self) -> None:
+        """Empties what can be rebuilt from the records. Settings stay."""
+        for group in self.by_name.values():
+            group.clear()
+        self.by_number = {group.number: group for group in self.by_name.values()}
+        self.numbered = sorted(self.by_number)
+        self.limited_groups = {
+            g.name for g in self.by_name.values() if g.limits and g.limits.is_bound
+        }
+        self.line: OrderedDict[str, Group] = OrderedDict()
+        self.timers: list[tuple[int, int, Group]] = []
+        self.expiring: list[tuple[int, int, Group]] = []
+        self.ready = 0
+        self.prioritized = 0
+        self.others: dict[int, int] = {}
+
+    @property
+    def limited(self) -> bool:
+        """Whether any group has a limit."""
+        return bool(self.defaults or self.limited_groups)
+
+    def get(self, name: str) -> Group:
+        """Returns the group of that name; creates it if it is new."""
+        group = self.by_name.get(name)
+        if group is None:
+            group = self.by_name[name] = Group(name, next(self._numbers), self.arrivals)
+            self.by_number[group.number] = group
+            self.numbered.append(group.number)
+        return group
+
+    def numbered_from(self, number: int, limit: int) -> list[int]:
+        """Returns the next `limit` numbers of groups, from `number` on. Some of the groups may have
+        been deleted."""
+        start = bisect_left(self.numbered, number)
+        return self.numbered[start : start + limit]
+
+    # -- jobs --------------------------------------------------------------------------------
+
+    def count_in(self, record: JobRecord) -> None:
+        """Counts a delayed job for its group."""
+        group = self.of(record)
+        if group.delayed is None:
+            group.delayed = {}
+        group.delayed[record.priority] = group.delayed.get(record.priority, 0) + 1
+
+    def count_out(self, record: JobRecord) -> None:
+        """Stops counting a job that was delayed."""
+        delayed = self.of(record).delayed
+        assert delayed is not None
+        _take_one(delayed, record.priority)
+
+    def tally(self) -> Counter[int]:
+        """Returns the number of ready jobs of all groups, by priority."""
+        counts = Counter(self.others)
+        plain = self.ready - sum(self.others.values())
+        if plain:
+            counts[0] = plain
+        return counts
+
+    def of(self, record: JobRecord) -> Group:
+        """Returns the group of a record that has one."""
+        assert record.extras is not None and record.extras.group is not None
+        group = self.by_name.get(record.extras.group)
+        return self.get(record.extras.group) if group is None else group
+
+    def add_new(self, record: JobRecord, seq: int, now: int) -> None:
+        """Adds a ready record that is new, as `ReadyQueue.add_new` does."""
+        if record.priority or record.options.lifo:
+            # a lane for each priority in each group would take too much memory
+            self.push(record, seq, now)
+            return
+        group = self.of(record)
+        group.ready.append(record, seq)
+        self.ready += 1
+        if group.limits is None and not group.paused and not self.defaults:
+            self.line.setdefault(group.name, group)
+        else:
+            self.update(group, now)
+
+    def push(self, record: JobRecord, seq: int, now: int, *, by_time: bool = False) -> None:
+        """Adds any other ready record."""
+        group = self.of(record)
+        group.ready.push(record, seq, by_time=by_time)
+        self._count_ready(record.priority)
+        self.update(group, now)
+
+    def put_back(self, record: JobRecord, seq: int, now: int, *, first: bool) -> None:
+        """Puts back a record that did not start. `first`: its group is next again."""
+        self.push(record, seq, now)
+        name = self.of(record).name
+        if first and name in self.line:
+            self.line.move_to_end(name, last=False)
+
+    def pop(self) -> JobRecord | None:
+        """Takes out the next record of the group whose turn it is.
+
+        The group leaves the line, until `start` or `put_back` adds it again.
+        """
+        if not self.line:
+            return None
+        _, group = self.line.popitem(last=False)
+        record = group.ready.pop()
+        assert record is not None
+        self.ready -= 1
+        if record.priority:
+            self._uncount(record.priority)
+        return record
+
+    def pop_from(self, name: str) -> JobRecord | None:
+        """Takes out the next record of that group, if the group may start one."""
+        group = self.line.get(name)
+        record = None if group is None else group.ready.pop()
+        if record is not None:
+            self._uncount_ready(record.priority)
+        return record
+
+    def _count_ready(self, priority: int) -> None:
+        self.ready += 1
+        if priority:
+            self.prioritized += priority > 0
+            self.others[priority] = self.others.get(priority, 0) + 1
+
+    def _uncount_ready(self, priority: int) -> None:
+        self.ready -= 1
+        if priority:
+            self._uncount(priority)
+
+    def _uncount(self, priority: int) -> None:
+        self.prioritized -= priority > 0
+        _take_one(self.others, priority)
+
+    def remove(self, record: JobRecord, now: int) -> None:
+        """Takes out a ready record."""
+        group = self.of(record)
+        group.ready.remove(record)
+        self._uncount_ready(record.priority)
+        self.update(group, now)
+
+    def reprioritize(self, record: JobRecord, priority: int, options: Options, now: int) -> None:
+        """Gives a ready record another priority. Its group keeps its turn."""
+        group, seq = self.of(record), seq_of(record) or 0
+        group.ready.remove(record)
+        self._uncount_ready(record.priority)
+        record.priority, record.options = priority, options
+        group.ready.push(record, seq)
+        self._count_ready(priority)
+        self.update(group, now)
+
+    def start(self, name: str, now: int) -> None:
+        """Counts a record that was popped as running."""
+        group = self.by_name[name]
+        group.active += 1
+        if group.limits is not None:
+            group.limits.started(now)
+        elif not group.paused and not self.defaults:
+            # like most groups it has no limit; this is `update` written out for that case
+            ready = group.ready
+            if ready.heaped or len(ready.lane.records) > ready.lane.stale:
+                self.line[name] = group
+            else:
+                self.line.pop(name, None)
+            return
+        self.update(group, now)
+
+    def ended(self, name: str, now: int) -> None:
+        """Counts a record of that group as no longer running."""
+        group = self.by_name[name]
+        group.active -= 1
+        if group.limits is not None or self.defaults:
+            self.update(group, now)
+        # without a limit, the number of running jobs does not matter
+        if not group.active:
+            self.delete_if_empty(group, now)
+
+    # -- turns -------------------------------------------------------------------------------
+
+    @property
+    def default_concurrency(self) -> int | None:
+        """The smallest concurrency that a worker asks for in every group; `None` if none does."""
+        return min(self.defaults.values(), default=None)
+
+    def may_start(self, group: Group, now: int) -> bool:
+        """Whether the group may start a job now."""
+        return not group.paused and self._room(group, now) > 0
+
+    def _room(self, group: Group, now: int) -> int:
+        if group.limits is not None:
+            return group.limits.room(group.active, now, self.default_concurrency)
+        bound = self.default_concurrency
+        return UNBOUNDED if bound is None else max(0, bound - group.active)
+
+    def update(self, group: Group, now: int) -> None:
+        """Adds the group to the line or removes it, after any change of its jobs or settings."""
+        if group.limits is not None and group.limits.is_idle(now):
+            # all its limits have expired
+            group.limits = None
+            self.limited_groups.discard(group.name)
+        if not len(group.ready):
+            self.line.pop(group.name, None)
+            return
+        if self.may_start(group, now):
+            self.line.setdefault(group.name, group)
+            return
+        self.line.pop(group.name, None)
+        if group.paused or group.limits is None:
+            return
+        opens = group.limits.opens_ms(now)
+        if opens is not None and (group.timer_ms is None or opens < group.timer_ms):
+            group.timer_ms = opens
+            heappush(self.timers, (opens, next(self._numbers), group))
+
+    def update_all(self, now: int) -> None:
+        """Updates every group."""
+        for group in list(self.by_name.values()):
+            self.update(group, now)
+            self.delete_if_empty(group, now)
+
+    def settings_changed(self, group: Group, now: int) -> None:
+        """Updates the group after a change of its limits or its pause."""
+        if group.limits is not None and group.limits.is_bound:
+            self.limited_groups.add(group.name)
+        else:
+            self.limited_groups.discard(group.name)
+        self.update(group, now)
+        self.delete_if_empty(group, now)
+
+    def open_due(self, now: int) -> int:
+        """Adds the groups to the line that may start jobs again; returns for how many jobs."""
+        timers, opened = self.timers, 0
+        while timers and timers[0][0] <= now:
+            due, _, group = heappop(timers)
+            if group.timer_ms == due:
+                group.timer_ms = None
+                self.update(group, now)
+                if group.name in self.line:
+                    opened += min(self._room(group, now), len(group.ready))
+        expiring = self.expiring
+        while expiring and expiring[0][0] <= now:
+            self.delete_if_empty(heappop(expiring)[2], now)
+        return opened
+
+    def next_ms(self) -> int | None:
+        """When limits will let another group start a job by themselves; `None` if never."""
+        timers = self.timers
+        while timers and (timers[0][2].timer_ms != timers[0][0] or not len(timers[0][2].ready)):
+            due, _, group = heappop(timers)
+            if group.timer_ms == due:
+                group.timer_ms = None
+        return timers[0][0] if timers else None
+
+    def delete_if_empty(self, group: Group, now: int) -> None:
+        """Deletes the group if it has neither jobs nor settings.
+
+        If it only has settings that expire, it is deleted then.
+        """
+        if self.by_name.get(group.name) is not group:
+            return
+        if group.is_empty(now):
+            if group.stored and self.on_delete is not None:
+                self.on_delete(group.name)
+            # a timer that is left must not affect a new group of the same name
+            group.timer_ms = None
+            self.limited_groups.discard(group.name)
+            del self.by_name[group.name], self.by_number[group.number]
+            if len(self.numbered) > _TIDY_AT + 2 * len(self.by_number):
+                self.numbered = list(self.by_number)
+        elif group.limits is not None and not (group.paused or group.pending_total or group.active):
+            ends = group.limits.ends_ms()
+            if ends is not None:
+                heappush(self.expiring, (ends, next(self._numbers), group))
+
+    def streams(self) -> Iterator[ReadyQueue]:
+        """Returns the ready queues that are not empty."""
+        return (group.ready for group in self.by_name.values() if len(group.ready))
+
+    def check(self, active: dict[str, JobRecord], now: int) -> None:
+        """Asserts that all indexes agree, also with the active jobs of the queue."""
+        names = {g.number: g.name for g in self.by_name.values()}
+        assert {n: g.name for n, g in self.by_number.items()} == names, "groups by number"
+        assert self.numbered == sorted(self.numbered), "numbers of groups out of order"
+        assert names.keys() <= set(self.numbered), "a group that no walk comes to"
+        assert len(self.numbered) <= _TIDY_AT + 2 * len(names), "too many groups that are gone"
+        running: dict[str, int] = {}
+        for record in active.values():
+            assert record.state == ACTIVE
+            if record.extras is not None and record.extras.group is not None:
+                running[record.extras.group] = running.get(record.extras.group, 0) + 1
+        ready = prioritized = 0
+        tally: Counter[int] = Counter()
+        for name, group in self.by_name.items():
+            assert group.name == name
+            group.ready.check()
+            if group.limits is not None:
+                group.limits.check()
+                assert name in self.limited_groups or not group.limits.is_bound, (
+                    "groups with a limit"
+                )
+            assert group.active == running.pop(name, 0), "active jobs of a group"
+            assert all(n > 0 for n in (group.delayed or {}).values()), "delayed jobs of a group"
+            assert group.ready.lanes is None, "a group with a lane for each priority"
+            self._check_place(group, now)
+            ready += len(group.ready)
+            tally.update(group.ready.tally())
+            assert group.ready.arrivals is self.arrivals, "numbers of arrival of its own"
+            prioritized += sum(1 for s in group.ready.entered(prioritized=True) for _ in s)
+        assert not running, "an active job of a group that is not there"
+        assert (self.ready, self.prioritized) == (ready, prioritized), "counts over all groups"
+        assert self.tally() == tally, "tally over all groups"
+        assert self.limited_groups <= self.by_name.keys(), "a limit of a group that is not there"
+        for name, group in self.line.items():
+            assert self.by_name.get(name) is group, "a group in line that is not there"
+
+    def _check_place(self, group: Group, now: int) -> None:
+        """Asserts that the group is in the line if it may start a job, and has a timer if it may
+        only do so later."""
+        if group.timer_ms is not None:
+            assert any(due == group.timer_ms and g is group for due, _, g in self.timers), (
+                "a timer that is not set"
+            )
+        if group.name in self.line:
+            assert len(group.ready) and self.may_start(group, now), (
+                "a group in the line that may not start a job"
+            )
+            return
+        if not len(group.ready) or group.paused:
+            return
+        opens: int | None = now
+        if not self.may_start(group, now):
+            opens = None if group.limits is None else group.limits.opens_ms(now)
+        assert opens is None or (group.timer_ms is not None and group.timer_ms <= opens), (
+            "a group that will never be in the line again"
+        )
+
+
+def _take_one(counts: dict[int, int], priority: int) -> None:
+    left = counts[priority] - 1
+    if left:
+        counts[priority] = left
+    else:
+        del counts[priority]

@@ -1,0 +1,160 @@
+"""Lists one queue's jobs page by page, while they go on changing. Nothing is stored between pages.
+Guarded by the shard's lock.
+
+The listing visits the states in the order opposite to that in which jobs go through them: finished,
+gated, active, delayed, ready, and ready in a group (group by group, first all lanes, then all
+heaps). In each of them it remembers the last key. A job that changes its state in the meantime is
+either where the listing has been, or gets a new key there: an admission or arrival number that is
+higher than all at the start of the listing. So no job comes twice, and a job that does not move
+comes once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from heapq import nsmallest
+from itertools import dropwhile
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.shard.finished import Finished
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS, seq_of
+from bunqueue_py.model.job import JobRecord
+
+_ARRIVAL = (1 << SEQ_BITS) - 1
+DONE, DEAD, GATED, ACTIVE, DELAYED, ANCHORED, LANE, HIGH_LANES, LOW_LANES, HEAP = range(10)
+GROUP_LANES, GROUP_HEAPS, END = range(10, 13)
+
+_PAGES = 32
+"""Finished, gated and active jobs are searched from the start for each page. So they are listed in
+at most 32 pages, or the total time would grow with the square of their number."""
+
+
+class Cursor(NamedTuple):
+    """The position of a listing.
+
+    `shelf`: one of the constants above. `key`: the last key there; for finished jobs with the time
+    `moment_ms`, for groups with the number `group`. `seq`, `arrival`: the highest admission and
+    arrival numbers when the listing began.
+    """
+
+    shelf: int
+    key: int
+    moment_ms: int
+    seq: int
+    arrival: int
+    group: int = 0
+
+
+def first_page(queue: QueueState) -> Cursor:
+    """Returns the cursor of a new listing.
+
+    The caller has moved all due jobs to the ready queue. They would change their place later
+    without a change of state.
+    """
+    return Cursor(DONE, -1, -1, queue.seq, queue.arrivals.last)
+
+
+def next_page(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord], Cursor]:
+    """Returns up to `limit` records, and the cursor after them. A page may be empty before `END`.
+
+    For finished, gated and active jobs a page has at least a 32nd of them.
+
+    O(limit) plus the search for the start of the page. That is O(log n) for delayed jobs, the heap
+    and groups; half a millisecond for a million ready jobs; and a step for each finished, gated or
+    active job before the page. The caller must have set the gate to BROKEN.
+    """
+    if at.shelf in (GROUP_LANES, GROUP_HEAPS):
+        return _grouped(queue, at, limit)
+    shelf, key, moment = at.shelf, at.key, at.moment_ms
+    last: int | None
+    if shelf in (DONE, DEAD):
+        kept: Finished | dict[str, JobRecord]
+        kept = queue.completed if shelf == DONE else queue.dead.records
+        limit = max(limit, len(kept) // _PAGES)
+        stamps = _finished(kept.values(), moment, key, limit)
+        found = [record for _, _, record in stamps]
+        moment, last = stamps[-1][:2] if stamps else (-1, None)
+    elif shelf in (GATED, ACTIVE):
+        members = queue.gated if shelf == GATED else queue.active
+        running = ((_seq_or_0(record), record) for record in members.values())
+        limit = max(limit, len(members) // _PAGES)
+        # by admission number, so that a job which is given back and pulled again is not repeated
+        pairs = nsmallest(limit, (pair for pair in running if pair[0] > key), key=_first_of_pair)
+        found = [record for _, record in pairs]
+        last = pairs[-1][0] if pairs else None
+    elif shelf in (DELAYED, ANCHORED):
+        index = queue.delayed if shelf == DELAYED else queue.anchored
+        found = index.after(key, limit)
+        last = found[-1].key if found else None
+    elif shelf in (LANE, HIGH_LANES, LOW_LANES):
+        found = queue.ready.lanes_by_sign()[shelf - LANE].after(key, limit)
+        last = found[-1].key if found else None
+    else:
+        found, last = queue.ready.heap_after(key, limit)
+        if last is None or last > at.arrival:
+            found, last = _arrived(found, at), None
+    found = [record for record in found if _seq_or_0(record) <= at.seq]
+    if last is None:
+        return found, at._replace(shelf=shelf + 1, key=-1, moment_ms=-1)
+    return found, at._replace(key=last, moment_ms=moment)
+
+
+def _grouped(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord], Cursor]:
+    """Returns a page from the lanes or heaps of groups, of several groups if they are small.
+
+    Checks at most `limit` groups, even if they have no ready jobs.
+    """
+    found: list[JobRecord] = []
+    groups = queue.groups
+    numbers = [] if groups is None else groups.numbered_from(at.group, limit + 1)
+    for number in numbers[:limit]:
+        group = None if groups is None else groups.by_number.get(number)
+        if group is None or not len(group.ready):
+            continue
+        key: int | None = at.key if number == at.group else -1
+        while key is not None:
+            if len(found) >= limit:
+                return found, at._replace(group=number, key=key)
+            if at.shelf == GROUP_LANES:
+                some = group.ready.lane.after(key, limit - len(found))
+                key = some[-1].key if some else None
+            else:
+                some, key = group.ready.heap_after(key, limit - len(found))
+                if key is not None and key > at.arrival:
+                    some, key = _arrived(some, at), None
+            found += [record for record in some if _seq_or_0(record) <= at.seq]
+    if len(numbers) <= limit:
+        return found, at._replace(shelf=at.shelf + 1, group=0, key=-1)
+    return found, at._replace(group=numbers[limit], key=-1)
+
+
+def _arrived(records: list[JobRecord], at: Cursor) -> list[JobRecord]:
+    return [record for record in records if record.key & _ARRIVAL <= at.arrival]
+
+
+def _finished(
+    records: Iterable[JobRecord], moment: int, key: int, limit: int
+) -> list[tuple[int, int, JobRecord]]:
+    """Returns the next `limit` by (time, admission number) of records that are in order of time."""
+    found: list[tuple[int, int, JobRecord]] = []
+    for record in dropwhile(lambda r: r.entered_ms < moment, records):
+        if len(found) >= limit and record.entered_ms > found[-1][0]:
+            break
+        stamp = (record.entered_ms, _seq_or_0(record))
+        if stamp > (moment, key):
+            found.append((*stamp, record))
+    found.sort(key=_finish_order)
+    return found[:limit]
+
+
+def _seq_or_0(record: JobRecord) -> int:
+    return seq_of(record) or 0
+
+
+def _first_of_pair(pair: tuple[int, JobRecord]) -> int:
+    return pair[0]
+
+
+def _finish_order(entry: tuple[int, int, JobRecord]) -> tuple[int, int]:
+    return entry[0], entry[1]

@@ -1,0 +1,721 @@
+"""`QueueState`: the jobs, waiting threads, settings and counters of one queue. Guarded by its
+shard's lock. At the end: its settings as they are stored.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from datetime import timedelta
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py._util.durations import MAX_DURATION_MS
+from bunqueue_py.engines.memory.shard.counters import Tally
+from bunqueue_py.engines.memory.shard.deadlines import check_stall_watch
+from bunqueue_py.engines.memory.shard.delayed import DelayedIndex
+from bunqueue_py.engines.memory.shard.dirty import (
+    GROUP_KIND,
+    HELD_KEY_KIND,
+    group_name,
+    held_key_name,
+)
+from bunqueue_py.engines.memory.shard.finished import DeadLetters, Finished
+from bunqueue_py.engines.memory.shard.groups import Group, Groups
+from bunqueue_py.engines.memory.shard.ready_queue import (
+    LIMIT,
+    Arrivals,
+    ReadyQueue,
+    Stamped,
+    departed_key,
+    merged,
+    seq_of,
+    stamped,
+)
+from bunqueue_py.engines.memory.shard.unique_keys import UniqueKeys
+from bunqueue_py.engines.runtime.waiters import Waiter, Waiters
+from bunqueue_py.model.checks import checked_bool, checked_int, checked_name
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    GATED,
+    PENDING,
+    REMOVED,
+    JobRecord,
+    extras_row,
+)
+from bunqueue_py.model.limits import MAX_PER_WINDOW, UNBOUNDED, Limits
+from bunqueue_py.model.settings import DlqSettings, StallSettings, dlq_settings, stall_settings
+from bunqueue_py.types import ANY, GroupChoice, JobCounts, JobState
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from bunqueue_py.engines.memory.shard.shard import Shard
+    from bunqueue_py.model.options import Options
+
+MAX_PROMOTED = 512
+"""Maximum number of due jobs that one pull moves to the ready queue."""
+
+
+class QueueState:
+    """The state of one queue.
+
+    `delayed` has jobs that wait for a time on the timeline, `anchored` jobs that were given a
+    `run_at` and wait for that time on the wall clock. `gated` jobs wait for other jobs.
+    `admitted` minus `departed` is always the number of records in the queue.
+    """
+
+    __slots__ = (
+        "active",
+        "admitted",
+        "admitted_shift",
+        "anchored",
+        "arrivals",
+        "completed",
+        "completed_total",
+        "counted",
+        "custom_ids",
+        "dead",
+        "delayed",
+        "departed",
+        "empty_since_ms",
+        "empty_waiters",
+        "event_seq",
+        "failed_total",
+        "gated",
+        "groups",
+        "limits",
+        "lock",
+        "name",
+        "paused",
+        "paused_ms",
+        "ready",
+        "seq",
+        "shard",
+        "stalls",
+        "started_ms",
+        "tally",
+        "tally_due_ms",
+        "unique_keys",
+        "waiters",
+    )
+
+    def __init__(self, name: str, shard: Shard) -> None:
+        self.name = name
+        self.shard = shard
+        self.lock = shard.lock
+        self.paused = False
+        #: when it was last paused; older files do not say
+        self.paused_ms: int | None = None
+        self.seq = 0
+        #: `clear` does not reset it, because listings under way (`pages.py`) compare with it
+        self.arrivals = Arrivals()
+        self.event_seq = 0
+        #: when a job was last handed out
+        self.started_ms = 0
+        #: since when the queue has been empty, if it is
+        self.empty_since_ms = 0
+        self.admitted = 0
+        self.departed = 0
+        #: `admitted` plus this is the number of jobs added since the manager was opened
+        self.admitted_shift = 0
+        self.completed_total = 0
+        self.failed_total = 0
+        #: created when the first job ends; jobs that end before `tally_due_ms` need not touch it
+        self.tally: Tally | None = None
+        self.tally_due_ms = 0
+        #: both are created with the first grouped job or limit; most queues have neither
+        self.groups: Groups | None = None
+        self.limits: Limits | None = None
+        self.waiters = Waiters()
+        self.empty_waiters: list[Waiter] = []
+        # `clear` keeps them, because some keys are held for jobs that were deleted
+        self.unique_keys = UniqueKeys(None if shard.dirty is None else self._key_freed)
+        self.stalls = StallSettings()
+        self.dead = DeadLetters()
+        self.clear()
+
+    def clear(self) -> None:
+        """Empties every structure that can be rebuilt from the records."""
+        self.ready = ReadyQueue(self.arrivals)
+        self.delayed = DelayedIndex()
+        self.anchored = DelayedIndex()
+        self.active: dict[str, JobRecord] = {}
+        self.gated: dict[str, JobRecord] = {}
+        self.completed = Finished()
+        self.counted: OrderedDict[str, JobRecord] = OrderedDict()
+        self.dead = DeadLetters(self.dead.settings)
+        self.custom_ids: dict[str, JobRecord] = {}
+        if self.groups is not None:
+            self.groups.clear_jobs()
+
+    def _key_freed(self, key: str) -> None:
+        """Deletes the stored key of a deleted job."""
+        if self.shard.dirty is not None:
+            self.shard.dirty.mark_rest(HELD_KEY_KIND, held_key_name(self.name, key), None)
+
+    def _group_deleted(self, name: str) -> None:
+        """Deletes the stored settings of a group."""
+        if self.shard.dirty is not None:
+            self.shard.dirty.mark_rest(GROUP_KIND, group_name(self.name, name), None)
+
+    # -- pending jobs ------------------------------------------------------------------------
+
+    def place(
+        self, record: JobRecord, now: int, seq: int | None = None, *, in_order: bool = False
+    ) -> bool:
+        """Puts a pending record among the ready or delayed jobs; returns whether it is ready.
+
+        `seq`: its admission number if it had one, which gives it its old place back. `in_order`:
+        the record is new here, and no other has a later admission number or time.
+        """
+        if seq is None:
+            self.seq += 1
+            seq = self.seq
+        extras = record.extras
+        grouped = extras is not None and extras.group is not None
+        anchored = extras is not None and extras.anchored
+        if anchored or record.run_at_ms > now:
+            if grouped:
+                self.need_groups().count_in(record)
+            (self.anchored if anchored else self.delayed).push(record, seq)
+            return False
+        if not in_order:
+            self.put_ready(record, seq, now)
+        elif grouped:
+            self.need_groups().add_new(record, seq, now)
+        else:
+            self.ready.add_new(record, seq)
+        return True
+
+    def put_ready(self, record: JobRecord, seq: int, now: int, *, by_time: bool = False) -> None:
+        """Adds a record to the ready jobs of the queue or its group. `by_time`: it was delayed."""
+        if record.extras is not None and record.extras.group is not None:
+            self.need_groups().push(record, seq, now, by_time=by_time)
+        else:
+            self.ready.push(record, seq, by_time=by_time)
+
+    def gate(self, record: JobRecord) -> None:
+        """Adds a record that waits for other jobs, with a new admission number."""
+        self.seq += 1
+        record.key = departed_key(self.seq)
+        self.gated[record.id] = record
+
+    def unplace(self, record: JobRecord, now: int) -> None:
+        """Takes a pending record out of the ready or delayed jobs."""
+        groups = None
+        if record.extras is not None and record.extras.group is not None:
+            groups = self.need_groups()
+        for index in (self.delayed, self.anchored):
+            if index.holds(record):
+                index.remove(record)
+                if groups is not None:
+                    groups.count_out(record)
+                break
+        else:
+            if groups is None:
+                self.ready.remove(record)
+            else:
+                groups.remove(record, now)
+        if groups is not None:
+            groups.delete_if_empty(groups.of(record), now)
+
+    def need_groups(self) -> Groups:
+        """Returns the groups; creates them if there are none yet."""
+        if self.groups is None:
+            marked = self.shard.dirty is not None
+            self.groups = Groups(self.arrivals, self._group_deleted if marked else None)
+        return self.groups
+
+    # -- what may start ----------------------------------------------------------------------
+
+    def next_record(self, group: GroupChoice) -> JobRecord | None:
+        """Takes out the next ready record that its group allows to start. It must start or be put
+        back.
+
+        The caller checks the limits of the queue, and calls `Groups.open_due` before this.
+        """
+        if group is ANY or group is None:
+            record = self.ready.pop()
+            if record is not None or group is None or self.groups is None:
+                return record
+            return self.groups.pop()
+        assert isinstance(group, str)
+        return None if self.groups is None else self.groups.pop_from(group)
+
+    def put_back(self, record: JobRecord, group: GroupChoice, now: int) -> None:
+        """Puts back a record that `next_record(group)` returned and that did not start. Its group
+        is next again."""
+        seq = seq_of(record) or 0
+        if record.extras is not None and record.extras.group is not None:
+            self.need_groups().put_back(record, seq, now, first=group is ANY)
+        else:
+            self.ready.push(record, seq)
+
+    def room(self, now: int) -> int:
+        """Returns how many jobs may start now by the limits of the queue."""
+        if self.paused:
+            return 0
+        if self.limits is None:
+            return UNBOUNDED
+        if self.limits.is_idle(now):
+            # all limits have expired
+            self.limits = None
+            return UNBOUNDED
+        return self.limits.room(len(self.active), now)
+
+    def can_serve(self, group: GroupChoice) -> bool:
+        """Whether there is a ready job of the group that the group's limits allow to start."""
+        if group is ANY:
+            return bool(len(self.ready) or (self.groups is not None and self.groups.line))
+        if group is None:
+            return bool(len(self.ready))
+        return self.groups is not None and group in self.groups.line
+
+    def wake(self, n: int, now: int, *, timer: bool = True) -> None:
+        """Wakes up to n waiters, because n jobs have become available.
+
+        If limits hold all jobs back for now, the first waiter is made to wait until they allow one
+        (unless `timer` is false).
+        """
+        waiters = self.waiters
+        if not waiters.line or self.paused:
+            return
+        if self.limits is None and self.groups is None and not waiters.any_for_group:
+            waiters.wake(n)
+            return
+        if self.groups is not None:
+            n += self.groups.open_due(now)
+        n = min(n, self.room(now))
+        before = len(waiters)
+        if n > 0:
+            waiters.wake_eligible(n, self.can_serve)
+        if timer and len(waiters) == before:
+            opens = self.opens_ms(now)
+            if opens is not None:
+                waiters.due(opens)
+
+    def opens_ms(self, now: int) -> int | None:
+        """When the limits will let a ready job start by themselves; `None` if never."""
+        moments = []
+        if self.groups is not None and self.groups.ready:
+            moments.append(self.groups.next_ms())
+        if self.limits is not None and self.ready_count:
+            moments.append(self.limits.opens_ms(now))
+        return min((m for m in moments if m is not None), default=None)
+
+    def leave_active(self, record: JobRecord, now: int) -> None:
+        """Takes a record out of the active jobs and frees its place in the limits.
+
+        Every run ends here. The record still has its delivery.
+        """
+        del self.active[record.id]
+        self.shard.deadlines.delete_run(record.delivery)
+        if record.extras is not None and record.extras.group is not None:
+            self.need_groups().ended(record.extras.group, now)
+
+    def freed(self, now: int) -> None:
+        """Wakes a waiter after a run has ended, if limits may have held a job back."""
+        if self.limits is not None or self.groups is not None:
+            self.wake(1, now)
+
+    def promote_due(self, now: int, wall: int) -> int:
+        """Moves due jobs to the ready queue, at most 512; returns how many."""
+        due = self.delayed.take_due(now, MAX_PROMOTED) if self.delayed.members else []
+        if self.anchored.members and len(due) < MAX_PROMOTED:
+            for record in self.anchored.take_due(wall, MAX_PROMOTED - len(due)):
+                # from now on it has a time on the timeline, which says how long it has been due
+                record.run_at_ms = max(0, now - (wall - record.run_at_ms))
+                record.need_extras().anchored = False
+                due.append(record)
+        # in the order in which they became due, because listings show them in this order
+        for record in sorted(due, key=_run_at):
+            record.entered_ms = record.run_at_ms
+            if record.extras is not None and record.extras.group is not None:
+                self.need_groups().count_out(record)
+            self.put_ready(record, seq_of(record) or 0, now, by_time=True)
+        return len(due)
+
+    def next_due(self, now: int, wall: int) -> int | None:
+        """When the next job becomes ready by itself, on the timeline; `None` if none will."""
+        moments = []
+        if self.delayed.members:
+            moments.append(self.delayed.next_ms())
+        if self.anchored.members:
+            due = self.anchored.next_ms()
+            moments.append(None if due is None else now + max(0, due - wall))
+        if self.groups is not None or self.limits is not None:
+            moments.append(self.opens_ms(now))
+        return min((m for m in moments if m is not None), default=None)
+
+    @property
+    def ready_count(self) -> int:
+        """Number of jobs in the ready queues, with those of groups. Due jobs are still missing
+        until `promote_due` moves them."""
+        return len(self.ready) + (0 if self.groups is None else self.groups.ready)
+
+    @property
+    def pending(self) -> int:
+        """Number of ready and delayed jobs."""
+        ready, groups = self.ready, self.groups
+        # `len(ready)` written out, because this is called whenever a job ends
+        size = len(ready.lane.records) - ready.lane.stale + ready.heaped
+        if ready.lanes is not None:
+            size += len(ready.lanes)
+        if groups is not None:
+            size += groups.ready
+        return size + len(self.delayed.members) + len(self.anchored.members)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is pending, gated or active."""
+        return not self.active and not self.gated and not self.pending
+
+    def wake_if_idle(self) -> None:
+        """Wakes the threads that wait for the queue to be idle, if it is."""
+        if self.empty_waiters and self.is_idle:
+            for waiter in self.empty_waiters:
+                waiter.wake()
+            self.empty_waiters.clear()
+
+    def move_to(self, record: JobRecord, run_at_ms: int, now: int, step: str) -> bool:
+        """Gives a pending record another time, behind others with the same time; returns whether it
+        is ready. `step` is the name of this change in its timeline."""
+        self.unplace(record, now)
+        record.reschedule(run_at_ms, now, step)
+        return self.place(record, now)
+
+    def reprioritize(self, record: JobRecord, priority: int, options: Options, now: int) -> None:
+        """Gives a pending record another priority, and options that differ only in `lifo`.
+
+        A ready record counts as having become ready now. Its group keeps its turn.
+        """
+        grouped = record.extras is not None and record.extras.group is not None
+        for index in (self.delayed, self.anchored):
+            if index.holds(record):
+                if grouped:
+                    self.need_groups().count_out(record)
+                index.reprioritize(record, priority)
+                record.options = options
+                if grouped:
+                    self.need_groups().count_in(record)
+                return
+        record.entered_ms = now
+        if grouped:
+            self.need_groups().reprioritize(record, priority, options, now)
+            return
+        seq = seq_of(record) or 0
+        self.ready.remove(record)
+        record.priority, record.options = priority, options
+        self.ready.push(record, seq)
+
+    # -- counts and listings -----------------------------------------------------------------
+
+    def counts_per_priority(self) -> dict[int, int]:
+        """Returns the number of ready and delayed jobs by priority, highest first.
+        O(distinct priorities)."""
+        sums = self.ready.tally()
+        for part in (self.delayed.tally, self.anchored.tally):
+            sums.update(part)
+        if self.groups is not None:
+            sums.update(self.groups.tally())
+        return dict(sorted(sums.items(), reverse=True))
+
+    def not_due(self, now: int, wall: int, limit: int) -> list[JobRecord]:
+        """Returns up to `limit` delayed jobs, soonest first."""
+        ahead = [(record.run_at_ms, record) for record in self.delayed.not_due(now, limit)]
+        if self.anchored.members:
+            shift = now - wall
+            ahead += [(r.run_at_ms + shift, r) for r in self.anchored.not_due(wall, limit)]
+            ahead.sort(key=_first_item)
+        return [record for _, record in ahead[:limit]]
+
+    def state_of(self, record: JobRecord, now: int, wall: int) -> JobState:
+        """Returns the state that users see."""
+        if record.state == PENDING:
+            anchored = record.extras is not None and record.extras.anchored
+            if record.run_at_ms > (wall if anchored else now):
+                return JobState.DELAYED
+            return JobState.PRIORITIZED if record.priority > 0 else JobState.WAITING
+        return _STATES.get(record.state, JobState.UNKNOWN)
+
+    def counts(self, now: int, wall: int) -> JobCounts:
+        """Counts the jobs by the states that users see. O(log n); moves nothing."""
+        return JobCounts(*self.by_state(now, wall))
+
+    def count_listed(self, state: JobState, now: int, wall: int) -> int:
+        """The length of the `listing` of that state."""
+        counts = JobCounts(*self.by_state(now, wall, as_listed=True))
+        return int(getattr(counts, state.name.lower()))
+
+    def by_state(
+        self, now: int, wall: int, as_listed: bool = False
+    ) -> tuple[int, int, int, int, int, int, int, int]:
+        """The fields of `counts` as a plain tuple, in the same order. `as_listed`: ready jobs count
+        as such during a pause, too."""
+        ready, groups = self.ready, self.groups
+        waiting = len(ready)
+        prioritized = ready.heap_high
+        if ready.lanes is not None:
+            prioritized += len(ready.lanes.high)
+        if groups is not None:
+            waiting += groups.ready
+            prioritized += groups.prioritized
+        waiting -= prioritized
+        delayed = 0
+        for index, moment in ((self.delayed, now), (self.anchored, wall)):
+            if index.members:
+                plain, high = index.count_due(moment)
+                waiting, prioritized = waiting + plain, prioritized + high
+                delayed += len(index.members) - plain - high
+        paused = 0
+        if self.paused and not as_listed:
+            paused, waiting, prioritized = waiting + prioritized, 0, 0
+        return (
+            waiting,
+            prioritized,
+            delayed,
+            len(self.gated),
+            len(self.active),
+            self.completed.size,
+            len(self.dead.records),
+            paused,
+        )
+
+    def streams(
+        self, state: JobState, now: int, wall: int, *, newest_first: bool, copy: int | None = None
+    ) -> list[Iterator[Stamped]]:
+        """Returns iterators over the records in that state, each in the order of entering it. With
+        `copy`, each has at most that many records, and can be used without the lock."""
+
+        def taken(items: Iterator[Any]) -> Iterator[Any]:
+            return items if copy is None else iter(list(islice(items, copy)))
+
+        if state in (JobState.WAITING, JobState.PRIORITIZED):
+            high = state is JobState.PRIORITIZED
+            return [
+                *(
+                    map(stamped, taken(s))
+                    for s in self.ready_streams(high, newest_first=newest_first)
+                ),
+                taken(self.delayed.due(now, 0, prioritized=high, newest_first=newest_first)),
+                taken(
+                    self.anchored.due(wall, now - wall, prioritized=high, newest_first=newest_first)
+                ),
+            ]
+        if state is JobState.DELAYED:
+            return [
+                taken(self.delayed.waiting(now, newest_first=newest_first)),
+                taken(self.anchored.waiting(wall, newest_first=newest_first)),
+            ]
+        if state is JobState.COMPLETED:
+            return [map(stamped, taken(self.completed.values(newest_first=newest_first)))]
+        kept: dict[str, JobRecord] = {
+            JobState.WAITING_CHILDREN: self.gated,
+            JobState.ACTIVE: self.active,
+            JobState.FAILED: self.dead.records,
+        }.get(state, {})
+        records = reversed(kept.values()) if newest_first else iter(kept.values())
+        return [map(stamped, taken(records))]
+
+    def ready_streams(self, high: bool, *, newest_first: bool = False) -> list[Iterator[JobRecord]]:
+        """Returns iterators over the ready records, each in the order in which they became ready.
+
+        `high`: those with a priority above 0; otherwise the others. There are up to four iterators
+        for each group, so this is O(groups).
+        """
+        queues = [self.ready]
+        if self.groups is not None:
+            queues += self.groups.streams()
+        return [
+            stream
+            for ready in queues
+            for stream in ready.entered(prioritized=high, newest_first=newest_first)
+        ]
+
+    def listing(
+        self, states: Sequence[JobState], now: int, wall: int, *, newest_first: bool = False
+    ) -> Iterator[JobRecord]:
+        """Iterates over the records in those states, in the order in which they entered them."""
+        streams: list[Iterator[Stamped]] = []
+        for state in states:
+            streams += self.streams(state, now, wall, newest_first=newest_first)
+        return merged(streams, newest_first=newest_first)
+
+    def records(self) -> Iterator[JobRecord]:
+        """Iterates over all records of the queue, in no particular order."""
+        for pending in (*self.ready_streams(True), *self.ready_streams(False)):
+            yield from pending
+        for kept in (
+            self.delayed.members,
+            self.anchored.members,
+            self.gated,
+            self.active,
+            self.dead.records,
+        ):
+            yield from kept.values()
+        yield from self.completed.values()
+
+    def check(self, now: int) -> None:
+        """Asserts that all indexes of the queue agree."""
+        self.ready.check()
+        self.delayed.check()
+        self.anchored.check()
+        self.dead.check()
+        if self.groups is not None:
+            self.groups.check(self.active, now)
+        if self.limits is not None:
+            self.limits.check()
+        assert all(r.state == ACTIVE and r.delivery for r in self.active.values()), "active"
+        for record in self.active.values():
+            assert record.delivery is not None
+            check_stall_watch(record.delivery, self.stalls)
+        self.completed.check()
+        if self.tally is not None:
+            self.tally.check()
+        assert all(r.state in (COMPLETED, FAILED) for r in self.counted.values()), "counted"
+        for custom_id, record in self.custom_ids.items():
+            assert record.custom_id == custom_id and record.state != REMOVED, "custom id"
+        self.unique_keys.check()
+        self.unique_keys.check_complete(self.records(), now)
+        for record in self.gated.values():
+            assert record.state == GATED, "gated"
+            assert record.extras is not None and record.extras.links is not None, "gated by nothing"
+            record.extras.links.check()
+            assert record.extras.links.unmet > 0, f"job {record.id} waits for nothing"
+        for record in self.records():
+            extras = record.extras
+            if extras is not None and extras.common is not None:
+                assert extras_row(extras, anew=True) == extras.common, (
+                    "what several jobs share has changed"
+                )
+        size = self.pending + len(self.gated) + len(self.active)
+        size += len(self.completed) + len(self.dead)
+        assert self.admitted - self.departed == size, (
+            f"{self.name}: {self.admitted} came, {self.departed} left, but {size} are here"
+        )
+        assert len(self.waiters) == len(set(self.waiters.line)), "a waiter stands twice in line"
+
+
+def _run_at(record: JobRecord) -> int:
+    return record.run_at_ms
+
+
+def _first_item(entry: tuple[int, JobRecord]) -> int:
+    return entry[0]
+
+
+_STATES = {
+    GATED: JobState.WAITING_CHILDREN,
+    ACTIVE: JobState.ACTIVE,
+    COMPLETED: JobState.COMPLETED,
+    FAILED: JobState.FAILED,
+}
+
+
+def finished_size(record: JobRecord) -> int:
+    """How many bytes a finished job counts against `max_completed_bytes`."""
+    size = record.result_size
+    return len(record.data) + (size if size > 0 else 0)
+
+
+_Parts = dict[str, Any]
+
+
+def settings_body(queue: QueueState) -> _Parts | None:
+    """Returns the settings of the queue, without its groups, as data for JSON. Times are timeline
+    milliseconds. `None` if all settings are the defaults."""
+    body: _Parts = {}
+    if queue.paused:
+        body["paused"] = True
+        if queue.paused_ms is not None:
+            body["paused_at"] = queue.paused_ms
+    if queue.limits is not None:
+        body["limits"] = _limits_parts(queue.limits)
+    if queue.stalls != StallSettings():
+        body["stalls"] = list(queue.stalls)
+    if queue.dead.settings != DlqSettings():
+        body["dlq"] = list(queue.dead.settings)
+    return body or None
+
+
+def group_body(group: Group) -> _Parts | None:
+    """Returns the settings of a group, as `settings_body` does."""
+    limits = {} if group.limits is None else _limits_parts(group.limits)
+    return {"paused": group.paused, "limits": limits} if group.paused or limits else None
+
+
+def restore_settings(queue: QueueState, body: _Parts) -> None:
+    """Gives a queue without jobs the settings that `settings_body` returned.
+
+    Raises `ValueError` or another exception, and changes nothing, if a value is out of bounds. The
+    file may be damaged, and a wrong value would break the engine elsewhere.
+    """
+    paused = checked_bool(body.get("paused", False), "paused")
+    limits = _limits(body["limits"]) if "limits" in body else None
+    stalls = _stalls(*body["stalls"]) if "stalls" in body else queue.stalls
+    dlq = _dlq(*body["dlq"]) if "dlq" in body else queue.dead.settings
+    paused_ms = _checked_time(body["paused_at"], "paused_at") if "paused_at" in body else None
+    queue.paused, queue.paused_ms, queue.limits = paused, paused_ms, limits
+    queue.stalls, queue.dead.settings = stalls, dlq
+
+
+def restore_group(queue: QueueState, name: str, body: _Parts) -> None:
+    """Gives a group without jobs the settings that `group_body` returned. Raises like
+    `restore_settings`."""
+    checked_name(name, "group")
+    paused = checked_bool(body["paused"], "paused")
+    limits = _limits(body["limits"]) if body["limits"] else None
+    groups = queue.need_groups()
+    group = groups.get(name)
+    group.paused, group.limits, group.stored = paused, limits, True
+    if limits is not None and limits.is_bound:
+        groups.limited_groups.add(name)
+
+
+def _limits_parts(limits: Limits) -> _Parts:
+    parts: _Parts = {}
+    if limits.concurrency is not None:
+        parts["concurrency"] = limits.concurrency
+    if limits.cool_until_ms:
+        parts["cool_until"] = limits.cool_until_ms
+    if limits.window is not None:
+        parts["max"], parts["per"] = limits.window.max, limits.window.per_ms
+        parts["ends"] = limits.window_ends_ms
+    return parts
+
+
+def _limits(parts: _Parts) -> Limits:
+    limits = Limits()
+    concurrency = parts.get("concurrency")
+    if concurrency is not None:
+        limits.concurrency = checked_int(concurrency, "concurrency", 1, MAX_PER_WINDOW)
+    limits.cool_until_ms = _checked_time(parts.get("cool_until", 0), "cool_until")
+    if "max" in parts:
+        limits.set_window(
+            checked_int(parts["max"], "max", 1, MAX_PER_WINDOW),
+            checked_int(parts["per"], "per", 1, MAX_DURATION_MS),
+            None if parts["ends"] is None else _checked_time(parts["ends"], "ends"),
+            0,
+        )
+    return limits
+
+
+def _checked_time(value: object, option: str) -> int:
+    return checked_int(value, option, 0, LIMIT - 1)
+
+
+def _stalls(enabled: Any, interval: Any, max_stalls: Any, grace: Any) -> StallSettings:
+    return stall_settings(enabled, _from_ms(interval), max_stalls, _from_ms(grace))
+
+
+def _dlq(
+    auto_retry: Any, interval: Any, max_retries: Any, age: Any, max_entries: Any
+) -> DlqSettings:
+    max_age = None if age is None else _from_ms(age)
+    return dlq_settings(auto_retry, _from_ms(interval), max_retries, max_age, max_entries)
+
+
+def _from_ms(ms: Any) -> timedelta:
+    return timedelta(milliseconds=ms)

@@ -1,0 +1,294 @@
+"""A shard is a number of queues under one lock. `ShardMap` has all shards of a manager."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from heapq import heappop, heappush
+from itertools import count
+from typing import TYPE_CHECKING, TypeVar
+
+from bunqueue_py._util.sync import SHARD, make_lock
+from bunqueue_py.engines.memory.shard.deadlines import CONFIRM_MS, Deadlines
+from bunqueue_py.engines.memory.shard.dirty import Dirty
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.errors import ForkedManagerError, ManagerClosedError
+from bunqueue_py.model.figures import Histogram, Totals
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.memory.shard.counters import Tally
+    from bunqueue_py.engines.runtime.waiters import Waiter
+
+
+OPEN, BROKEN, CLOSED, FORKED, INERT = range(5)
+
+
+class Shard:
+    """A lock, and the state that it guards.
+
+    `gate` is OPEN in normal operation. A critical section sets it to BROKEN before its first change
+    and back to OPEN after its last one. If an exception such as Ctrl-C or MemoryError interrupts
+    the section, the next one finds BROKEN and rebuilds the indexes first. CLOSED, FORKED and INERT
+    shards refuse every call.
+
+    `completions`: number of jobs completed so far. `finished`, `finished_bytes`: number and size of
+    the completed jobs that are kept. `watched`: by job id, who waits for the job's outcome.
+    `after`: functions to call after the release of the lock.
+    """
+
+    __slots__ = (
+        "after",
+        "completions",
+        "confirm_ms",
+        "deadlines",
+        "deleted_tallies",
+        "deleted_totals",
+        "dirty",
+        "finished",
+        "finished_bytes",
+        "first_event_seq",
+        "gate",
+        "guard_until_ms",
+        "index",
+        "lock",
+        "oldest_completed",
+        "queues",
+        "times",
+        "unsaved_tallies",
+        "watched",
+    )
+
+    def __init__(self, index: int, confirm_ms: int = CONFIRM_MS) -> None:
+        self.index = index
+        #: how long a run that is suspected to be stalled still has for a heartbeat
+        self.confirm_ms = confirm_ms
+        self.lock = make_lock(f"shard {index}", SHARD + index)
+        self.gate = OPEN
+        self.queues: dict[str, QueueState] = {}
+        self.deadlines = Deadlines()
+        self.completions = 0
+        self.finished = 0
+        #: until when a recovered job starts on disk first; 0: it need not
+        self.guard_until_ms = 0
+        #: where the events of a new queue begin to count
+        self.first_event_seq = 0
+        #: `None` with memory storage
+        self.dirty: Dirty | None = None
+        #: `None` unless `measure_times` is on
+        self.times: RunTimes | None = None
+        self.finished_bytes = 0
+        self.oldest_completed = OldestCompleted()
+        #: queues whose tallies have changed and are not marked for storage yet
+        self.unsaved_tallies: dict[QueueState, None] = {}
+        #: the tallies of deleted queues by name; the oldest ones are deleted if there are too many
+        self.deleted_tallies: dict[str, Tally] = {}
+        #: the sum of the totals of all deleted queues
+        self.deleted_totals = Totals()
+        self.watched: dict[str, list[Watcher]] = {}
+        self.after: deque[Callable[[], None]] = deque()
+
+    def call_after(self) -> None:
+        """Calls the functions in `after`. The caller has released the lock."""
+        while self.after:
+            try:
+                call = self.after.popleft()
+            except IndexError:  # another thread has taken it
+                return
+            call()
+
+    def refuse(self) -> None:
+        """Raises the error of a closed or forked manager; does nothing if it is neither."""
+        if self.gate == FORKED:
+            raise ForkedManagerError(
+                "this manager was opened before the process forked; open a new QueueManager in "
+                "the child"
+            )
+        if self.gate == INERT:
+            raise ForkedManagerError(
+                'this process runs the handlers of a worker with executor="process", and the '
+                "manager that the module opens here is only a placeholder for the one in the "
+                "parent. In a handler, return the result and let the parent add jobs; at the top "
+                'of a module, put what uses the manager under `if __name__ == "__main__":`'
+            )
+        if self.gate == CLOSED:
+            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+
+
+class RunTimes:
+    """How long finished runs had waited and how long they took, in milliseconds.
+
+    `at_once` counts runs that did both within one millisecond. With many small jobs, most do.
+    """
+
+    __slots__ = ("at_once", "runs", "waits")
+
+    def __init__(self) -> None:
+        self.at_once = 0
+        self.waits = Histogram()
+        self.runs = Histogram()
+
+
+class OldestCompleted:
+    """Finds the queue of the shard that has the oldest completed job.
+
+    A heap of (time, number, queue). Each queue with completed jobs has an entry that is no later
+    than its oldest job; entries may be out of date. A change is O(log n), and finding the first
+    queue does not visit the others. `old` is the previous heap while a new one is being built,
+    queue by queue.
+    """
+
+    __slots__ = ("heap", "numbers", "old")
+
+    def __init__(self) -> None:
+        self.heap: list[tuple[int, int, QueueState]] = []
+        self.old: list[tuple[int, int, QueueState]] = []
+        self.numbers = count(1)
+
+    def __len__(self) -> int:
+        return len(self.heap) + len(self.old)
+
+    def push(self, queue: QueueState) -> None:
+        """Adds an entry for the queue's oldest completed job, if it has one."""
+        record = queue.completed.oldest()
+        if record is not None:
+            heappush(self.heap, (record.entered_ms, next(self.numbers), queue))
+
+    def pop(self) -> QueueState | None:
+        """Takes out the queue with the oldest completed job. If it has more, `push` it again."""
+        while heap := self._first():
+            noted, _, queue = heappop(heap)
+            oldest = queue.completed.oldest()
+            if oldest is None:
+                continue
+            if oldest.entered_ms <= noted:
+                return queue
+            heappush(self.heap, (oldest.entered_ms, next(self.numbers), queue))
+        return None
+
+    def next_ms(self) -> int | None:
+        """A time no later than that of the oldest completed job; `None` if there is none."""
+        heap = self._first()
+        return heap[0][0] if heap else None
+
+    def begin_rebuild(self) -> None:
+        """Begins a new heap. Then `push` every queue and call `end_rebuild`.
+
+        Continues a rebuild that an exception has interrupted.
+        """
+        if not self.old:
+            self.old, self.heap = self.heap, []
+
+    def end_rebuild(self) -> list[tuple[int, int, QueueState]]:
+        """Ends the rebuild. Returns the old heap, for the caller to free it outside the lock."""
+        before, self.old = self.old, []
+        return before
+
+    def _first(self) -> list[tuple[int, int, QueueState]]:
+        heap, old = self.heap, self.old
+        return old if old and (not heap or old[0] < heap[0]) else heap
+
+
+class Watcher:
+    """A thread or coroutine that waits for a job's outcome.
+
+    `outcome` is set once: ("completed", encoded result or None), ("evicted", None),
+    ("failed", Failure), ("removed", None) or ("closed", None). A thread waits on `waiter`. For a
+    coroutine, `loop_call` wakes its event loop. That runs code which is not ours, so it is called
+    after the release of the shard's lock.
+    """
+
+    __slots__ = ("loop_call", "outcome", "waiter")
+
+    def __init__(self, waiter: Waiter | None, loop_call: Callable[[], None] | None = None) -> None:
+        self.waiter = waiter
+        self.loop_call = loop_call
+        self.outcome: tuple[str, object] | None = None
+
+    def resolve(self, shard: Shard, kind: str, value: object) -> None:
+        """Sets the outcome, if there is none yet, and wakes the thread or coroutine."""
+        if self.outcome is None:
+            self.outcome = (kind, value)
+            if self.waiter is not None:
+                self.waiter.wake()
+            if self.loop_call is not None:
+                shard.after.append(self.loop_call)
+
+
+T = TypeVar("T")
+
+
+def fnv1a32(data: bytes) -> int:
+    """The 32-bit FNV-1a hash (Fowler, Noll, Vo; offset basis 2166136261, prime 16777619).
+
+    >>> hex(fnv1a32(b"a"))
+    '0xe40c292c'
+    """
+    value = 0x811C9DC5
+    for byte in data:
+        value = (value ^ byte) * 0x01000193 & 0xFFFFFFFF
+    return value
+
+
+class ShardMap:
+    """All shards of a manager. Their number is a power of two and never changes."""
+
+    __slots__ = ("_mask", "shards")
+
+    def __init__(self, count: int, confirm_ms: int = CONFIRM_MS, *, measured: bool = False) -> None:
+        self.shards = tuple(Shard(i, confirm_ms) for i in range(count))
+        for shard in self.shards if measured else ():
+            shard.times = RunTimes()
+        self._mask = count - 1
+
+    def of(self, queue: str) -> Shard:
+        """Returns the shard of a queue, by its name."""
+        return self.shards[fnv1a32(queue.encode()) & self._mask]
+
+    def queue(
+        self,
+        queues: dict[str, QueueState],
+        name: str,
+        on_create: Callable[[QueueState], None],
+    ) -> QueueState:
+        """Returns the queue of that name, which has been checked; creates it if it is new.
+
+        Takes the shard's lock. A new queue is passed to `on_create` before it is added to `queues`.
+        """
+        shard = self.of(name)
+        with shard.lock:
+            found = shard.queues.get(name)
+            if found is not None:
+                queues[name] = found
+                return found
+            shard.refuse()
+            made = QueueState(name, shard)
+            made.event_seq = shard.first_event_seq
+            shard.queues[name] = made
+            on_create(made)
+            queues[name] = made
+            return made
+
+    def holding(self, wanted: Iterable[Shard], call: Callable[[Sequence[Shard]], T]) -> T:
+        """Calls `call` with those shards in ascending order, while it holds their locks.
+
+        This is no context manager, because a signal such as Ctrl-C could interrupt an `__exit__` of
+        ours before it releases the locks. The `with` of each lock cannot be interrupted in that
+        way.
+        """
+        shards = sorted(wanted, key=_index)
+
+        def hold(i: int) -> T:
+            if i == len(shards):
+                return call(shards)
+            with shards[i].lock:
+                return hold(i + 1)
+
+        return hold(0)
+
+    def holding_all(self, call: Callable[[Sequence[Shard]], T]) -> T:
+        """`holding` with all shards."""
+        return self.holding(self.shards, call)
+
+
+def _index(shard: Shard) -> int:
+    return shard.index

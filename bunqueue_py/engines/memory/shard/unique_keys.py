@@ -1,0 +1,294 @@
+"""The deduplication keys of one queue, and the jobs that own them. Guarded by the shard's lock."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from heapq import heapify, heappop, heappush
+from typing import TYPE_CHECKING
+
+from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord
+from bunqueue_py.model.options import EXTEND, LOST, REPLACE, KeyTerms, is_held
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.memory.shard.queue_state import QueueState
+
+SWEEP_AT = 64
+SWEEP_STEP = 2
+"""Number of expired keys that are deleted for each new one, so that they cannot pile up."""
+
+HeldEntry = tuple[int, int, JobRecord]
+
+
+class UniqueKeys:
+    """Maps each key to the job that owns it.
+
+    A record has its key in `unique_key`, and in `key_terms` how long it owns it. Whether that has
+    expired is checked when it matters. A key with hold="live" is free when its job ends. A key
+    with hold="ttl" stays taken after that. Then the job may be deleted and only `owners` knows the
+    key, so a rebuild keeps these entries.
+
+    `held` has the keys with hold="ttl" in a heap by expiry. Each new one deletes up to two expired
+    ones, so there are never more expired keys than there were valid ones. All calls are O(1), or
+    O(log n) for a held key.
+
+    `freed` is called with the key when a deleted job loses it, because no row of a job changes
+    then.
+    """
+
+    __slots__ = ("freed", "held", "numbers", "owners")
+
+    def __init__(self, freed: Callable[[str], None] | None = None) -> None:
+        self.freed = freed
+        self.owners: dict[str, JobRecord] = {}
+        self.held: list[HeldEntry] = []
+        self.numbers = 0
+
+    def __len__(self) -> int:
+        return len(self.owners)
+
+    def owner(self, key: str, now: int) -> JobRecord | None:
+        """Returns the job that owns the key. It may be finished or deleted if hold is "ttl"."""
+        record = self.owners.get(key)
+        return record if record is not None and terms_apply(record, now) else None
+
+    def find_duplicate(self, newcomer: JobRecord, now: int) -> JobRecord | None:
+        """Returns the job of which `newcomer` is a duplicate; `None` if it may be added.
+
+        Extends the ttl of that job if the newcomer has mode="extend".
+        """
+        owner = self.duplicate_of(newcomer, now)
+        terms = newcomer.key_terms
+        if owner is not None and isinstance(terms, KeyTerms) and terms.mode == EXTEND:
+            _extend_terms(owner, terms.ttl_ms, now)
+        return owner
+
+    def duplicate_of(self, newcomer: JobRecord, now: int) -> JobRecord | None:
+        """Returns what `find_duplicate` would, and changes nothing."""
+        owner, terms = self.owner(key_of(newcomer), now), newcomer.key_terms
+        if owner is None or owner.state > ACTIVE:
+            return owner
+        return None if isinstance(terms, KeyTerms) and terms.mode == REPLACE else owner
+
+    def take(self, record: JobRecord, now: int) -> JobRecord | None:
+        """Gives the record its key, after `find_duplicate` has allowed it, and starts its ttl.
+
+        Returns the pending job that had the key, which the caller removes. An active one goes on
+        without it.
+        """
+        prior = self.owners.get(key_of(record))
+        if prior is not None:
+            self._report_freed(prior)
+        begin_terms(record, now)
+        self.owners[key_of(record)] = record
+        if is_held(record.key_terms):
+            self._hold(record, now)
+        if prior is None or prior is record or not terms_apply(prior, now):
+            return None
+        if prior.state < ACTIVE:
+            # it keeps its terms: if an exception prevents its removal, the rebuild finds two jobs
+            # that want the key, and removes it
+            return prior
+        _end_terms(prior)
+        return None
+
+    def restore_held(self, record: JobRecord) -> None:
+        """Gives a finished job the held key back that it had before a restart."""
+        self.owners[key_of(record)] = record
+        self.numbers += 1
+        heappush(self.held, (_until(record), self.numbers, record))
+
+    def free(self, record: JobRecord) -> None:
+        """Frees the key of a finished job, unless it is held or belongs to another job."""
+        key = key_of(record)
+        if not is_held(record.key_terms) and self.owners.get(key) is record:
+            del self.owners[key]
+
+    def release(self, key: str, now: int) -> bool:
+        """Frees the key; returns whether it was taken."""
+        owner = self.owners.get(key)
+        if owner is None:
+            return False
+        taken = terms_apply(owner, now)
+        self._report_freed(owner)
+        # this comes first, so that a rebuild after an exception does not give the key back
+        _end_terms(owner)
+        del self.owners[key]
+        return taken
+
+    def delete_expired(self, now: int, limit: int) -> int:
+        """Deletes expired keys with hold="ttl"; returns how many were checked, at most `limit`."""
+        looked = 0
+        while self.held and self.held[0][0] <= now and looked < limit:
+            self._expire_first(now)
+            looked += 1
+        return looked
+
+    def next_ms(self) -> int | None:
+        """A time no later than the next expiry of a held key; `None` if there is no held key."""
+        return self.held[0][0] if self.held else None
+
+    def rebuild(self, records: Iterable[JobRecord], now: int) -> list[JobRecord]:
+        """Rebuilds the table after an exception has interrupted a change.
+
+        `records` are those of the queue in order of admission. Held keys of finished jobs are kept.
+        Returns the pending jobs that a newer job was replacing at that time; the caller removes
+        them.
+        """
+        owners = {
+            key: record
+            for key, record in self.owners.items()
+            if record.state > ACTIVE and is_held(record.key_terms) and terms_apply(record, now)
+        }
+        replaced = []
+        for record in records:
+            key, terms = record.unique_key, record.key_terms
+            if record.state > ACTIVE or key is None or not terms_apply(record, now):
+                continue
+            if isinstance(terms, KeyTerms) and terms.until_ms is None:
+                # it was interrupted between its admission and the start of its ttl
+                terms.begin(now)
+            prior = owners.get(key)
+            owners[key] = record
+            if prior is None:
+                continue
+            if prior.state < ACTIVE:
+                replaced.append(prior)
+            else:
+                _end_terms(prior)
+        for key, record in self.owners.items():
+            if owners.get(key) is not record:
+                self._report_freed(record)
+        self.owners = owners
+        self._sweep()
+        return replaced
+
+    def deleted_owners(self) -> list[JobRecord]:
+        """Returns the records of deleted jobs that still have a key. O(keys)."""
+        return [record for record in self.owners.values() if record.state == REMOVED]
+
+    def _report_freed(self, owner: JobRecord) -> None:
+        """Reports that a deleted job is about to lose its key."""
+        if self.freed is not None and owner.state == REMOVED:
+            self.freed(key_of(owner))
+
+    def _hold(self, record: JobRecord, now: int) -> None:
+        until = _until(record)
+        self.numbers += 1
+        heappush(self.held, (until, self.numbers, record))
+        for _ in range(SWEEP_STEP):
+            if self.held[0][0] > now:
+                break
+            self._expire_first(now)
+        if len(self.held) > 2 * len(self.owners) + SWEEP_AT:
+            self._sweep()
+
+    def _expire_first(self, now: int) -> None:
+        """Deletes the first entry of `held`, which is due, or moves it if its ttl was extended."""
+        _, number, record = self.held[0]
+        key = key_of(record)
+        if self.owners.get(key) is record:
+            if terms_apply(record, now):
+                heappush(self.held, (_until(record), number, record))
+            else:
+                self._report_freed(record)
+                del self.owners[key]
+        heappop(self.held)
+
+    def _sweep(self) -> None:
+        held: list[HeldEntry] = []
+        for record in self.owners.values():
+            if is_held(record.key_terms):
+                held.append((_until(record), len(held), record))
+        heapify(held)
+        self.numbers = len(held)
+        self.held = held
+
+    def check(self) -> None:
+        """Asserts its invariants."""
+        waiting_to_go = {id(record) for _, _, record in self.held}
+        for key, record in self.owners.items():
+            assert record.unique_key == key, "a key under another name"
+            terms = record.key_terms
+            if isinstance(terms, KeyTerms):
+                assert terms.until_ms != LOST, "an owner that lost its key"
+                assert (terms.until_ms is None) == (terms.ttl_ms is None), "a ttl that never began"
+            if is_held(terms):
+                assert id(record) in waiting_to_go, "a held key that would never go"
+            else:
+                assert record.state <= ACTIVE, "a key outlives its job"
+        heap = self.held
+        assert all(heap[(i - 1) >> 1][:2] <= e[:2] for i, e in enumerate(heap) if i), "heap order"
+        assert len(heap) <= 2 * len(self.owners) + SWEEP_AT + 2, "stale held keys pile up"
+
+    def check_complete(self, records: Iterable[JobRecord], now: int) -> None:
+        """Asserts that every live record with valid terms owns its key."""
+        for record in records:
+            key = record.unique_key
+            if record.state <= ACTIVE and key is not None and terms_apply(record, now):
+                assert self.owners.get(key) is record, "a live job without its key"
+
+
+def key_of(record: JobRecord) -> str:
+    """Returns the key of a record that has one."""
+    assert record.unique_key is not None
+    return record.unique_key
+
+
+def terms_apply(record: JobRecord, now: int) -> bool:
+    """Whether the record still owns its key: it has neither expired nor gone to another job."""
+    terms = record.key_terms
+    if terms is None:
+        return True
+    if isinstance(terms, int):
+        return record.created_ms + terms > now
+    return terms.until_ms is None or terms.until_ms > now
+
+
+def begin_terms(record: JobRecord, now: int) -> None:
+    """Starts the ttl of the record's key, if it has one."""
+    terms = record.key_terms
+    if isinstance(terms, KeyTerms):
+        terms.begin(now)
+    elif terms is not None and now != record.created_ms:
+        record.key_terms = KeyTerms(terms, until_ms=now + terms)
+
+
+def _end_terms(record: JobRecord) -> None:
+    """Ends the record's terms, because it has lost its key."""
+    terms = record.key_terms
+    if isinstance(terms, KeyTerms):
+        terms.until_ms = LOST
+    else:
+        record.key_terms = KeyTerms(terms, until_ms=LOST)
+
+
+def _extend_terms(record: JobRecord, ttl_ms: int | None, now: int) -> None:
+    """Restarts the ttl now, with `ttl_ms` or else its own length. Never makes it end earlier."""
+    terms = record.key_terms
+    if terms is None:
+        return
+    if isinstance(terms, int):
+        terms = record.key_terms = KeyTerms(terms, until_ms=record.created_ms + terms)
+    if ttl_ms is None:
+        ttl_ms = terms.ttl_ms
+    if ttl_ms is not None and terms.until_ms is not None:
+        terms.until_ms = max(terms.until_ms, now + ttl_ms)
+
+
+def _until(record: JobRecord) -> int:
+    """When the record's held key expires. Every held key has a ttl."""
+    terms = record.key_terms
+    assert isinstance(terms, KeyTerms)
+    assert terms.until_ms is not None
+    return terms.until_ms
+
+
+def key_conflict(queue: QueueState, record: JobRecord, now: int) -> str | None:
+    """Returns the id of another live job that owns the record's key, so that the record cannot be
+    retried; `None` if there is none."""
+    if record.unique_key is None:
+        return None
+    owner = queue.unique_keys.owner(record.unique_key, now)
+    if owner is None or owner is record or owner.state > ACTIVE:
+        return None
+    return owner.id

@@ -1,0 +1,246 @@
+"""The verbs with which users change jobs and queues. Those for many jobs work in batches, each a
+transaction, so that no lock is held for long."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice, takewhile
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.engines.memory.ops import (
+    admit,
+    change,
+    control,
+    dead_letters,
+    expiry,
+    flows,
+    locking,
+    query,
+)
+from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.postgres.operations import answers, changes_by
+from bunqueue_py.engines.postgres.query import (
+    PAGE,
+    count_dead_letters,
+    counts,
+    matching_letters,
+    walk,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_name, checked_queue_name
+from bunqueue_py.model.links import continues_parent, dependencies_first
+from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+_READY = (JobState.WAITING, JobState.PRIORITIZED)
+_FINISHED = (JobState.COMPLETED, JobState.FAILED)
+
+changes_by(admit.release_key, "release_key")
+changes_by(change.change_delay, "change_delay")
+changes_by(change.change_priority, "change_priority")
+changes_by(change.discard, "discard")
+changes_by(change.promote, "promote")
+changes_by(change.remove, "remove_job")
+changes_by(change.retry, "retry_job")
+changes_by(change.update_data, "update_data")
+changes_by(control.set_paused, "set_paused")
+changes_by(dead_letters.remove_dead_letter, "remove_job", True)
+changes_by(dead_letters.retry_dead_letter, "retry_job", True)
+changes_by(flows.remove_unprocessed_children, "remove_unprocessed_children")
+
+
+@answers(query.make_queue)
+def make_queue(engine: PostgresEngine, queue: str) -> None:
+    engine.db.repeatable("make_queue", queue)
+
+
+@answers(locking.flush)
+def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
+    with patience(
+        engine.db.timeout_s if timeout_ms is None else min(timeout_ms / 1000, engine.db.timeout_s)
+    ):
+        engine.db.change("flush")
+
+
+@answers(flows.remove_dependency)
+def remove_dependency(engine: PostgresEngine, job_id: str, other: str) -> bool:
+    return bool(engine.db.change("remove_dependencies", job_id, [other]))
+
+
+# -- many jobs -------------------------------------------------------------------------------------
+
+
+def _batches(ids: Iterable[str]) -> Iterator[list[str]]:
+    rest = iter(ids)
+    while batch := list(islice(rest, PAGE)):
+        yield batch
+
+
+def _in_retry_order(jobs: Iterable[Job]) -> Iterator[str]:
+    return dependencies_first({job.id: (*job.depends_on, *job.children_ids) for job in jobs})
+
+
+def _hold_back(jobs: Iterable[Job], last: list[Job]) -> Iterator[Job]:
+    """Yields the jobs, but puts those into `last` that are to be deleted last."""
+    for job in jobs:
+        if job._extras is not None and continues_parent(job._extras.links):
+            last.append(job)
+        else:
+            yield job
+
+
+def _delete(
+    engine: PostgresEngine, jobs: Iterable[Job], states: Sequence[JobState], *, remember: bool
+) -> list[str]:
+    return [
+        job_id
+        for ids in _batches(job.id for job in jobs)
+        for job_id in engine.db.change("delete_jobs", ids, states, remember)
+    ]
+
+
+@answers(control.drain)
+def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
+    states = (*_READY, JobState.DELAYED) if delayed else _READY
+    last: list[Job] = []
+    jobs = _hold_back(walk(engine, queue, states), last)
+    gone = sum(len(_delete(engine, part, states, remember=False)) for part in (jobs, last))
+    if gone:
+        engine.db.change("announce_deletions", queue, "drained", gone, True)
+    return gone
+
+
+@answers(control.obliterate)
+def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
+    if not force and (active := counts(engine, queue).active):
+        raise control.active_jobs_error(queue, active)
+    gone = 0
+    last: list[Job] = []
+    # dependents first, or they would fail; then as jobs move, so that none gets behind the walk
+    waiting = JobState.WAITING_CHILDREN, JobState.DELAYED
+    for state in (*waiting, *_READY, JobState.ACTIVE, *_FINISHED):
+        jobs = walk(engine, queue, [state], newest_first=True)
+        if state is not JobState.WAITING_CHILDREN:
+            jobs = _hold_back(jobs, last)
+        gone += len(_delete(engine, jobs, query.ALL_STATES, remember=False))
+    gone += len(_delete(engine, last, query.ALL_STATES, remember=False))
+    engine.db.change("announce_deletions", queue, "obliterated", gone, False)
+    return gone
+
+
+@answers(control.clean)
+def clean(
+    engine: PostgresEngine, queue: str, age_ms: int, state: JobState, limit: int
+) -> list[str]:
+    bound = engine.db.read("_now") - age_ms
+    old = takewhile(lambda job: job._entered_ms <= bound, walk(engine, queue, [state]))
+    gone = _delete(engine, islice(old, limit), [state], remember=True)
+    if gone:
+        engine.db.change("announce_deletions", queue, "cleaned", len(gone), state not in _FINISHED)
+    return gone
+
+
+@answers(dead_letters.purge_dead_letters)
+def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> int:
+    gone = len(
+        _delete(engine, matching_letters(engine, queue, wanted), [JobState.FAILED], remember=True)
+    )
+    if gone:
+        engine.db.change("announce_deletions", queue, "cleaned", gone, False)
+    return gone
+
+
+@answers(change.retry_all)
+def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
+    done, jobs = 0, walk(engine, queue, [state])
+    for ids in _batches(
+        _in_retry_order(jobs) if state is JobState.FAILED else (job.id for job in jobs)
+    ):
+        most = len(ids) if limit is None else min(len(ids), limit - done)
+        if not most:
+            break
+        done += engine.db.change("retry_jobs", ids, state, [0] * most, False)
+    return done
+
+
+@answers(dead_letters.retry_dead_letters)
+def retry_dead_letters(
+    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
+) -> int:
+    batches = list(_batches(_in_retry_order(matching_letters(engine, queue, wanted))))
+    total, done = sum(map(len, batches)), 0
+    for ids in batches:
+        delays = [spread_ms * (done + i) // total for i in range(len(ids))]
+        done += engine.db.change("retry_jobs", ids, JobState.FAILED, delays, True)
+    return done
+
+
+@answers(change.promote_all)
+def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:
+    delayed, done = counts(engine, queue).delayed, 0
+    most = delayed if limit is None else min(limit, delayed)
+    while done < most and (n := engine.db.change("promote_soonest", queue, min(PAGE, most - done))):
+        done += n
+    return done
+
+
+# -- settings --------------------------------------------------------------------------------------
+
+
+@answers(expiry.configure_stalls)
+def configure_stalls(engine: PostgresEngine, queue: str, settings: StallSettings) -> None:
+    engine.db.change(
+        "configure_stalls", queue, None if settings == StallSettings() else settings._asdict()
+    )
+
+
+@answers(dead_letters.configure_dead_letters)
+def configure_dead_letters(engine: PostgresEngine, queue: str, settings: DlqSettings) -> None:
+    given = None if settings == DlqSettings() else settings._asdict()
+    size = count_dead_letters(engine, queue)
+    engine.db.change("configure_dead_letters", queue, given, size=size)
+
+
+def _change_lane(engine: PostgresEngine, queue: str, group: str | None, **changes: Any) -> None:
+    lane = "" if group is None else checked_name(group, "group")
+    engine.db.change("change_lane", checked_queue_name(queue), lane, changes)
+
+
+@answers(control.set_concurrency)
+def set_concurrency(
+    engine: PostgresEngine, queue: str, group: str | None, bound: int | None
+) -> None:
+    _change_lane(engine, queue, group, concurrency=bound)
+
+
+@answers(control.set_rate)
+@answers(control.clear_rate)
+def set_rate(
+    engine: PostgresEngine,
+    queue: str,
+    group: str | None,
+    max_starts: int | None = None,
+    per_ms: int | None = None,
+    ttl_ms: int | None = None,
+) -> None:
+    _change_lane(engine, queue, group, max_starts=max_starts, per_ms=per_ms, rate_ends_ms=ttl_ms)
+
+
+@answers(control.cool_down)
+def cool_down(engine: PostgresEngine, queue: str, group: str | None, duration_ms: int) -> None:
+    _change_lane(engine, queue, group, cool_until_ms=duration_ms)
+
+
+@answers(control.set_group_paused)
+def set_group_paused(engine: PostgresEngine, queue: str, group: str, paused: bool) -> None:
+    _change_lane(engine, queue, group, paused=paused)
+
+
+@answers(control.set_worker_group_concurrency)
+def set_worker_group_concurrency(
+    engine: PostgresEngine, queue: str, worker: object, bound: int | None
+) -> None:
+    engine.session.set_group_concurrency(queue, worker, bound)

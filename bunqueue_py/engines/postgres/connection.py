@@ -1,0 +1,290 @@
+"""One connection to the server. Statements go through psycopg's low-level interface, because its
+cursors wait for an answer without a deadline."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import select
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cached_property
+from queue import Empty, SimpleQueue
+from typing import Any, TypeVar
+from weakref import WeakSet
+
+from bunqueue_py._util.sync import spawn
+from bunqueue_py.clock import wait_in_steps
+from bunqueue_py.errors import StorageError, ValidationError
+
+try:
+    import psycopg
+    from psycopg import pq
+    from psycopg.conninfo import conninfo_attempts, conninfo_to_dict, timeout_from_conninfo
+    from psycopg_pool import ConnectionPool, PoolTimeout
+except ImportError as error:
+    raise ImportError("PostgreSQL needs an extra: pip install 'bunqueue-py[postgres]'") from error
+
+__all__ = ["ConnectionPool", "PoolTimeout", "psycopg"]
+
+RESOLVE_S = 8.0
+"""How long the name server may take for each host. `connect_timeout` does not cover that."""
+_T = TypeVar("_T")
+
+LOOK_S = 0.1
+"""How often a wait asks whether it should go on."""
+
+_DEFAULTS = {
+    "connect_timeout": 4,
+    "fallback_application_name": "bunqueue_py",
+    "keepalives_idle": 10,
+    "keepalives_interval": 5,
+    "keepalives_count": 3,
+    # keepalives cover only idle connections. This also keeps a call that was given up from
+    # arriving minutes later
+    "tcp_user_timeout": 15_000,
+}
+_OTHER_DRIVERS = {"ssl": "sslmode", "currentSchema": "schema", "search_path": "schema"}
+"""Options of asyncpg, JDBC and others, and their names here."""
+_BINARY = pq.Format.BINARY
+_SUCCESS = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
+_ESCAPED_NUL = re.compile(r"(\\\\)|\\u0000")
+_to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
+
+Rows = list[tuple[Any, ...]]
+"""Each value is bytes, or `None`."""
+
+
+class Disconnected(Exception):
+    """The connection is lost, or the server has not answered in time."""
+
+
+class ServerError(Exception):
+    """The server has refused a statement. `code` is its SQLSTATE."""
+
+    def __init__(self, result: pq.abc.PGresult) -> None:
+        fields = pq.DiagnosticField
+        self.code, self.detail, message = (
+            (result.error_field(field) or b"").decode(errors="replace")
+            for field in (fields.SQLSTATE, fields.MESSAGE_DETAIL, fields.MESSAGE_PRIMARY)
+        )
+        super().__init__(message or "the connection was lost")
+
+
+class Address:
+    """A parsed URL. As text it has no password."""
+
+    def __init__(self, url: str) -> None:
+        try:
+            parts: dict[str, Any] | None = dict(conninfo_to_dict(url))
+        except (psycopg.Error, UnicodeError):  # its text would show the URL
+            parts = None
+        if parts is None and (unknown := _unknown_option(url)):
+            instead = _OTHER_DRIVERS.get(unknown)
+            raise ValidationError(
+                f"the address is not valid: libpq has no option {unknown!r}: "
+                + (f"write {instead}= instead" if instead else "remove it")
+            )
+        host, port, name = ((parts or {}).get(part, "") for part in ("host", "port", "dbname"))
+        # a password with @ or / in it ends up in these
+        if parts is None or "@" in host + name or port.strip("0123456789,"):
+            raise ValidationError(
+                "the address does not have the form "
+                "postgresql://user:password@host:port/database?option=value; in a password, write "
+                "@ as %40, / as %2F and % as %25"
+            )
+        self.options: dict[str, Any] = {**_DEFAULTS, **parts}
+        if "connect_timeout" not in parts and os.environ.get("PGCONNECT_TIMEOUT"):
+            del self.options["connect_timeout"]
+        self.options.update(client_encoding="UTF8", autocommit=True)
+        if "," in host:
+            self.options.setdefault("target_session_attrs", "read-write")
+        self._shown = f"postgresql://{host}{port and ':'}{port}/{name}"
+
+    def __str__(self) -> str:
+        return self._shown
+
+    def explain(self, error: object) -> str:
+        """The error's text in one line, without the password."""
+        text, password = str(error), self.options.get("password")
+        return " ".join((text.replace(password, "***") if password else text).split())
+
+    def connect(self) -> Connection:
+        """Gives each address of each host its `connect_timeout`. Raises `StorageError`, even if a
+        name server does not answer."""
+        found: SimpleQueue[Connection | str | int] = SimpleQueue()
+
+        def attempt() -> None:
+            try:
+                found.put(len(conninfo_attempts(options)) * timeout_from_conninfo(options))
+                found.put(Connection.connect(**options))
+            except (psycopg.Error, UnicodeError) as error:
+                found.put(self.explain(error))
+
+        options = self.options
+        seconds = RESOLVE_S * (options.get("host", os.environ.get("PGHOST", "")).count(",") + 1)
+        spawn("postgres-connect", attempt)
+        try:
+            while isinstance(outcome := _next_item(found, seconds), int):
+                seconds += outcome
+        except Empty:
+            outcome = f"no answer for {seconds:g} s"
+        if isinstance(outcome, str):
+            raise StorageError(f"{self} cannot be opened: {outcome}")
+        return outcome
+
+
+def _next_item(queue: SimpleQueue[_T], seconds: float) -> _T:
+    """Like `queue.get`, but Ctrl-C always interrupts it."""
+    items: list[_T] = []
+
+    def get(step_s: float) -> bool:
+        with suppress(Empty):
+            items.append(queue.get(timeout=step_s))
+        return bool(items)
+
+    if not wait_in_steps(get, seconds):
+        raise Empty
+    return items[0]
+
+
+def _unknown_option(url: str) -> str | None:
+    """The first option of the URL that libpq does not know, unless that may be part of a
+    password."""
+    known = {option.keyword.decode() for option in pq.Conninfo.get_defaults()}
+    for option in url.rpartition("@")[2].partition("?")[2].split("&"):
+        name = option.partition("=")[0]
+        if name.endswith("password"):
+            break
+        if name not in known and option != "ssl=true" and re.fullmatch(r"[\w.-]+=.*", option):
+            return name
+    return None
+
+
+class Connection(psycopg.Connection[Any]):
+    """For one thread at a time. After any exception but `ServerError` it is closed."""
+
+    #: what its session has been told of a virtual clock
+    virtual_now: int | None = None
+    #: in a pool: when it was opened, and whether it is out of the pool now
+    opened_at = 0.0
+    is_lent = False
+
+    _is_direct: bool | None = None
+    #: the process that opened it, and the status of its socket
+    _origin: tuple[int, os.stat_result]
+
+    @classmethod
+    def connect(cls, *args: Any, **options: Any) -> Any:
+        made = super().connect(*args, **options)
+        if hasattr(os, "fork"):
+            made._origin = os.getpid(), os.fstat(made.pgconn.socket)
+            _opened.add(made)
+        return made
+
+    @cached_property
+    def _statements(self) -> dict[str, bytes]:
+        return {}
+
+    def is_direct(self, gives_up: Callable[[], bool]) -> bool:
+        """Whether it has one session of the server to itself. A pooler makes up a process id."""
+        if self._is_direct is None:
+            ((pid,),) = self.run("select pg_backend_pid()", None, gives_up)
+            self._is_direct = int(pid) == self.pgconn.backend_pid
+        return self._is_direct
+
+    def prepare(self, statement: str, gives_up: Callable[[], bool]) -> None:
+        """Has the server keep the statement for `run`, unless a pooler is in between."""
+        if statement not in self._statements and self.is_direct(gives_up):
+            name = f"s{len(self._statements)}"
+            self.run(f"prepare {name} as {statement}", None, gives_up)
+            self._statements[statement] = name.encode()
+
+    def run(
+        self, statement: str, values: Sequence[Any] | None, gives_up: Callable[[], bool]
+    ) -> Rows:
+        """Runs a statement; without `values`, several."""
+        raw = self.pgconn
+        try:
+            if values is None:
+                raw.send_query(statement.encode())
+            else:
+                name = self._statements.get(statement)
+                send = raw.send_query_params if name is None else raw.send_query_prepared
+                send(
+                    name or statement.encode(),
+                    list(map(parameter, values)),
+                    param_formats=[value.__class__ is bytes for value in values],
+                    result_format=_BINARY,
+                )
+            while raw.flush():
+                self._await(gives_up, writing=True)
+            results = []
+            while True:
+                while raw.is_busy():
+                    self._await(gives_up)
+                if (result := raw.get_result()) is None:
+                    break
+                results.append(result)
+        except BaseException as error:
+            raw.finish()
+            if isinstance(error, (psycopg.OperationalError, OSError)):
+                raise Disconnected(str(error)) from None
+            raise
+        last = results[-1]
+        if last.status not in _SUCCESS:
+            raise ServerError(last)
+        columns, value_at = range(last.nfields), last.get_value
+        return [tuple([value_at(row, i) for i in columns]) for row in range(last.ntuples)]
+
+    def _await(self, gives_up: Callable[[], bool], *, writing: bool = False) -> None:
+        while not is_ready([self.pgconn.socket], LOOK_S, writing=writing):
+            if gives_up():
+                raise Disconnected("the server has not answered in time")
+        self.pgconn.consume_input()
+
+
+_opened: WeakSet[Connection] = WeakSet()
+
+
+def drop_inherited_connections() -> None:
+    """In a forked child: closes its copies of the parent's sockets, which would keep the sessions
+    open after the parent's end. `close` would end them for the parent too."""
+    for connection in list(_opened):
+        pid, status = connection._origin
+        if pid != os.getpid():
+            _opened.discard(connection)
+            with suppress(psycopg.Error, OSError):  # it is closed
+                # a daemon may have closed the descriptor, and opened something else since
+                if os.path.samestat(os.fstat(socket := connection.pgconn.socket), status):
+                    with open(os.devnull, "rb") as null:  # libpq still counts it as its own
+                        os.dup2(null.fileno(), socket, inheritable=False)
+
+
+def is_ready(sockets: list[int], seconds: float, *, writing: bool = False) -> bool:
+    """Waits until one of the sockets can be read, or with `writing` also written."""
+    # where there is `poll`, `select` fails on sockets with high numbers
+    if sys.platform == "win32" or not hasattr(select, "poll"):
+        return any(select.select(sockets, sockets if writing else [], sockets, seconds))
+    poll = select.poll()
+    for socket in sockets:
+        poll.register(socket, select.POLLIN | select.POLLOUT if writing else select.POLLIN)
+    return bool(poll.poll(seconds * 1000))
+
+
+def parameter(value: Any) -> bytes | None:
+    """A value as the server takes it; collections as JSON. Its texts can hold neither NUL nor half
+    a surrogate pair, so these are replaced."""
+    if value is None or isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        text = value.replace("\0", "\ufffd")
+    elif type(value) in (int, float, bool):  # the `str` of a subclass may be a name
+        text = str(value)
+    else:
+        text = _to_json(value)
+        if "\\u0000" in text:
+            text = _ESCAPED_NUL.sub(lambda found: found[1] or "\ufffd", text)
+    return text.encode(errors="replace")

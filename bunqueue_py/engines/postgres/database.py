@@ -1,0 +1,455 @@
+"""`Database`: calls of the SQL functions over a pool of connections, sent again until they are
+answered or their time is up."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import cache
+from math import inf
+from typing import Any
+
+from bunqueue_py import errors
+from bunqueue_py._util import forks
+from bunqueue_py.clock import Clock, SystemIds, elapsed
+from bunqueue_py.engines.postgres.connection import (
+    Address,
+    Connection,
+    ConnectionPool,
+    Disconnected,
+    PoolTimeout,
+    Rows,
+    ServerError,
+    psycopg,
+)
+from bunqueue_py.engines.runtime.faults import Faults
+from bunqueue_py.errors import (
+    BunqueueError,
+    ForkedManagerError,
+    ManagerClosedError,
+    StorageError,
+    StorageFullError,
+)
+from bunqueue_py.model.fail_fast import is_hurried
+from bunqueue_py.storage.postgres import PostgresStorage
+
+CLOSING_S = 2.0
+"""How long a call may take while the manager closes."""
+HURRIED_S = 5.0
+"""How long a `hurried` call may take, unless another one has already found the server away."""
+LOCK_WAIT_S = 0.25
+"""How long one try of `change_unless_locked` waits for a lock."""
+FAULT_MS = 60_000
+"""How long a refused call counts as a fault if it is not made again. Workers retry sooner."""
+COLLIDING_S = 2.0
+"""A call that has collided for so long counts as refused, although it is still tried."""
+
+_OURS, _DISK_FULL, _LOCKED = "BQ001", "53100", "55P03"
+_COLLISIONS = frozenset({"40001", "40P01", "23505", _LOCKED})
+"""Serialization failure, deadlock, unique violation, lock timeout: the call has not been done."""
+_WRONG_SERVER = ("08", "57P", "25006", "25P03", "53300")
+"""The connection has failed, or its server shuts down, has become a replica, or is full."""
+
+_BAD_INPUT = (_OURS, "22", "54")
+"""A refusal by our functions, a data exception, or a limit exceeded: the caller's to deal with."""
+_JOB_PATH = {
+    **dict.fromkeys(("add_ready_job", "add_jobs"), "added"),
+    "claim": "delivered",
+    **dict.fromkeys(("complete", "fail", "release"), "finished"),
+}
+"""The functions whose failure is a fault, and what then cannot happen to jobs."""
+
+_patience: ContextVar[float] = ContextVar("bunqueue_py patience")
+
+Note = Sequence[Any]
+"""A kind and a subject: what an SQL function has left for after its commit."""
+
+
+@contextmanager
+def patience(seconds: float) -> Iterator[None]:
+    """Gives the calls in the block that long each, in place of the storage's `timeout`. Of nested
+    blocks, the shortest time counts."""
+    before = _patience.set(min(seconds, _patience.get(inf)))
+    try:
+        yield
+    finally:
+        _patience.reset(before)
+
+
+class Database:
+    """Each call is one statement and one transaction. `$.` in a query stands for the schema.
+
+    `needs_begin`: the server's default isolation is not the READ COMMITTED that the functions need.
+    """
+
+    def __init__(
+        self, storage: PostgresStorage, clock: Clock, faults: Faults, *, needs_begin: bool
+    ) -> None:
+        self.address = Address(storage._address)
+        self.timeout_s = storage._timeout_ms / 1000
+        self.on_notes: Callable[[Sequence[Note]], None] = lambda notes: None
+        #: since when calls fail, and why
+        self.trouble: tuple[int, str] | None = None
+        self.commits = 0
+        self._prefix = f'"{storage.schema}".'
+        self._clock = clock
+        self._faults = faults
+        self._generation = forks.generation
+        #: when the server last refused each function of `_JOB_PATH` that has not succeeded since
+        self._refused_ms: dict[str, int] = {}
+        self._is_virtual = getattr(clock, "is_virtual", False)
+        self._needs_begin = needs_begin
+        self._new_call_id = SystemIds().token
+        self._closing_since = inf
+        self._has_given_up = False
+        self._closed = threading.Event()
+        #: held for a try by calls that have met a lock, so that together they use one connection
+        self._turn = threading.Lock()
+        self._connect_error: str | None = None
+        self._at_hand: dict[str, Connection] = {}
+        #: lent connections that Ctrl-C has kept from being given back
+        self._dropped: list[Connection] = []
+        #: when the last try began that lost its connection. Older ones may be dead without a sign
+        self._lost_at = -inf
+        #: the same, as of the end of the last outage: tries on older connections wait no longer
+        self._outage_at = -inf
+        self._pool = ConnectionPool(
+            connection_class=self._connection_class(),
+            kwargs=self.address.options,
+            min_size=1,
+            max_size=storage._connections,
+            name="postgres",
+            num_workers=1,
+            # the pool's own pauses would grow to minutes; a waiting call has it try again
+            reconnect_timeout=1,
+            open=False,
+        )
+
+    def _connection_class(self) -> type[Connection]:
+        dropped = self._dropped
+
+        class Pooled(Connection):
+            @classmethod
+            def connect(cls, *args: Any, **options: Any) -> Any:
+                try:
+                    made = super().connect(*args, **options)
+                except psycopg.Error as error:
+                    self._connect_error = str(error)  # the pool only logs it
+                    raise
+                self._connect_error, made.opened_at = None, elapsed.monotonic()
+                return made
+
+            def __del__(self, *_: Any) -> None:
+                if self.is_lent:
+                    dropped.append(self)
+
+        return Pooled
+
+    def open(self) -> None:
+        self._pool.open()
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it was open when this process was forked, so its connections are the parent's."""
+        forks.notice()
+        return self._generation != forks.generation and not self._closed.is_set()
+
+    def check_not_inherited(self) -> None:
+        if self.is_inherited:
+            raise ForkedManagerError(
+                "this worker or listener belongs to the parent process; create a new one in the "
+                "child"
+            )
+
+    def begin_to_close(self) -> None:
+        """From now on calls wait only briefly, so that a close does not depend on the server."""
+        self._closing_since = min(self._closing_since, elapsed.monotonic())
+
+    def close(self) -> None:
+        self._closed.set()
+        if (connection := self._at_hand.pop("last", None)) is not None:
+            connection.close()
+        self._pool.close(timeout=0.5)
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def change(self, function: str, *values: Any, size: int = 0) -> Any:
+        """Calls a function exactly once, however often it has to be sent. It gets more time for a
+        batch of `size` jobs."""
+        return self._commit(_finished(function, len(values)), values, self._new_call_id(), size)
+
+    def change_unless_locked(self, function: str, *values: Any, size: int) -> Any:
+        """`change` for a function that a transaction of the application may hold up. It waits in
+        short tries, or such calls would take all connections, and stay on the server after their
+        time is up."""
+        setting = f"set_config('lock_timeout', ${len(values) + 3}, true)"
+        statement = f"{_finished(function, len(values))} from {setting}"
+        wait_ms = round(LOCK_WAIT_S * 1000) + size
+        return self._commit(statement, (*values, wait_ms), self._new_call_id(), size)
+
+    def change_directly(self, function: str, *values: Any) -> Any:
+        """`change` for a function that does the work of `finish` itself."""
+        return self._commit(
+            f"select {_call(function, len(values) + 2)}", values, self._new_call_id(), 0
+        )
+
+    def repeatable(self, function: str, *values: Any) -> Any:
+        """Calls a function that changes something, and may run twice."""
+        return self._commit(_finished(function, len(values)), values, None, 0)
+
+    def repeatable_query(self, query: str, *values: Any) -> Any:
+        """`repeatable` for a query that calls functions and has one value. Its parameters begin
+        with $3."""
+        return self._commit(f"select $.finish($1, $2, to_jsonb(({query})))", values, None, 0)
+
+    def _commit(self, statement: str, values: Sequence[Any], call_id: str | None, size: int) -> Any:
+        receipt = self._clock.timeline_ms(), call_id
+        rows = self._send(statement, [*receipt, *values], receipt if call_id else None, size=size)
+        self.commits += 1
+        answer, notes = json.loads(rows[0][0].decode())
+        if notes:
+            self.on_notes(notes)
+        return answer
+
+    def read(self, function: str, *values: Any) -> Any:
+        """Calls a function that changes nothing."""
+        return self.value(_call(function, len(values)), *values)
+
+    def rows(self, function: str, *values: Any, if_resent: Sequence[Any] | None = None) -> Rows:
+        """Calls a function that returns `sent_job`s. `if_resent`: its values in later tries."""
+        return self._send(
+            f"select * from {_call(function, len(values))}", values, if_resent=if_resent
+        )
+
+    def value(self, query: str, *values: Any) -> Any:
+        """The only value of a query; `None` if it has no row."""
+        found = self._send(f"select to_json(({query}))::text", values)[0][0]
+        return None if found is None else json.loads(found)
+
+    def table(self, query: str, *values: Any) -> list[dict[str, Any]]:
+        """The rows of a query."""
+        return self.value(f"select json_agg(found) from ({query}) found", *values) or []
+
+    def notify(self, channel: str, message: Any) -> None:
+        self._send("select pg_notify($1, $2)", (channel, message))
+
+    # -- tries -------------------------------------------------------------------------------
+
+    def check_hurry(self) -> None:
+        """Raises `StorageError` if the caller is `hurried` and the server is known to be away."""
+        if (trouble := self.trouble) is not None and is_hurried():
+            raise StorageError(trouble[1])
+
+    def _send(
+        self,
+        statement: str,
+        values: Sequence[Any],
+        receipt: Sequence[Any] | None = None,
+        *,
+        size: int = 0,
+        if_resent: Sequence[Any] | None = None,
+    ) -> Rows:
+        self.check_not_inherited()
+        self.check_hurry()
+        began, extra = elapsed.monotonic(), size / 1000
+        allowed = _patience.get(self.timeout_s)
+        in_doubt, is_locked, pause = False, False, 0.002
+        # a connection that is silent for half of the time is given up for another one
+        end_of_try = began + allowed / 2 + extra
+
+        def is_late() -> bool:
+            grace = 0 if self._has_given_up else CLOSING_S + extra
+            limit = min(end_of_try, max(began, self._closing_since) + grace)
+            if is_hurried():
+                limit = min(limit, began + (0 if self.trouble else HURRIED_S))
+            return elapsed.monotonic() >= limit or self._closed.is_set()
+
+        def ends_try() -> bool:
+            return connection.opened_at < self._outage_at or is_late()
+
+        while True:
+            tried_at, has_turn = elapsed.monotonic(), False
+            try:
+                has_turn = is_locked and self._turn.acquire(timeout=LOCK_WAIT_S)
+                if is_locked and not has_turn:
+                    raise PoolTimeout
+                is_locked = False
+                connection = self._borrow()
+            except (PoolTimeout, psycopg.OperationalError):
+                problem = self._connect_error or "no connection is free, and no new one was made"
+            else:
+                try:
+                    rows = self._try(
+                        connection, statement, values, receipt if in_doubt else None, ends_try
+                    )
+                    if self._refused_ms:
+                        self._end_fault(_on_job_path(statement))
+                    return rows
+                except Disconnected as error:
+                    problem, in_doubt, values = str(error), True, if_resent or values
+                    self._lost_at = max(self._lost_at, tried_at)
+                except ServerError as error:
+                    if error.code not in _COLLISIONS:
+                        self._begin_fault(statement, error)
+                        raise self._error_of(error) from None
+                    problem, is_locked = str(error), error.code == _LOCKED
+                    if not is_locked and elapsed.monotonic() - began > min(
+                        COLLIDING_S, allowed / 2
+                    ):
+                        self._begin_fault(statement, error)
+                except BaseException:  # Ctrl-C between two statements: its state is unknown
+                    connection.close()
+                    raise
+                finally:
+                    self._give_back(connection)
+            finally:
+                if has_turn:
+                    self._turn.release()
+            end_of_try = began + allowed + extra
+            # after a lock, no try begins that would have to be broken off
+            if is_late() or (is_locked and elapsed.monotonic() > began + allowed - 3 * LOCK_WAIT_S):
+                raise self._give_up(problem, in_doubt and receipt is not None, is_locked)
+            self._closed.wait(pause)
+            pause = min(pause * 2, 0.2)
+
+    def _borrow(self) -> Connection:
+        while True:
+            connection = self._at_hand.pop("last", None) or self._from_pool()
+            if connection.opened_at > self._lost_at:
+                return connection
+            connection.close()
+            self._give_back(connection)
+
+    def _from_pool(self) -> Connection:
+        while self._dropped:
+            with suppress(IndexError):  # another thread took the last one
+                self._to_pool(self._dropped.pop())
+        connection = self._pool.getconn(0.25)
+        connection.is_lent = True
+        return connection
+
+    def _to_pool(self, connection: Connection) -> None:
+        connection.is_lent = False
+        self._pool.putconn(connection)
+
+    def _give_back(self, connection: Connection) -> None:
+        """Keeps one connection out of the pool, which uses them in turn: a server process that has
+        just worked answers sooner."""
+        kept = self._pool.max_size > 1 and not connection.closed and not self._closed.is_set()
+        if not kept or self._at_hand.setdefault("last", connection) is not connection:
+            self._to_pool(connection)
+
+    def _try(
+        self,
+        connection: Connection,
+        statement: str,
+        values: Sequence[Any],
+        receipt: Sequence[Any] | None,
+        gives_up: Callable[[], bool],
+    ) -> Rows:
+        """`receipt`: that of an earlier try, which may have been committed."""
+        try:
+            rows = self._run(connection, statement, values, gives_up)
+        except ServerError as error:
+            if not error.code or error.code.startswith(_WRONG_SERVER):
+                connection.pgconn.finish()
+                raise Disconnected(str(error)) from None
+            query = (
+                "select jsonb_build_array(answer, null)::text from $.receipt "
+                "where sent_ms = $1 and call = $2"
+            )
+            rows = [] if receipt is None else self._try(connection, query, receipt, None, gives_up)
+            if not rows:
+                raise
+        if self.trouble is not None:
+            self.trouble, self._has_given_up, self._outage_at = None, False, self._lost_at
+        return rows
+
+    def _run(
+        self,
+        connection: Connection,
+        statement: str,
+        values: Sequence[Any],
+        gives_up: Callable[[], bool],
+    ) -> Rows:
+        # calls of functions only: the plan of a query would outlast the statistics it was made for
+        is_call = not statement.startswith("select to_json(")
+        statement = statement.replace("$.", self._prefix)
+        if is_call:
+            connection.prepare(statement, gives_up)
+        begin = BEGIN if self._needs_begin else None
+        if self._is_virtual and connection.virtual_now != (now := self._clock.timeline_ms()):
+            if connection.is_direct(gives_up):
+                connection.run(f"set bunqueue.now = {now:d}", None, gives_up)
+                connection.virtual_now = now
+            else:  # other clients get this session, and would go by that clock
+                begin = f"{BEGIN}; set local bunqueue.now = {now:d}"
+        if begin is None:
+            return connection.run(statement, values, gives_up)
+        connection.run(begin, None, gives_up)
+        try:
+            return connection.run(statement, values, gives_up)
+        finally:
+            if not connection.closed:
+                connection.run("commit", None, gives_up)  # after an error, this rolls back
+
+    def _begin_fault(self, statement: str, error: ServerError) -> None:
+        """`trouble` does not show a server that answers, but refuses one kind of call."""
+        function = _on_job_path(statement)
+        if function is not None and not error.code.startswith(_BAD_INPUT):
+            text = f"jobs cannot be {_JOB_PATH[function]}: {self._error_of(error)}"
+            self._faults.begin(function, text)
+            self._refused_ms[function] = self._clock.timeline_ms()
+
+    def _end_fault(self, function: str | None) -> None:
+        if function is not None and self._refused_ms.pop(function, None) is not None:
+            self._faults.end(function)
+
+    def forget_old_failures(self) -> None:
+        """A process that is taken out of service for its health may never repeat the call."""
+        for function, at_ms in self._refused_ms.copy().items():
+            if self._clock.timeline_ms() - at_ms >= FAULT_MS:
+                self._end_fault(function)
+
+    def _error_of(self, error: ServerError) -> BunqueueError:
+        if error.code == _OURS:
+            return error_from(json.loads(error.detail))
+        kind = StorageFullError if error.code == _DISK_FULL else StorageError
+        return kind(f"{self.address}: {self.address.explain(error)}")
+
+    def _give_up(self, problem: str, may_be_done: bool, is_locked: bool) -> BunqueueError:
+        if self._closed.is_set() and not may_be_done:
+            return ManagerClosedError("this manager is closed; open a new QueueManager")
+        if is_locked:
+            text = f"{self.address}: another transaction still holds a lock that the call needs"
+        else:
+            self._has_given_up = self._closing_since < inf
+            text = f"{self.address}: {self.address.explain(problem)}"
+            self.trouble = (self.trouble or (self._clock.timeline_ms(),))[0], text
+        return StorageError(f"{text}. The call may have taken effect" if may_be_done else text)
+
+
+BEGIN = "begin isolation level read committed; set local idle_in_transaction_session_timeout = '5s'"
+"""With a timeout, so that a process that stands still cannot keep its locks."""
+
+
+def error_from(described: dict[str, Any]) -> BunqueueError:
+    """The exception that `_error` in SQL describes."""
+    kind: type[BunqueueError] = getattr(errors, described["class"])
+    return kind(described["message"], **described["attributes"])
+
+
+def _on_job_path(statement: str) -> str | None:
+    return next((name for name in _JOB_PATH if f"$.{name}(" in statement), None)
+
+
+def _finished(function: str, count: int) -> str:
+    return f"select $.finish($1, $2, to_jsonb({_call(function, count, 3)}))"
+
+
+@cache
+def _call(function: str, count: int, first: int = 1) -> str:
+    return f"$.{function}({', '.join(f'${first + i}' for i in range(count))})"

@@ -1,0 +1,392 @@
+"""`PostgresEngine`: keeps no jobs, and has SQL functions do each verb."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from bunqueue_py._util import forks
+from bunqueue_py.clock import Clock, Ids, SystemIds
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.base import EngineBase
+from bunqueue_py.engines.interface import EventSubscription, Transaction, WaitHandle
+from bunqueue_py.engines.memory.ops import ack, control, workers
+from bunqueue_py.engines.memory.state import build_state
+from bunqueue_py.engines.postgres import change, metrics, wait  # noqa: F401 - `changing` enters its verbs
+from bunqueue_py.engines.postgres.connection import drop_inherited_connections
+from bunqueue_py.engines.postgres.database import Database, Note
+from bunqueue_py.engines.postgres.maintenance import Duties, ServerClock
+from bunqueue_py.engines.postgres.operations import VERBS
+from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, JoinedAdder, OwnAdder
+from bunqueue_py.engines.postgres.rows import failure_from
+from bunqueue_py.engines.postgres.runs import Claim, Runs
+from bunqueue_py.engines.postgres.schema import Server, prepare
+from bunqueue_py.engines.postgres.session import EventFeed, Session
+from bunqueue_py.engines.postgres.signals import Signal, Signals
+from bunqueue_py.engines.postgres.webhooks import StoredWebhooks
+from bunqueue_py.engines.runtime.loop import RetryPolicy
+from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+from bunqueue_py.errors import (
+    ManagerClosedError,
+    SchemaVersionError,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.checks import checked_queue_name
+from bunqueue_py.model.events import Inbox
+from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.options import OptionsCache
+from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.types import ANY, GroupChoice, Report
+
+_log = logging.getLogger("bunqueue_py.postgres")
+
+_OF_CLOSING = frozenset({workers.announce_closing, control.set_worker_group_concurrency})
+"""The verbs that a worker needs in order to close, also under a newer schema."""
+
+_inherited: list[PostgresEngine] = []
+"""The engines of a parent process. If collected, their pools would wait for its threads."""
+
+
+class PostgresEngine(EngineBase):
+    """The `Engine` whose jobs are in a PostgreSQL database. Its `state` has no jobs, only what
+    belongs to this process: settings, workers, listeners and background tasks.
+
+    `server`: given if the schema is known to be ready.
+    """
+
+    is_inert = False
+    is_remote = True
+    #: whatever was accepted is with the server
+    storage_is_open = False
+
+    def __init__(
+        self,
+        manager: Any,
+        config: ManagerConfig,
+        clock: Clock,
+        ids: Ids,
+        storage: PostgresStorage,
+        *,
+        threaded: bool = True,
+        server: Server | None = None,
+    ) -> None:
+        virtual = getattr(clock, "is_virtual", False)
+        if server is None:
+            server = prepare(storage, config.serializer.name, virtual_clock=virtual)
+            clock = clock if virtual else ServerClock(clock, server.now_ms)
+        state = replace(
+            build_state(replace(config, shards=1), clock, ids, Job, manager),
+            wall=clock.timeline_ms,
+            options=OptionsCache(config.max_timeline, persistent=True),
+            max_data_bytes=min(config.max_data_bytes, MAX_CALL_BYTES),
+        )
+        super().__init__(state, threaded=threaded)
+        self.storage, self.server = storage, server
+        self.batch_ms = 50 if virtual else min(max(50, round(10 * server.round_trip_ms)), 500)
+        self.return_after_ms = 4 * self.batch_ms
+        self.may_block = threaded
+        self.is_closed = self._has_started = False
+        self._start_lock = threading.Lock()
+        #: set when a newer release has migrated the schema
+        self.outdated: SchemaVersionError | None = None
+        self.db = Database(storage, clock, state.faults, needs_begin=server.needs_begin)
+        self.db.on_notes = self._take_notes
+        self.place = f"schema {storage.schema!r} of {self.db.address}"
+        self.checks = metrics.DatabaseChecks(self)
+        # soon, however long the server was away: leases are spared only for a few seconds
+        self.retry = RetryPolicy(500, 1_000, self.checks.task_changed)
+        self.signals = Signals(self.db, storage, state.faults, self._take_signal, threaded=threaded)
+        self.session = Session(self)
+        self.adder = OwnAdder(self)
+        self.runs = Runs(self)
+        #: for the log, the tracebacks that are being reported, by job id and error. The server only
+        #: gets the lines that it stores
+        self.whole_stacks: dict[tuple[str, str], tuple[str, ...]] = {}
+        self.duties = Duties(self)
+        self.feed = EventFeed(self)
+        self.webhooks = StoredWebhooks(self)
+        self.loop.on_pass = self.checks.pass_began
+        self.push: Callable[..., Any] = self.adder.push
+        self.pull: Callable[..., Any] = self._pull
+        self.ack: Callable[..., Any] = partial(self.do, ack.ack)
+        forks.on_fork(self._replace_in_child)
+
+    def __repr__(self) -> str:
+        return f"in {self.place}{', leader' if self.duties.leads else ''}"
+
+    # -- life --------------------------------------------------------------------------------
+
+    def open(self) -> None:
+        """Opens the pool and starts the background tasks; in a forked child, at its first call."""
+        with self._start_lock:
+            if not self._has_started:
+                self.db.open()
+                self.duties.make_due()
+                self.loop.start()
+                self._has_started = True
+
+    def check_open(self) -> None:
+        self.db.check_not_inherited()
+        if self.is_closed:
+            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+        self.check_version()
+        if not self._has_started:
+            self.open()
+
+    @property
+    def is_forked(self) -> bool:
+        return self.db.is_inherited
+
+    def check_version(self) -> None:
+        if self.outdated is not None:
+            raise SchemaVersionError(*self.outdated.args)
+
+    def check_not_forked(self) -> None:
+        """A forked child gets an engine of its own, so there is nothing to refuse."""
+
+    def _replace_in_child(self) -> None:
+        """Gives the manager of a forked child connections and tokens of its own."""
+        drop_inherited_connections()
+        if self.is_closed:
+            return
+        self.is_closed = True
+        _inherited.append(self)
+        self.warn_of_inherited_workers()
+        manager = self.state.manager
+        manager._start_anew(
+            PostgresEngine(
+                manager,
+                self.state.config,
+                self.clock,
+                SystemIds(),
+                self.storage,
+                threaded=self.runs_threads,
+                server=self.server,
+            )
+        )
+
+    def begin_to_close(self) -> None:
+        self.db.begin_to_close()
+
+    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
+        """Returns whether all threads have ended in time. A server that is away is no error."""
+        self.is_closed = True
+        self.db.begin_to_close()
+        self.signals.wake_all()
+        ended = True
+        try:
+            for end in (
+                self.loop.stop,
+                self.beats.stop,
+                self.feed.loop.stop,
+                self._threads.close,
+                self.webhooks.close,
+            ):
+                ended = end(self._seconds_left(deadline)) and ended
+            if self._has_started and self.outdated is None:
+                self.feed.read()
+                self.session.end()
+        except StorageError as error:
+            _log.warning("closed without notifying the server: %s", error)
+        finally:
+            ended = self.signals.close(self._seconds_left(deadline)) and ended
+            self.db.close()
+            ended = self._close_listeners(self._seconds_left(deadline)) and ended
+            # last, since it tells event loops that their listeners have ended
+            ended = self._courier.close(self._seconds_left(deadline)) and ended
+            self.state.failures.sum_up()
+        return ended, None
+
+    def abort_open(self) -> None:
+        self.close(self.state.now())
+
+    def close_storage(self, deadline: int | None) -> None:
+        """`close` has left nothing to write."""
+
+    def _run_tasks(self) -> int:
+        self.duties.make_due()
+        done = self.loop.run_pass()
+        self.feed.read()
+        return done
+
+    def _send_webhooks(self) -> int:
+        return self.webhooks.step()
+
+    def next_due(self) -> int | None:
+        self.check_open()
+        due: int | None = self.db.repeatable("next_due")
+        return due
+
+    def health(self) -> HealthReport:
+        with suppress(SchemaVersionError):  # it is among the problems
+            self.check_open()
+        return metrics.health_report(self)
+
+    def verify(self) -> Report:
+        self.check_open()
+        return metrics.verify(self)
+
+    def backup(self, path: PathInput) -> None:
+        raise ValidationError(
+            f"backup() copies a file, and these queues are in PostgreSQL: "
+            f"use pg_dump --schema={self.storage.schema}"
+        )
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        if self.outdated is None or verb not in _OF_CLOSING:
+            self.check_open()
+        return VERBS[verb](self, *args, **options)
+
+    def transaction(self, connection: Any) -> Transaction:
+        """See `QueueManager.joining`."""
+        return JoinedAdder(self, connection)
+
+    def timed(self, operation: str) -> AbstractContextManager[None]:
+        """Measures the block, with `ManagerConfig.measure_times`."""
+        return nullcontext() if self.state.timings is None else self._measured(operation)
+
+    @contextmanager
+    def _measured(self, operation: str) -> Iterator[None]:
+        began_ns = self.clock.elapsed_ns()
+        yield
+        getattr(self.state.timings, operation).end(began_ns)
+
+    def _take_notes(self, notes: Sequence[Note]) -> None:
+        signals: list[Signal] = []
+        for kind, subject in notes:
+            if kind in ("ready", "outcome", "events") or (
+                kind == "ended" and not self._run_ended(subject)
+            ):
+                signals.append((kind, subject))
+            elif kind == "failure":
+                queue, name, job_id, attempt, (reason, text, kept), wait_ms = subject
+                failure = failure_from((reason, text, self.whole_stacks.get((job_id, text), kept)))
+                self.state.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
+            elif kind == "deliveries":
+                self.webhooks.wake()
+            elif kind == "overflow":
+                self.state.waits.warning(
+                    f"too many deliveries wait for webhook {subject}: new ones are dropped"
+                )
+        if signals:
+            self.signals.send(signals)
+
+    def _take_signal(self, signal: Signal) -> None:
+        if signal[0] == "events":
+            self.feed.announce()
+        elif signal[0] == "ended":
+            self._run_ended(signal[1])
+
+    def _run_ended(self, subject: str) -> bool:
+        reason, _, token = subject.partition(" ")
+        return self.runs.ended(token, reason)
+
+    # -- how workers take jobs ---------------------------------------------------------------
+
+    def _pull(
+        self,
+        queue: str,
+        limit: int,
+        timeout_ms: int | None,
+        lease_ms: int | None,
+        owner: str | None,
+        group: GroupChoice = ANY,
+    ) -> list[Job]:
+        claim = Claim(checked_queue_name(queue), limit, lease_ms, owner, group, False)
+        return wait.take(self, claim, Waiter(), timeout_ms)
+
+    def claim(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int,
+        owner: str,
+        handle: WaitHandle,
+        *,
+        timeout_ms: int | None = None,
+        begun: bool = False,
+    ) -> list[Job]:
+        assert isinstance(handle, Waiter)
+        return wait.take(
+            self, Claim(queue, limit, lease_ms, owner, ANY, not begun), handle, timeout_ms
+        )
+
+    async def claim_async(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int | None,
+        owner: str | None,
+        handle: WaitHandle,
+        timeout_ms: int | None = None,
+    ) -> list[Job]:
+        assert isinstance(handle, LoopWaiter)
+        claim = Claim(queue, limit, lease_ms, owner, handle.wanted_group, False)
+        return await wait.take_async(self, claim, handle, timeout_ms)
+
+    def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
+        assert isinstance(handle, Waiter)
+        handle.cancelled = True
+        self.signals.wake(handle)
+
+    def begin(self, job_id: str, token: str | None) -> bool:
+        self.db.check_not_inherited()
+        return token in self.runs
+
+    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
+        self.db.repeatable("mark_begun", dict(items))
+
+    def watched(self, queue: str) -> Container[str]:
+        return ()
+
+    def contended(self, queue: str) -> Callable[[], bool]:
+        return lambda: False
+
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        return self.runs.cancellation(job_id, token)
+
+    # -- workers and listeners ---------------------------------------------------------------
+
+    def new_worker_name(self) -> str:
+        self.check_open()
+        number = self.db.value("nextval('$.worker_numbers')")
+        return f"worker-{number}"
+
+    @property
+    def worker_id_prefix(self) -> str:
+        # containers may have the same host name and process id
+        return f"{super().worker_id_prefix}:{self.session.id[:8]}"
+
+    def _worker_joined(self, entry: WorkerEntry) -> None:
+        self.check_open()
+        self.state.workers.join(entry)
+        self.session.try_to_report()
+
+    def _worker_left(self, entry: WorkerEntry) -> None:
+        self.state.workers.leave(entry.id)
+        self.session.try_to_report()
+        self._worker_died(entry)
+
+    def _worker_died(self, entry: WorkerEntry) -> None:
+        entry.lost_ms = self.state.now()
+        name = entry.status.name
+        if self.outdated is None and not self.state.workers.has_owner(name, besides=entry):
+            self.runs.release_all_of(name)
+
+    def listen(
+        self, inbox: Inbox, queue: str | None, types: frozenset[str] | None
+    ) -> EventSubscription:
+        self.check_open()
+        return self.feed.listen(inbox, queue, types)

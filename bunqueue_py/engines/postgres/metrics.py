@@ -1,0 +1,197 @@
+"""Figures and health. Those of jobs and workers are about all processes; times, listeners and
+background tasks are this process's own."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py.engines.memory.ops import search
+from bunqueue_py.engines.memory.shard.counters import FACTOR, MINUTE_MS
+from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.postgres.operations import answers
+from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
+from bunqueue_py.engines.postgres.schema import VERSION
+from bunqueue_py.engines.rules import health
+from bunqueue_py.engines.runtime.alarms import DueTime
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.figures import (
+    HealthReport,
+    ManagerStats,
+    MinuteCount,
+    QueueOverview,
+    QueueStats,
+    StorageStats,
+    StorageStatus,
+    Throughput,
+    Totals,
+    WorkerInfo,
+    queue_overview,
+)
+from bunqueue_py.observe import metrics
+from bunqueue_py.types import JobCounts, Report
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+HEALTH_S = 2.0
+
+
+@answers(metrics.manager_stats)
+def manager_stats(engine: PostgresEngine) -> ManagerStats:
+    db = engine.db
+    queues = {
+        name: QueueStats(
+            counts_from(by_state, paused), paused, Totals(*totals), Throughput(*map(float, rates))
+        )
+        for name, by_state, paused, totals, rates in db.read("queue_stats", FACTOR)
+    }
+    whole = metrics.summed(
+        [QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()]
+    )
+    here = metrics.manager_stats(engine.state)
+    hooks = db.table(
+        "select (select count(*) from $.webhook) webhooks, "
+        "(select count(*) from $.delivery where not is_claimed) webhook_deliveries"
+    )
+    return replace(
+        here,
+        memory=here.memory | hooks[0],
+        counts=whole.counts,
+        totals=whole.totals,
+        throughput=whole.throughput,
+        queues=queues,
+        storage=StorageStats(0.0, 0, db.commits, 0, 0, None),
+    )
+
+
+@answers(metrics.read_figures)
+def read_figures(engine: PostgresEngine) -> metrics.Figures:
+    return metrics.read_figures(engine.state)._replace(stats=manager_stats(engine))
+
+
+def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[list[Any]]:
+    """Queue, start of the minute, completed and failed jobs; oldest first."""
+    return list(engine.db.read("count_by_minute", queue, since_ms))
+
+
+@answers(metrics.minute_counts)
+def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[MinuteCount]:
+    days = engine.state.config.completed_metrics_days
+    since_ms = (engine.state.now() // 3_600_000 - days * 24) * 3_600_000
+    return [
+        MinuteCount(ms_to_moment(at_ms), ended[which])
+        for _, at_ms, *ended in (_minutes(engine, queue, since_ms) if days else ())
+        if ended[which]
+    ]
+
+
+@answers(search.overview)
+def overview(engine: PostgresEngine) -> list[QueueOverview]:
+    first = engine.state.now() // MINUTE_MS - 59
+    minutes: dict[str, list[int]] = defaultdict(lambda: [0] * 120)
+    for queue, at_ms, *ended in _minutes(engine, None, first * MINUTE_MS):
+        at = 2 * (at_ms // MINUTE_MS - first)
+        minutes[queue][at : at + 2] = ended
+    slots: Counter[str] = Counter()
+    for worker in engine.session.workers():
+        slots[worker["queue"]] += 0 if worker["stale"] else worker["concurrency"]
+    rows = engine.db.table(
+        "select name, $.count_jobs(name), $._now() - $.ready_since(name) waited, paused_ms, "
+        "paused_ms is not null paused from $.queue order by name"
+    )
+    return [
+        queue_overview(
+            name,
+            counts_from(by_state, paused),
+            waited_ms,
+            paused,
+            paused_ms,
+            slots[name],
+            minutes[name][:120],
+        )
+        for name, by_state, waited_ms, paused_ms, paused in map(dict.values, rows)
+    ]
+
+
+@answers(health.worker_infos)
+def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
+    same = "id name concurrency host pid active processed failed stale".split()
+    return [
+        WorkerInfo(
+            **{name: worker[name] for name in same},
+            queues=(worker["queue"],),
+            started_at=ms_to_moment(worker["started_ms"]),
+            last_seen=ms_to_moment(worker["seen_ms"]),
+            job_ids=tuple(worker["job_ids"]),
+        )
+        for worker in engine.session.workers()
+    ]
+
+
+def health_report(engine: PostgresEngine) -> HealthReport:
+    """Asks the server, unless that is known to be away."""
+    state, trouble, workers = engine.state, engine.db.trouble, []
+    if trouble is None or not engine.runs_threads:
+        try:
+            with patience(HEALTH_S):
+                workers, trouble = worker_infos(engine), None
+        except StorageError as error:
+            trouble = engine.db.trouble or (state.now(), str(error))
+    storage = (
+        StorageStatus(True)
+        if trouble is None
+        else StorageStatus(True, ms_to_moment(trouble[0]), trouble[1])
+    )
+    engine.db.forget_old_failures()
+    known = [*engine.checks.problems(), *engine.duties.stuck.values()]
+    behind_ms = engine.loop.behind_ms(state.now()) if engine.runs_threads else 0
+    return health.report_from(
+        state, storage, workers, engine.checks.overdue(state.now()), behind_ms, known
+    )
+
+
+def verify(engine: PostgresEngine) -> Report:
+    with patience(3_600):
+        problems = tuple(engine.db.read("find_problems"))
+    size = engine.db.value(
+        "select sum(pg_total_relation_size(oid)) from pg_class "
+        "where relnamespace = quote_ident($1)::regnamespace and relkind = 'r'",
+        engine.storage.schema,
+    )
+    return Report(not problems, problems, counts(engine), size, 0, VERSION)
+
+
+class DatabaseChecks(health.Checks):
+    """Looks at every queue in each round: this process does not hear what others do."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        super().__init__(engine.state, DueTime(engine.state.alarm))
+        self._engine = engine
+
+    def tick(self) -> tuple[int, int | None]:
+        looked, due = super().tick()
+        soon = self._state.now() + self._state.periods.check_interval
+        return looked, min(due or soon, soon) if self._has_listener() else None
+
+    def overdue(self, now: int) -> list[health.OverdueRun]:
+        return health.overdue_runs(self._state, now, lambda run: run.token in self._engine.runs)
+
+    def _queues_to_check(self) -> list[str]:
+        before, self._seen = self._seen, dict.fromkeys(queue_names(self._engine), 0)
+        return list(self._seen | before)
+
+    def _read_queue(self, name: str) -> health.QueueFigures | None:
+        engine = self._engine
+        found, limits = counts(engine, name), limits_of(engine, name)
+        ready = found.waiting + found.prioritized
+        return health.QueueFigures(
+            pending=ready + found.paused + found.delayed,
+            ready=ready,
+            active=found.active,
+            may_start=limits.opens_ms is None,
+            next_ms=None,
+            started_ms=engine.db.read("last_activity", name) or 0,
+        )

@@ -1,0 +1,473 @@
+"""Takes the queues of a file into PostgreSQL, in one transaction.
+
+A copy of the file is restored into memory as a manager would do it. So older versions, lost runs
+and changes that were saved beside the file need no rules here.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import lru_cache, partial
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py.clock import Clock, SystemClock, SystemIds, elapsed
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.memory.ops.counters import totals_of
+from bunqueue_py.engines.memory.ops.dependencies import apply_effects
+from bunqueue_py.engines.memory.ops.dependents import links_of
+from bunqueue_py.engines.memory.ops.outbox import take_row
+from bunqueue_py.engines.memory.ops.persist import restore
+from bunqueue_py.engines.memory.shard.counters import MINUTE_MS, unpacked
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.shard.unique_keys import terms_apply
+from bunqueue_py.engines.memory.state import State, build_state
+from bunqueue_py.engines.postgres.connection import Address, Connection, Disconnected, ServerError
+from bunqueue_py.engines.postgres.database import BEGIN
+from bunqueue_py.engines.postgres.maintenance import ServerClock
+from bunqueue_py.engines.postgres.schema import prepare
+from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
+from bunqueue_py.job import Job
+from bunqueue_py.model.codec import extras_parts, options_text
+from bunqueue_py.model.job import JobRecord, extras_row
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.options import Options
+from bunqueue_py.model.rows import terms_row
+from bunqueue_py.model.schedule import definition_body
+from bunqueue_py.model.settings import DlqSettings, StallSettings
+from bunqueue_py.model.webhooks import WEBHOOK_EVENTS
+from bunqueue_py.storage.base import Recovered
+from bunqueue_py.storage.outbox import DatabaseLocked, read_rows
+from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
+from bunqueue_py.storage.sqlite.database import open_database, read_meta
+from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
+from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
+from bunqueue_py.types import JobState
+
+BATCH_ROWS = 1_000
+BATCH_BYTES = 4 * 1024 * 1024
+PATIENCE_S = 120
+"""How long each side waits for the other."""
+_BLOCK = 131_072
+"""The step of the sequence `positions`."""
+
+_DEFAULTS = ManagerConfig()
+_KEEP_ALL = ManagerConfig(
+    keep_completed=None,
+    max_completed_bytes=1 << 50,
+    keep_logs_jobs=1_000_000,
+    completed_metrics_days=366,
+    max_timeline=1_000,
+    shards=1,
+)
+
+Row = dict[str, Any]
+
+
+class Moved(NamedTuple):
+    """How many of each the database has got."""
+
+    queues: int
+    jobs: int
+    schedules: int
+    webhooks: int
+
+
+def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) -> Moved:
+    """Copies all that the file has, or nothing. Creates the schema if it is missing. Raises
+    `StorageError` if either side cannot be used, `BunqueueError` if they collide."""
+    clock = clock or SystemClock()
+    virtual = getattr(clock, "is_virtual", False)
+    address = Address(storage._address)
+    with _copy_of(os.path.realpath(absolute(path, "the file"))) as file:
+        server = prepare(storage, file.serializer, virtual_clock=virtual)
+        state = file.restore(clock if virtual else ServerClock(clock, server.now_ms))
+        place = f"schema {storage.schema!r} of {address}"
+        outcome = f"nothing was moved to {place}"
+        with closing(address.connect()) as connection:
+            target = _Target(connection, storage.schema)
+            try:
+                target.begin(state.now() if virtual else None)
+                _send_all(target, state, file)
+                outcome = (
+                    f"the move to {place} may have succeeded; run the command again to find out"
+                )
+                target.run("commit")
+            except (Disconnected, ServerError) as error:
+                raise StorageError(f"{outcome}: {address.explain(error)}") from None
+    return Moved(len(state.queues), len(state.index), len(state.schedules), len(state.webhooks))
+
+
+# -- the file --------------------------------------------------------------------------------------
+
+
+@contextmanager
+def _copy_of(path: str) -> Iterator[_Copy]:
+    """Owns the file for the block, so that no manager starts on it meanwhile."""
+    if not os.path.isfile(path) or not os.path.getsize(path):
+        raise StorageError(f"there is no file of queues at {shown(path)}")
+    with ExitStack() as stack:
+        try:
+            stack.callback(Ownership.take(path, 0, SystemClock()).release)
+        except StorageLockedError as error:
+            raise StorageLockedError(
+                f"{shown(path)} is in use by {read_owner(f'{path}.lock')}: stop all programs that "
+                "have it open, and then move it",
+                pid=error.pid,
+            ) from None
+        try:
+            copy = os.path.join(stack.enter_context(TemporaryDirectory("-bunqueue-move")), "copy")
+            shutil.copyfile(path, copy)
+            with suppress(FileNotFoundError):
+                shutil.copyfile(f"{path}-wal", f"{copy}-wal")
+        except OSError as error:
+            raise StorageError(
+                f"{shown(path)} cannot be copied to the temporary folder (TMPDIR): {error}"
+            ) from None
+        try:
+            opened = open_database(copy)
+        except StorageError as error:
+            error.args = (str(error).replace(shown(copy), shown(path)), *error.args[1:])
+            raise
+        try:
+            yield _Copy(path, stack.enter_context(closing(opened.connection)), clean=opened.clean)
+        except SQLITE_ERRORS as error:
+            raise explained(error, path) from error
+
+
+class _Copy:
+    """The open copy of the file at `path`."""
+
+    def __init__(self, path: str, connection: Any, *, clean: bool) -> None:
+        self._path, self._connection, self._clean = path, connection, clean
+        self.serializer = str(read_meta(connection, "serializer") or _DEFAULTS.serializer.name)
+        connection.execute("BEGIN")
+        apply_unflushed(connection, UnflushedPaths(path))
+
+    def restore(self, clock: Clock) -> State:
+        connection, path = self._connection, self._path
+        state = build_state(_KEEP_ALL, clock, SystemIds(), Job, None)
+        state.dependencies.apply_effects = partial(apply_effects, state)
+        rest = stored_rest(connection, path)
+        with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:
+            restore(state, Recovered(self._clean, jobs, rest))
+        for (job_id,) in connection.execute("SELECT id FROM jobs"):
+            # a lost run may have been the last of a job that is not kept
+            if job_id not in state.index and state.proofs.get(job_id) is None:
+                raise StorageError(
+                    f"nothing was moved: the row of job {shown(job_id)} in {shown(path)} is "
+                    "damaged. Repair or delete it; verify() says what is wrong"
+                )
+        for database in filter(os.path.exists, state.outboxes.databases):
+            self._take_outbox(state, database)
+        return state
+
+    def _take_outbox(self, state: State, database: str) -> None:
+        """Adds jobs that the application has committed, and that have not reached the file."""
+        last = 0
+        try:
+            while rows := read_rows(database, last, 2):
+                last = rows[-1].number
+                for row in rows:
+                    if row.target == self._path:
+                        take_row(state, database, row.id, row.body)
+        except (DatabaseLocked, BunqueueError) as error:
+            raise StorageError(
+                f"nothing was moved: jobs in the outbox in {database!r} cannot be taken: {error}"
+            ) from error
+
+    def result_of(self, job_id: str) -> bytes | None:
+        found = self._connection.execute(
+            "SELECT result FROM jobs WHERE id = :id AND typeof(result) = 'blob' "
+            "UNION ALL SELECT data FROM results WHERE id = :id AND typeof(data) = 'blob'",
+            {"id": job_id},
+        ).fetchone()
+        return None if found is None else found[0]
+
+
+# -- the database ----------------------------------------------------------------------------------
+
+
+class _Target:
+    """The transaction. Nothing is sent again: when its connection ends, the server undoes it."""
+
+    def __init__(self, connection: Connection, schema: str) -> None:
+        self._connection, self._schema = connection, schema
+
+    def begin(self, virtual_now: int | None) -> None:
+        self.run(f"{BEGIN}; set local idle_in_transaction_session_timeout = '{PATIENCE_S}s'")
+        if virtual_now is not None:
+            self.run(f"set local bunqueue.now = {virtual_now:d}")
+
+    def run(self, statement: str, *values: Any) -> Any:
+        end = elapsed.monotonic() + PATIENCE_S
+        return self._connection.run(statement, values or None, lambda: elapsed.monotonic() > end)
+
+    def call(self, function: str, *values: Any) -> Any:
+        marks = ", ".join(f"${i + 1}" for i in range(len(values)))
+        rows = self.run(f'select to_json("{self._schema}".{function}({marks}))::text', *values)
+        return json.loads(rows[0][0] or "null")
+
+    def send(self, function: str, rows: Iterable[Row], *more: Any) -> None:
+        batch, size = [], 0
+        for row in rows:
+            batch.append(row)
+            size += sum([len(value) for value in row.values() if isinstance(value, (str, list))])
+            if len(batch) >= BATCH_ROWS or size >= BATCH_BYTES:
+                self.call(function, batch, *more)
+                batch, size = [], 0
+        if batch:
+            self.call(function, batch, *more)
+
+
+def _send_all(target: _Target, state: State, file: _Copy) -> None:
+    now, names, hooks = state.now(), sorted(state.queues), state.webhooks.views()
+    collision = target.call("begin_move", names, [hook.id for hook in hooks])
+    if collision is not None:
+        raise BunqueueError(
+            f"nothing was moved, since in that schema {collision}. To move the file anyway, name "
+            "another schema with ?schema=... in the address"
+        )
+    blocks = target.call(
+        "take_positions", max(len(state.index), len(state.schedules)) // _BLOCK + 1
+    )
+    target.send("move_jobs", _jobs(state, file, blocks, now))
+    target.send("move_edges", _edges(state))
+    for table, rows in {
+        "outcome": _outcomes(state, file, now),
+        "log_line": _log_lines(state),
+        "unique_key": _keys(state, now),
+        "lane": _lanes(state),
+        "lane_start": _starts(state),
+        "lane_change": _turns(state),
+        "schedule": _schedules(state, blocks),
+        "scheduled_job": _histories(state),
+    }.items():
+        target.send("move_rows", rows, table)
+    target.send("move_minutes", _minutes(state, now))
+    for hook in hooks:
+        spec = state.webhooks.body(hook.id) or {}
+        del spec["enabled"]
+        interests = [(WEBHOOK_EVENTS[name], hook.queue or "") for name in hook.events]
+        target.call("add_webhook", hook.id, json.dumps(spec), interests)
+        target.call("enable_webhook", hook.id, hook.enabled)
+    _check_counts(state, target.call("count_moved", names), now)
+    # last, since workers of these queues wait from here to the commit
+    target.send("move_queues", (_settings(state.queues[name], now) for name in names))
+
+
+def _check_counts(state: State, counted: list[list[Any]], now: int) -> None:
+    ours = Counter(
+        (r.queue.name, r.queue.state_of(r, now, now).value) for r in state.index.values()
+    )
+    theirs = Counter({(queue, job_state): n for queue, job_state, n in counted})
+    for key in sorted(ours | theirs):
+        if ours[key] != theirs[key]:
+            raise BunqueueError(
+                f"nothing was moved: queue {key[0]!r} has {ours[key]:,} {key[1]} jobs in the file, "
+                f"and would have {theirs[key]:,} in the database. Stop programs that add to it"
+            )
+
+
+# -- the rows of each table ------------------------------------------------------------------------
+
+
+def _position(blocks: list[int], number: int) -> int:
+    return blocks[number // _BLOCK] + number % _BLOCK
+
+
+def _bytea(data: bytes | None) -> str | None:
+    return None if data is None else f"\\x{data.hex()}"
+
+
+@lru_cache(1024)
+def _options(options: Options) -> Any:
+    return json.loads(options_text(options) or "{}")
+
+
+def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Row]:
+    first = 0
+    for queue in state.queues.values():
+        while queue.promote_due(now, now):
+            pass
+        listed = queue.listing(list(JobState), now, now)
+        arrivals = {record.id: n for n, record in enumerate(listed, first)}
+        line = set(queue.ready.lane.live())
+        for n, record in enumerate(sorted(queue.records(), key=lambda r: seq_of(r) or 0), first):
+            yield _job(record, now) | {
+                "seq": _position(blocks, n),
+                "arrival": _position(blocks, arrivals[record.id]),
+                "in_line": record in line,
+                "result": None if record.result_size < 0 else _bytea(file.result_of(record.id)),
+            }
+        first += len(arrivals)
+
+
+def _job(record: JobRecord, now: int) -> Row:
+    queue, key, links = record.queue, record.unique_key, links_of(record)
+    extras = {} if record.extras is None else extras_parts(extras_row(record.extras))
+    extras.pop("anchored", None)  # the server has one clock
+    if links is not None:
+        extras["links"] = links.parent_id, links.on_failure, []
+    steps = extras.get("timeline")
+    return {
+        "id": record.id,
+        "queue": queue.name,
+        "state": queue.state_of(record, now, now).value,
+        "priority": record.priority,
+        "entered_ms": record.entered_ms,
+        "created_ms": record.created_ms,
+        "run_at_ms": record.run_at_ms,
+        "started_ms": record.started_ms,
+        "attempts_made": record.attempts_made,
+        # the application's setting is not in the file
+        "max_timeline": max(_DEFAULTS.max_timeline, len(steps) if isinstance(steps, tuple) else 0),
+        "has_edges": links is not None and bool(links.edges),
+        # a file may keep older completed jobs of the same custom id
+        "custom_id": record.custom_id if queue.custom_ids.get(record.custom_id) is record else None,
+        "name": record.name,
+        "options": _options(record.options),
+        "terms": None if key is None else (*terms_row(key, record.key_terms)[:-1], None),
+        "extras": extras,
+        "data": _bytea(record.data),
+    }
+
+
+def _edges(state: State) -> Iterator[Row]:
+    # in the order in which the jobs began to wait, which is that in which they will become ready
+    for record in sorted(filter(links_of, state.index.values()), key=lambda r: seq_of(r) or 0):
+        if (links := links_of(record)) is not None and links.edges:
+            yield {"job": record.id, "edges": list(links.edges.items())}
+
+
+def _outcomes(state: State, file: _Copy, now: int) -> Iterator[Row]:
+    for job_id, proof in state.proofs.pinned.items():
+        yield {
+            "id": job_id,
+            "queue": proof.queue,
+            "deleted_ms": now,
+            "failure": proof.failure,
+            "result": _bytea(state.results.pinned.get(job_id, file.result_of(job_id))),
+        }
+
+
+def _log_lines(state: State) -> Iterator[Row]:
+    for job_id, lines in state.logs.lines():
+        for number, level, at_ms, text in lines:
+            yield {"job": job_id, "number": number, "level": level, "at_ms": at_ms, "line": text}
+
+
+def _keys(state: State, now: int) -> Iterator[Row]:
+    for queue in state.queues.values():
+        for key, record in queue.unique_keys.owners.items():
+            if terms_apply(record, now):
+                _, ttl_ms, _, held, until_ms = terms_row(key, record.key_terms)
+                yield {
+                    "queue": queue.name,
+                    "key": key,
+                    "job": record.id,
+                    "ttl_ms": ttl_ms,
+                    "until_ms": None if ttl_ms is None else until_ms or record.created_ms + ttl_ms,
+                    "held": held,
+                }
+
+
+def _settings(queue: QueueState, now: int) -> Row:
+    return {
+        "name": queue.name,
+        "paused_ms": (queue.paused_ms or now) if queue.paused else None,
+        "limited": queue.limits is not None,
+        "stalls": None if queue.stalls == StallSettings() else queue.stalls._asdict(),
+        "dlq": None if queue.dead.settings == DlqSettings() else queue.dead.settings._asdict(),
+    }
+
+
+def _all_limits(state: State) -> Iterator[tuple[str, str, bool, Limits]]:
+    """Queue, lane, whether it is paused, and its limits."""
+    for queue in state.queues.values():
+        if queue.limits is not None:
+            yield queue.name, "", False, queue.limits
+        for group in () if queue.groups is None else queue.groups.by_name.values():
+            yield queue.name, group.name, group.paused, group.limits or Limits()
+
+
+def _lanes(state: State) -> Iterator[Row]:
+    for queue, name, paused, limits in _all_limits(state):
+        window = limits.window
+        yield {
+            "queue": queue,
+            "name": name,
+            "paused": paused,
+            "concurrency": limits.concurrency,
+            "max_starts": window and window.max,
+            "per_ms": window and window.per_ms,
+            "rate_ends_ms": limits.window_ends_ms,
+            "cool_until_ms": limits.cool_until_ms or None,
+            "starts": 0 if window is None else len(window.starts),
+        }
+
+
+def _starts(state: State) -> Iterator[Row]:
+    for queue, name, _, limits in _all_limits(state):
+        for n, at_ms in enumerate(() if limits.window is None else limits.window.starts, 1):
+            yield {"queue": queue, "lane": name, "at_ms": at_ms, "first": n, "last": n}
+
+
+def _turns(state: State) -> Iterator[Row]:
+    """The first claim gives the groups their turns in this order."""
+    for queue in state.queues.values():
+        if queue.groups is not None:
+            for name in dict.fromkeys([*queue.groups.line, *queue.groups.by_name]):
+                yield {"queue": queue.name, "lane": name}
+
+
+def _schedules(state: State, blocks: list[int]) -> Iterator[Row]:
+    for n, schedule in enumerate(state.schedules.of(None)):
+        yield {
+            "queue": schedule.queue.name,
+            "id": schedule.id,
+            "version": _position(blocks, n),
+            "definition": json.dumps(definition_body(schedule.definition)),
+            "progress": schedule.progress._asdict(),
+            "planned_ms": schedule.progress.planned_ms,
+        }
+
+
+def _histories(state: State) -> Iterator[Row]:
+    for schedule in state.schedules.of(None):
+        for job_id, (added_ms, end) in schedule.history.items():
+            yield {
+                "job": job_id,
+                "queue": schedule.queue.name,
+                "schedule": schedule.id,
+                "added_ms": added_ms,
+                "ended": None if end is JobState.UNKNOWN else end.value,
+            }
+
+
+def _minutes(state: State, now: int) -> Iterator[Row]:
+    for queue in state.queues.values():
+        if queue.tally is None:
+            continue
+        hours = {hour: unpacked(text) for hour, text in queue.tally.closed.items()}
+        for hour, counts in (hours | queue.tally.recent_hours(totals_of(queue), now)).items():
+            for minute, (completed, failed) in enumerate(
+                zip(counts[::2], counts[1::2], strict=True)
+            ):
+                if completed or failed:
+                    yield {
+                        "queue": queue.name,
+                        "at_ms": (hour * 60 + minute) * MINUTE_MS,
+                        "completed": completed,
+                        "failed": failed,
+                    }

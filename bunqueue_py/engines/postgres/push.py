@@ -1,0 +1,342 @@
+"""Adding jobs: through the manager's own connections, or in a transaction of the application.
+
+The functions of `ops` check and encode them. They go to the server in *units*: jobs in a row that
+differ only in id, name and data, and that one statement inserts. A unit is a JSON object:
+
+| key | value |
+| --- | --- |
+| jobs | [[id, name, start and length of its data among the payloads], ...] |
+| queue, priority, options, max_timeline, extras, custom_id, terms | as the columns of `job` |
+| delay or run_at, group_limit | as given |
+| edges | [[id, code], ...] |
+| review, outside | whether a dependency may have ended; those that this call does not add |
+| needed | whether a later unit depends on it |
+| path, nth_of_group | in a flow: its name in errors; how many of its group have come so far |
+"""
+
+from __future__ import annotations
+
+import json
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from bunqueue_py.engines.memory.ops import flows, push
+from bunqueue_py.engines.memory.ops.dependents import links_of
+from bunqueue_py.engines.memory.ops.locking import bulk_add_error
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.postgres.connection import parameter, psycopg
+from bunqueue_py.engines.postgres.database import error_from
+from bunqueue_py.engines.postgres.operations import VERBS, runs_here
+from bunqueue_py.engines.postgres.rows import jobs_from
+from bunqueue_py.engines.postgres.schema import IDENTITY
+from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_queue_name
+from bunqueue_py.model.codec import extras_parts, options_text
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import ExtrasRow, JobRecord
+from bunqueue_py.model.links import checked_policy, edge
+from bunqueue_py.model.options import JobSpec, PerJobOptions
+from bunqueue_py.model.rows import row_of, terms_row
+from bunqueue_py.storage.outbox import driver_connection
+from bunqueue_py.types import FailureReason, JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+MAX_CALL_BYTES = 256 * 1024 * 1024
+"""The most data in one call. The server takes no message of 1 GB."""
+
+Unit = dict[str, Any]
+
+_options_text = lru_cache(1024)(options_text)
+
+
+class _Queue(NamedTuple):
+    """What `row_of` needs of a record's queue."""
+
+    name: str
+
+
+class Units:
+    """The new jobs of one call."""
+
+    def __init__(self) -> None:
+        self.units: list[Unit] = []
+        self._records: list[list[JobRecord]] = []
+        self._payloads: list[bytes] = []
+        self._size = 0
+        self._last_kind: tuple[Any, ...] | None = None
+
+    def add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Unit:
+        """Appends the job, and returns its unit."""
+        kind = queue, record.options, record.priority, own, record.extras
+        alone = own is not None and bool(record.custom_id or record.unique_key or own.group_limit)
+        if alone or kind != self._last_kind:
+            self.units.append(_unit_of(queue, record, own))
+            self._records.append([])
+            self._last_kind = None if alone else kind
+        unit = self.units[-1]
+        unit["jobs"].append((record.id, record.name, self._size + 1, len(record.data)))
+        self._records[-1].append(record)
+        self._payloads.append(record.data)
+        self._size += len(record.data)
+        return unit
+
+    def payloads(self) -> bytes:
+        if self._size > MAX_CALL_BYTES:
+            raise ValidationError(
+                f"the jobs of one call may have {MAX_CALL_BYTES:,} bytes of data, not "
+                f"{self._size:,}: split them into several calls"
+            )
+        return b"".join(self._payloads)
+
+    def added(self, state: State, answer: Any) -> tuple[list[Job], BunqueueError | None]:
+        """The jobs that `add_jobs` has added or found, and the error of the next one."""
+        now, told = answer[0], dict(answer[1])
+        jobs: list[Job] = []
+        for i, (unit, records) in enumerate(zip(self.units, self._records, strict=True)):
+            if i not in told:
+                jobs += _as_given(state, unit, records, now)
+            elif "error" in told[i]:
+                return jobs, error_from(told[i]["error"])
+            else:
+                jobs.append(_as_told(state, unit, records[0], now, told[i]))
+        return jobs, None
+
+    def only_job(self, state: State, answer: Any) -> Job:
+        jobs, refused = self.added(state, answer)
+        if refused is not None:
+            raise refused
+        return jobs[0]
+
+
+def _unit_of(queue: str, record: JobRecord, own: PerJobOptions | None) -> Unit:
+    unit: Unit = {
+        "jobs": [],
+        "queue": queue,
+        "priority": record.priority,
+        "options": _options_text(record.options) or "{}",
+        "max_timeline": record.options.max_timeline,
+    }
+    if own is None:
+        return unit
+    extras = extras_parts(ExtrasRow(tags=own.tags, group=own.group, trace=own.trace))
+    if extras:
+        kept = record.need_extras()
+        kept.tags, kept.group, kept.trace = own.tags, own.group, own.trace
+    links, key = links_of(record), record.unique_key
+    if links is not None:
+        extras["links"] = links.parent_id, links.on_failure, []
+    more = {
+        "extras": extras,
+        "custom_id": record.custom_id,
+        "terms": None if key is None else terms_row(key, record.key_terms),
+        "delay": own.delay_ms,
+        "group_limit": own.group_limit,
+        "edges": None if links is None else list(links.edges.items()),
+        "review": bool(own.depends_on),
+        "outside": [other for other in own.depends_on if isinstance(other, str)],
+    }
+    unit.update((name, value) for name, value in more.items() if value)
+    if own.run_at_wall_ms is not None:
+        unit["run_at"] = own.run_at_wall_ms
+    return unit
+
+
+def _as_given(state: State, unit: Unit, records: list[JobRecord], now: int) -> list[Job]:
+    first, queue = records[0], _Queue(unit["queue"])
+    run_at = unit.get("run_at", now + unit.get("delay", 0))
+    if "edges" in unit:
+        first.gate(now, new=True)
+        job_state = JobState.WAITING_CHILDREN
+    elif run_at > now:
+        job_state = JobState.DELAYED
+    else:
+        job_state = JobState.PRIORITIZED if first.priority > 0 else JobState.WAITING
+    for record in records:
+        record.queue, record.extras, record.run_at_ms = queue, first.extras, run_at
+        record.created_ms = record.entered_ms = now
+    return [Job.of(state.manager, row_of(record, 0), job_state) for record in records]
+
+
+def _as_told(state: State, unit: Unit, record: JobRecord, now: int, told: dict[str, Any]) -> Job:
+    duplicate = told["id"] != record.id
+    if "fields" in told:
+        data = None if told["data"] is None else bytes.fromhex(told["data"])
+        row = told["id"].encode(), None, data if duplicate else record.data, told["fields"]
+        (job,) = jobs_from(state, [row])
+    else:
+        # a deleted job that holds the key, or the new one, which has failed and is not kept
+        record.id = told["id"]
+        if not duplicate:
+            record.need_extras().failure = Failure(
+                FailureReason.DEPENDENCY_FAILED, "a job that it depends on has failed"
+            )
+        job = _as_given(state, unit, [record], now)[0].detach(with_data=not duplicate)
+        job._state = JobState.UNKNOWN if duplicate else JobState.FAILED
+    job.duplicate = duplicate
+    return job
+
+
+class Adder(ABC):
+    """The calls that add jobs."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._state = engine.state
+
+    @abstractmethod
+    def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
+        """Returns the answer of `add_jobs`."""
+
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
+        record, own = push.draft(self._state, None, name, data, options)
+        return self._add(checked_queue_name(queue), record, own)
+
+    def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
+        if own is not None and own.depends_on:
+            push.link_dependencies(self._state, record, own)
+        new = Units()
+        new.add(queue, record, own)
+        return new.only_job(self._state, self._send(new))
+
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        drafts, batch = push.draft_batch(self._state, None, specs)
+        order: Sequence[int] = range(len(drafts)) if batch is None else batch.order
+        new = Units()
+        units = {drafts[i][0].id: new.add(queue, *drafts[i]) for i in order}
+        for unit in new.units:
+            for other, _ in unit.get("edges", ()):
+                units.get(other, {})["needed"] = True
+        jobs, refused = new.added(self._state, self._send(new))
+        if batch is not None:
+            jobs = [job for _, job in sorted(zip(order, jobs, strict=False))]
+        if refused is not None:
+            raise bulk_add_error(refused, jobs, None, order[len(jobs)]) from refused
+        return jobs
+
+    def add_flows(
+        self, plan: FlowPlan, *, chain: bool = False, parent: flows.FlowParent | None = None
+    ) -> list[Job]:
+        flow = flows.draft_flow(self._state, plan)
+        flows.link_flow(flow, chain=chain, parent_id=None if parent is None else parent.job_id)
+        new = Units()
+        coming: Counter[tuple[str, str | None]] = Counter()
+        custom_ids: set[tuple[str, str | None]] = set()
+        for i, (node, record, own) in enumerate(
+            zip(plan.nodes, flow.records, flow.owns, strict=True)
+        ):
+            unit = new.add(node.queue, record, own)
+            coming[node.queue, own.group] += 1
+            if record.custom_id or own.group_limit or own.depends_on:
+                unit.update(path=plan.path(i), nth_of_group=coming[node.queue, own.group])
+            if record.custom_id and (node.queue, record.custom_id) in custom_ids:
+                raise FlowError(
+                    f"{plan.path(i)}: custom_id {record.custom_id!r} of queue {node.queue!r} "
+                    "comes twice"
+                )
+            custom_ids.add((node.queue, record.custom_id))
+        whole = {}
+        if parent is not None:
+            policy = checked_policy(plan.nodes[-1].on_failure)
+            whole["parent"] = {
+                "id": parent.job_id,
+                "token": parent.token,
+                "levels": plan.levels,
+                "edges": [(flow.records[-1].id, edge(policy, child=True))],
+                "outside": [
+                    (u["path"], other) for u in new.units for other in u.get("outside", ())
+                ],
+            }
+        return new.added(self._state, self._send(new, whole))[0]
+
+
+class OwnAdder(Adder):
+    """Adds through the manager's connections."""
+
+    def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
+        engine, options = self._engine, record.options
+        if own is not None or not options.is_plain:
+            return super()._add(queue, record, own)
+        engine.check_open()
+        with engine.timed("push"):
+            now = engine.db.change_directly(
+                *("add_ready_job", queue, record.id, record.name, record.data, record.priority),
+                *(_options_text(options) or "{}", options.max_timeline),
+            )
+        return _as_given(self._state, {"queue": queue}, [record], now)[0]
+
+    def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
+        self._engine.check_open()
+        size = sum(len(unit["jobs"]) for unit in new.units)
+        with self._engine.timed("push"):
+            return self._engine.db.change_unless_locked(
+                "add_jobs", new.units, new.payloads(), flow, size=size
+            )
+
+
+class JoinedAdder(Adder):
+    """The `Transaction` that adds through a connection of the application."""
+
+    def __init__(self, engine: PostgresEngine, connection: Any) -> None:
+        super().__init__(engine)
+        self._connection = connection
+        self._queues: set[str] = set()
+        identity = _ask(connection, IDENTITY)
+        if identity != engine.server.identity:  # the server may have restarted or failed over
+            engine.check_open()
+            engine.server = engine.server._replace(identity=engine.db.value(IDENTITY))
+            if identity != engine.server.identity:
+                raise ValidationError(
+                    "the connection is to a different database or server than that of the queues, "
+                    f"{engine.db.address}"
+                )
+
+    def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
+        engine, schema = self._engine, self._engine.storage.schema
+        engine.check_open()
+        # outside the transaction, or all other users of a new queue would wait for its end
+        for name in {unit["queue"] for unit in new.units} - self._queues:
+            engine.db.repeatable("make_queue", name)
+            self._queues.add(name)
+        now = str(engine.state.now()) if getattr(engine.clock, "is_virtual", False) else ""
+        as_json = "convert_from(%s, 'UTF8')::jsonb"
+        call = f'select "{schema}".add_jobs_joined({as_json}, %s, {as_json}, %s, %s)'
+        values = parameter(new.units), new.payloads(), parameter(flow), schema, now
+        answer = json.loads(_ask(self._connection, call, *values))
+        if isinstance(answer, dict):
+            raise error_from(answer)
+        return answer
+
+
+def _ask(given: Any, query: str, *values: Any) -> Any:
+    connection = driver_connection(given)
+    if not isinstance(connection, psycopg.Connection):
+        kind = type(connection)
+        raise ValidationError(
+            "connection must be a psycopg.Connection, or an SQLAlchemy Session or Connection or "
+            f"Django's connection that uses psycopg 3; not {kind.__module__}.{kind.__name__}"
+        )
+    if connection.closed:
+        raise ValidationError("the connection cannot be used: it is closed")
+    if connection.autocommit and connection.info.transaction_status.name == "IDLE":
+        raise ValidationError(
+            "the connection is in autocommit mode, so there is no transaction to join: begin one "
+            "first (connection.transaction(), or transaction.atomic() in Django)"
+        )
+    query = f"select convert_to(({query}), 'UTF8')"  # the connection may have any encoding
+    try:
+        with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+            return cursor.execute(query.encode(), values, prepare=False).fetchall()[0][0].decode()
+    except psycopg.Error as error:
+        raise StorageError(f"jobs cannot be written through the connection: {error}") from error
+
+
+runs_here(push.encode)
+VERBS[push.push_batch] = lambda engine, *values: engine.adder.push_batch(*values)
+VERBS[flows.add_flows] = lambda engine, plan, **options: engine.adder.add_flows(plan, **options)

@@ -1,0 +1,375 @@
+"""The verbs that read jobs, counts and settings."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from bunqueue_py.engines.memory.ops import (
+    admit,
+    control,
+    dead_letters,
+    expiry,
+    flows,
+    query,
+    search,
+    workers,
+)
+from bunqueue_py.engines.memory.registries.results import LogLine
+from bunqueue_py.engines.postgres.operations import answers, reads_by
+from bunqueue_py.engines.postgres.rows import jobs_from, record_of
+from bunqueue_py.job import Job
+from bunqueue_py.model.rows import DATA, INLINE_BYTES
+from bunqueue_py.model.search import (
+    ALL_JOBS,
+    SEARCHED_BYTES,
+    CauseCount,
+    JobFilter,
+    count_causes,
+    flow_roots,
+)
+from bunqueue_py.model.settings import (
+    ALL_DEAD_LETTERS,
+    DeadLetterFilter,
+    DlqSettings,
+    StallSettings,
+)
+from bunqueue_py.types import JobCounts, JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+PAGE = 500
+ALL_DATA = 1 << 30
+
+# -- jobs ------------------------------------------------------------------------------------------
+
+
+@answers(query.get_job)
+def get_job(engine: PostgresEngine, job_id: str) -> Job | None:
+    return next(iter(jobs_from(engine.state, engine.db.rows("get_jobs", [job_id]))), None)
+
+
+@answers(query.get_by_custom_id)
+def get_by_custom_id(engine: PostgresEngine, queue: str, custom_id: str) -> Job | None:
+    rows = engine.db.rows("get_by_custom_id", queue, custom_id)
+    return next(iter(jobs_from(engine.state, rows)), None)
+
+
+@answers(query.get_state)
+def get_state(engine: PostgresEngine, job_id: str) -> JobState:
+    found = engine.db.read("state_of", job_id)
+    return JobState(found or JobState.UNKNOWN)
+
+
+@answers(query.get_result)
+def get_result(engine: PostgresEngine, job_id: str) -> Any:
+    rows = engine.db.rows("get_outcome", job_id)
+    return decoded_result(engine, job_id, rows[0][2] if rows else None)
+
+
+def decoded_result(engine: PostgresEngine, job_id: str, data: bytes | None) -> Any:
+    return None if data is None else query.decode(engine.state, data, f"the result of job {job_id}")
+
+
+@answers(workers.log_page)
+def log_page(
+    engine: PostgresEngine, job_id: str, offset: int, limit: int
+) -> tuple[list[LogLine], int]:
+    rows = engine.db.table(
+        "select number, level, at_ms, line from $.log_line where job = $1 order by number", job_id
+    )
+    lines = [LogLine(*row.values()) for row in rows]
+    return lines[offset : offset + limit], lines[-1].number + 1 if lines else 0
+
+
+# -- listings --------------------------------------------------------------------------------------
+
+
+def _begin_listing(engine: PostgresEngine, queue: str) -> int:
+    while (newest := engine.db.repeatable("prepare_listing", queue)) is None:
+        pass
+    return int(newest)
+
+
+def walk(
+    engine: PostgresEngine,
+    queue: str,
+    states: Sequence[JobState],
+    data_bytes: int | None = None,
+    *,
+    newest_first: bool = False,
+) -> Iterator[Job]:
+    """The jobs that are in those states at the start, in the order of entering them, with the first
+    `data_bytes` of their data. Reads a page at a time."""
+    newest, past = _begin_listing(engine, queue), None
+    while True:
+        engine.check_open()
+        rows = engine.db.rows(
+            "list_jobs", queue, states, newest_first, 0, PAGE, data_bytes, past, newest
+        )
+        yield from jobs_from(engine.state, rows)
+        if len(rows) < PAGE:
+            return
+        past = rows[-1][1].decode()
+
+
+@answers(query.iter_jobs)
+def iter_jobs(engine: PostgresEngine, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
+    return walk(engine, queue, states, ALL_DATA)
+
+
+@answers(query.get_jobs)
+def get_jobs(
+    engine: PostgresEngine,
+    queue: str,
+    states: Sequence[JobState],
+    offset: int,
+    limit: int,
+    *,
+    newest_first: bool,
+    with_data: bool,
+) -> list[Job]:
+    return _page(
+        engine, queue, states, newest_first, offset, limit, ALL_DATA if with_data else None
+    )
+
+
+def _page(engine: PostgresEngine, queue: str, *of_list_jobs: Any) -> list[Job]:
+    _begin_listing(engine, queue)
+    return jobs_from(engine.state, engine.db.rows("list_jobs", queue, *of_list_jobs))
+
+
+@answers(search.find_jobs)
+def find_jobs(
+    engine: PostgresEngine,
+    queue: str,
+    states: Sequence[JobState],
+    wanted: JobFilter,
+    offset: int,
+    limit: int,
+    look_at: int,
+) -> search.Found:
+    by_state = engine.db.read("count_jobs", queue)
+    total = sum(by_state.get(state, 0) for state in states)
+    looked_at = matches = min(total, look_at)
+    if wanted == ALL_JOBS:
+        most = max(0, min(limit, look_at - offset))
+        jobs = _page(engine, queue, states, True, offset, most, INLINE_BYTES + 1)
+    else:
+        jobs, matches = [], 0
+        newest = walk(engine, queue, states, _searched_bytes(wanted), newest_first=True)
+        for job in islice(newest, look_at):
+            if wanted.matches(record_of(job)):
+                matches += 1
+                if offset < matches <= offset + limit:
+                    jobs.append(job)
+    return [_without_cut_data(job) for job in jobs], matches, looked_at, total
+
+
+def _searched_bytes(wanted: JobFilter) -> int:
+    return INLINE_BYTES + 1 if wanted.text is None else SEARCHED_BYTES
+
+
+def _without_cut_data(job: Job) -> Job:
+    return job.detach(with_data=len(job._row[DATA] or b"") <= INLINE_BYTES)
+
+
+@answers(search.recent_flows)
+def recent_flows(engine: PostgresEngine, limit: int, look_at: int) -> search.Found:
+    rows = engine.db.rows("recent_dependents", look_at)
+    jobs = {job.id: job for job in jobs_from(engine.state, rows)}
+    roots = flow_roots(map(record_of, jobs.values()))
+    total = engine.db.value("select count(*) from $.job")
+    return [jobs[root.id] for root in roots[:limit]], len(roots), min(total, look_at), total
+
+
+# -- queues ----------------------------------------------------------------------------------------
+
+
+def counts_from(by_state: dict[str, int], paused: bool) -> JobCounts:
+    found = {state.replace("-", "_"): n for state, n in by_state.items()}
+    if paused:
+        found["paused"] = found.pop("waiting", 0) + found.pop("prioritized", 0)
+    return JobCounts(**found)
+
+
+@answers(query.counts)
+@answers(query.total_counts)
+def counts(engine: PostgresEngine, queue: str | None = None) -> JobCounts:
+    sums: Counter[str] = Counter()
+    for row in engine.db.table(
+        "select $.count_jobs(name), paused_ms is not null from $.queue "
+        "where $1::text is null or name = $1",
+        queue,
+    ):
+        sums.update(vars(counts_from(*row.values())))
+    return JobCounts(**sums)
+
+
+@answers(query.counts_per_priority)
+def counts_per_priority(engine: PostgresEngine, queue: str) -> dict[int, int]:
+    rows = engine.db.table(
+        "select priority, count(*) from $.listed where queue = $1 and state <= 'delayed' "
+        "group by 1 order by 1 desc",
+        queue,
+    )
+    return {row["priority"]: row["count"] for row in rows}
+
+
+@answers(query.is_paused)
+def is_paused(engine: PostgresEngine, queue: str) -> bool:
+    return engine.db.value("select paused_ms from $.queue where name = $1", queue) is not None
+
+
+@answers(query.queue_names)
+def queue_names(engine: PostgresEngine) -> list[str]:
+    return list(engine.db.value("array(select name from $.queue order by 1)"))
+
+
+@answers(expiry.get_stall_settings)
+def get_stall_settings(engine: PostgresEngine, queue: str) -> StallSettings:
+    return StallSettings(
+        **engine.db.value("select stalls from $.queue where name = $1", queue) or {}
+    )
+
+
+@answers(dead_letters.get_dlq_settings)
+def get_dlq_settings(engine: PostgresEngine, queue: str) -> DlqSettings:
+    return DlqSettings(**engine.db.value("select dlq from $.queue where name = $1", queue) or {})
+
+
+@answers(control.limits_of)
+def limits_of(engine: PostgresEngine, queue: str, group: str = "") -> control.LimitsView:
+    return control.LimitsView(*engine.db.read("get_limits", queue, group))
+
+
+@answers(control.group_of)
+def group_of(engine: PostgresEngine, queue: str, group: str) -> control.GroupView:
+    pending, active, paused = engine.db.read("get_group", queue, group)
+    return control.GroupView(dict(pending), active, paused)
+
+
+reads_by(control.group_names, "group_names")
+reads_by(admit.key_owner, "key_owner")
+
+# -- dead letters ----------------------------------------------------------------------------------
+
+
+def matching_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> Iterator[Job]:
+    """In the order in which they failed. Long data is read at the first access."""
+    for job in walk(engine, queue, [JobState.FAILED], _searched_bytes(wanted.search)):
+        record = record_of(job)
+        if wanted.matches_entry(record) and wanted.search.matches(record):
+            yield _without_cut_data(job)
+
+
+@answers(dead_letters.list_dead_letters)
+def list_dead_letters(
+    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, offset: int, limit: int
+) -> list[Job]:
+    if wanted == ALL_DEAD_LETTERS:
+        return _page(engine, queue, [JobState.FAILED], False, offset, limit, ALL_DATA)
+    return list(islice(matching_letters(engine, queue, wanted), offset, offset + limit))
+
+
+@answers(dead_letters.count_dead_letters)
+def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
+    return int(
+        engine.db.value(
+            "select count(*) from $.listed where queue = $1 and state = 'failed'", queue
+        )
+    )
+
+
+@answers(dead_letters.dead_letter_stats)
+def dead_letter_stats(engine: PostgresEngine, queue: str) -> dead_letters.LetterStats:
+    rows = engine.db.table(
+        "select extras#>>'{failure,0}' reason, count(*), count(extras#>>'{letter,2}') retriable, "
+        " count(*) filter (where extras->'retries' > '0') retried, min(since), max(since) "
+        "from $.listed, cast(extras#>'{letter,0}' as bigint) since "
+        "where queue = $1 and state = 'failed' group by 1 order by min(arrival)",
+        queue,
+    )
+    return dead_letters.LetterStats(
+        Counter({row["reason"]: row["count"] for row in rows}),
+        sum(row["retriable"] for row in rows),
+        sum(row["retried"] for row in rows),
+        min((row["min"] for row in rows), default=None),
+        max((row["max"] for row in rows), default=None),
+    )
+
+
+@answers(dead_letters.dead_letter_causes)
+def dead_letter_causes(
+    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter
+) -> list[CauseCount]:
+    return count_causes(map(record_of, matching_letters(engine, queue, wanted)))
+
+
+# -- dependencies ----------------------------------------------------------------------------------
+
+
+class _Dependency(NamedTuple):
+    id: str
+    standing: str
+    result: bytes | None
+    status: str
+    is_child: bool
+    error: str
+
+    @property
+    def is_open(self) -> bool:
+        return self.status in ("unmet", "skipped")
+
+
+def _dependencies(
+    engine: PostgresEngine,
+    job_id: str,
+    results: bool = False,
+    offset: int = 0,
+    limit: int | None = None,
+) -> Iterator[_Dependency]:
+    for other, standing, data, fields in engine.db.rows(
+        "list_dependencies", job_id, results, offset, limit
+    ):
+        yield _Dependency(other.decode(), standing.decode(), data, *json.loads(fields))
+
+
+@answers(flows.dependency_results)
+def dependency_results(
+    engine: PostgresEngine, job_id: str, offset: int, limit: int | None
+) -> dict[str, Any]:
+    found = {}
+    for other in _dependencies(engine, job_id, True, offset, limit):
+        if other.standing == "done":
+            found[other.id] = decoded_result(engine, other.id, other.result)
+        elif (other.standing, other.status) == ("gone", "met"):
+            raise flows.expired_dependency_error(job_id, other.id)
+    return found
+
+
+@answers(flows.failed_dependencies)
+def failed_dependencies(engine: PostgresEngine, job_id: str) -> dict[str, str]:
+    return {
+        other.id: other.error
+        for other in _dependencies(engine, job_id)
+        if other.status == "failed_child" or (other.is_open and other.standing == "dead")
+    }
+
+
+@answers(flows.ignored_failures)
+def ignored_failures(engine: PostgresEngine, job_id: str) -> dict[str, str]:
+    return {d.id: d.error for d in _dependencies(engine, job_id) if d.status == "ignored"}
+
+
+@answers(flows.unprocessed_children)
+def unprocessed_children(engine: PostgresEngine, job_id: str) -> list[str]:
+    return [
+        d.id
+        for d in _dependencies(engine, job_id)
+        if d.is_child and d.is_open and d.standing == "live"
+    ]

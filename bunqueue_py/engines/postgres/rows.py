@@ -1,0 +1,50 @@
+"""Jobs as the SQL functions send them: the type `sent_job`, and the view `shown`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from typing import Any
+
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.job import Job
+from bunqueue_py.model.codec import read_extras, read_options, read_terms
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.model.rows import DATA, record_from
+from bunqueue_py.types import FailureReason, JobState
+
+_CODES = {"waiting-children": GATED, "active": ACTIVE, "completed": COMPLETED, "failed": FAILED}
+
+options_from = lru_cache(1024)(read_options)
+
+
+def jobs_from(state: State, rows: Iterable[Sequence[Any]], *, claimed: bool = False) -> list[Job]:
+    """`claimed`: the tags of the rows are tokens."""
+    jobs, last = [], None
+    for job_id, tag, data, fields in rows:
+        if fields != last:
+            last = fields
+            queue, seen, *middle, options, custom_id, terms, extras, size = json.loads(fields)
+            job_state = JobState(seen)
+            common = (
+                *(queue, 0, _CODES.get(seen, PENDING), *middle),
+                options_from(options, state.config.max_timeline),
+                custom_id,
+                None if terms is None else read_terms(terms),
+                read_extras(extras) if extras else None,
+            )
+        row: Any = (job_id.decode(), *common, data, None, -1 if size is None else size)
+        jobs.append(Job.of(state.manager, row, job_state, tag.decode() if claimed else None))
+    return jobs
+
+
+def record_of(job: Job) -> JobRecord:
+    """The job as the filters of `model` take it."""
+    return record_from(job._row, None, job._row[DATA] or b"")
+
+
+def failure_from(parts: Sequence[Any]) -> Failure:
+    reason, error, stack = parts
+    return Failure(FailureReason(reason), error, tuple(stack))

@@ -1,0 +1,408 @@
+"""Runs: claims, their ends, and what handlers report in between."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from queue import Empty, SimpleQueue
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from cachetools import LRUCache
+
+from bunqueue_py.engines.memory.ops import ack as run_end
+from bunqueue_py.engines.memory.ops import admit, workers
+from bunqueue_py.engines.memory.ops.counters import note_run
+from bunqueue_py.engines.postgres.connection import LOOK_S, Rows
+from bunqueue_py.engines.postgres.operations import answers, changes_by
+from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, Unit, Units
+from bunqueue_py.engines.postgres.query import get_job
+from bunqueue_py.engines.postgres.rows import jobs_from, options_from, record_of
+from bunqueue_py.errors import BunqueueError, StorageError
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.failure import Failure, undecodable_of
+from bunqueue_py.model.rows import OPTIONS
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.types import ANY, FailureReason, GroupChoice, Outcome
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+FROM_THE_TOP_MS = 1_000
+"""How often a claim begins at the head of the line, where a job may have been committed late."""
+
+LINGER_S = 0.001
+"""How long an ack waits for other threads, if more of them shared the last call."""
+
+Held = Sequence[tuple[str, "str | None"]]
+Finished = Sequence[tuple[str, "str | None", "bytes | None"]]
+
+
+class Claim(NamedTuple):
+    """What a caller asks for. With `prefetch`, only the first job counts as started."""
+
+    queue: str
+    limit: int
+    lease_ms: int | None
+    owner: str | None
+    group: GroupChoice
+    prefetch: bool
+
+
+@dataclass(slots=True)
+class _Run:
+    job_id: str
+    owner: str | None = None
+    job: Job | None = None
+    cancellation: Cancellation | None = None
+
+
+@dataclass(slots=True, eq=False)
+class _Acks:
+    items: Finished
+    outcomes: list[Outcome] | None = None
+    error: BaseException | None = None
+    #: wakes the thread, at a fraction of the cost of an `Event`
+    bell: SimpleQueue[None] = field(default_factory=SimpleQueue)
+
+    def wait(self) -> bool:
+        try:
+            self.bell.get(timeout=LOOK_S)
+        except Empty:
+            return False
+        return True
+
+
+class Runs:
+    """The runs in this process that must be told if something else ends them, by token."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._lock = threading.Lock()
+        self._runs: dict[str | None, _Run] = {}
+        #: by queue: where in its line the next claim begins, and until when that holds
+        self._places: LRUCache[str, tuple[int, int]] = LRUCache(1024)
+        self._acks: list[_Acks] = []
+        self._last_sharers = 0
+        self._all_here = threading.Event()
+
+    def __contains__(self, token: object) -> bool:
+        return token in self._runs
+
+    def claim(self, claim: Claim) -> tuple[list[Job], int | None]:
+        """Returns the jobs that may start now; if there are none, in how many ms one may."""
+        engine, now = self._engine, self._engine.state.now()
+        engine.check_open()
+        queue, limit, lease_ms, owner, group, prefetch = claim
+        with self._lock:
+            past, until = self._places.get(queue, (0, 0))
+        if now >= until:
+            past, until = 0, now + FROM_THE_TOP_MS
+        only_group = None if group is ANY else group or ""
+        tokens = f"{engine.state.new_token()}."
+        values = queue, limit, only_group, tokens, lease_ms, owner, prefetch, past
+        with engine.timed("pull"):
+            *rows, last = engine.db.rows("claim", *values, False, if_resent=(*values, True))
+        past, wait_ms, notes = json.loads(last[3])
+        with self._lock:
+            self._places[queue] = past, until
+        jobs = jobs_from(engine.state, self._with_long_jobs(rows), claimed=True)
+        if jobs:
+            if isinstance(owner, DeliveryOwner) or engine.state.timings is not None:
+                self._runs.update({job.token: _Run(job._id, owner, job) for job in jobs})
+            if timeouts := [ms for job in jobs if (ms := job._row[OPTIONS].timeout_ms)]:
+                engine.duties.deadlines_due.arm(jobs[0]._entered_ms + min(timeouts))
+        if notes:
+            engine.db.on_notes(notes)
+        return jobs, wait_ms
+
+    def _with_long_jobs(self, rows: Rows) -> Rows:
+        """Reads the jobs of which a claim has sent only id and token. They may be gone by now."""
+        lacking = [row[0].decode() for row in rows if row[3] is None]
+        if not lacking:
+            return rows
+        found = {row[0]: row[2:] for row in self._engine.db.rows("get_jobs", lacking)}
+        whole = [row[:2] + found.get(row[0], row[2:]) for row in rows]
+        return [row for row in whole if row[3] is not None]
+
+    # -- acks --------------------------------------------------------------------------------
+
+    def ack(self, items: Finished) -> list[Outcome]:
+        """Completes the jobs. Threads that come while one call is under way share the next one: the
+        first of them makes it."""
+        mine = _Acks(items)
+        batch = [mine]
+        try:
+            with self._lock:
+                self._acks.append(mine)
+                first = len(self._acks) == 1
+                if len(self._acks) >= self._last_sharers:
+                    self._all_here.set()
+            while not first and not mine.wait():
+                self._engine.db.check_hurry()
+            if mine.error is not None:
+                raise mine.error
+            if mine.outcomes is None:
+                self._all_here.wait(LINGER_S)
+                batch = self._acks.copy()
+                self._last_sharers = len(batch)
+                self._send_acks(batch)
+            assert mine.outcomes is not None
+            return mine.outcomes
+        finally:
+            try:
+                self._hand_over(mine, batch)
+            except BaseException:  # Ctrl-C: all later acks would wait for this one
+                self._hand_over(mine, batch)
+                raise
+
+    def _hand_over(self, mine: _Acks, batch: list[_Acks]) -> None:
+        """Wakes the threads whose acks are answered, and the one that makes the next call."""
+        with self._lock:
+            done = [a for a in batch if a is mine or a.outcomes is not None or a.error]
+            self._acks = [a for a in self._acks if a not in done]
+            if len(self._acks) < self._last_sharers:
+                self._all_here.clear()
+            for acks in (*done, *self._acks[:1]):
+                acks.bell.put(None)
+
+    def _send_acks(self, batch: list[_Acks]) -> None:
+        items = [item for acks in batch for item in acks.items]
+        try:
+            with self._engine.timed("ack"):
+                outcomes = [each for part in _parts(items) for each in self._complete(part)]
+        except BunqueueError as error:
+            for acks in batch:
+                acks.error = error
+            raise
+        for acks in batch:
+            acks.outcomes, outcomes = outcomes[: len(acks.items)], outcomes[len(acks.items) :]
+
+    def _complete(self, items: Finished) -> list[Outcome]:
+        db = self._engine.db
+        runs: dict[str, list[Any]] = {}
+        start = 1
+        for n, (job_id, token, data) in enumerate(items):
+            if job_id.isprintable():  # no job has another id, and it would come back changed
+                runs[job_id] = [token, n, None if data is None else start, len(data or b"")]
+            start += len(data or b"")
+        results = b"".join([data for _, _, data in items if data])
+        refused = db.change("complete", runs, results, size=len(runs))
+        repeating = [job_id for job_id, reason in refused.items() if reason == "repeats"]
+        if repeating:
+            again = {job_id: [*runs[job_id], self._next_run(job_id)] for job_id in repeating}
+            refused |= dict.fromkeys(repeating) | db.change("complete", again, results)
+        outcomes = []
+        for job_id, token, _ in items:
+            reason = refused.get(job_id) if job_id in runs else "gone"
+            if reason is None:
+                self._forget(token)
+            outcomes.append(run_end.APPLIED if reason is None else Outcome(False, reason))
+        return outcomes
+
+    def _next_run(self, job_id: str) -> Unit | None:
+        state, job = self._engine.state, get_job(self._engine, job_id)
+        if job is None:
+            return None
+        now = state.now()
+        found = admit.next_run(state, record_of(job), now, lambda log: log())
+        if found is None:
+            return None
+        record, own = found
+        return Units().add(
+            job.queue, record, own._replace(run_at_wall_ms=own.run_at_wall_ms or now + own.delay_ms)
+        )
+
+    # -- ends --------------------------------------------------------------------------------
+
+    def _forget(self, token: str | None) -> _Run | None:
+        run, state = self._runs.pop(token, None), self._engine.state
+        if state.timings is not None and run is not None and run.job is not None:
+            shard = state.shards.shards[0]
+            assert shard.times is not None
+            with shard.lock:
+                note_run(shard.times, record_of(run.job), state.now())
+        return run
+
+    def ended(self, token: str, reason: str) -> bool:
+        """Tells the handler and the worker of that run. Returns whether it ran here."""
+        run = self._forget(token)
+        if run is None or reason == "completed":
+            return run is not None
+        with self._lock:
+            cancellation = run.cancellation
+        if cancellation is not None:
+            cancellation.set(LOCK_LOST if reason == STALLED else reason)
+        if isinstance(run.owner, DeliveryOwner):
+            after = run.owner.on_end(run.job_id, token, reason)
+            if after is not None:
+                after()
+        return True
+
+    def check(self) -> None:
+        """Finds the runs that have ended without a signal reaching this process."""
+        held = [(run.job_id, str(token)) for token, run in self._runs.copy().items()]
+        reasons = self._engine.db.read("why_ended", held) if held else ()
+        for (_, token), reason in zip(held, reasons, strict=True):
+            if reason is not None:
+                # a crash of the server may have lost the claim
+                self.ended(token, LOCK_LOST if reason == "not_issued" else reason)
+
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        """See `Engine.cancellation`."""
+        engine = self._engine
+        if token is None:
+            raise workers.looked_up_error(job_id)
+        with self._lock:
+            run = self._runs.get(token)
+            if run is not None:
+                if run.cancellation is None:
+                    run.cancellation = Cancellation(engine.clock)
+                return run.cancellation
+        engine.check_open()
+        (reason,) = engine.db.read("why_ended", [(job_id, token)])
+        if reason is not None:
+            return Cancellation(
+                engine.clock, reason if reason in ("cancelled", "timeout") else LOCK_LOST
+            )
+        engine.signals.listen()
+        self._runs.setdefault(token, _Run(job_id))
+        return self.cancellation(job_id, token)
+
+    def progressed(self, token: str | None) -> None:
+        run = self._runs.get(token)
+        if run and isinstance(run.owner, DeliveryOwner) and run.owner.on_progress is not None:
+            run.owner.on_progress(run.job_id, str(token))
+
+    def release_all_of(self, worker: str) -> None:
+        """Gives back what a worker still holds. Workers elsewhere may have its name."""
+        held = {
+            run.job_id: token for token, run in self._runs.copy().items() if run.owner == worker
+        }
+        if held:
+            with suppress(BunqueueError), hurried():  # then their leases run out
+                self._engine.db.repeatable("release_runs", held, False)
+
+
+def _parts(items: Finished) -> Iterator[Finished]:
+    """Cuts acks into parts that one call can take, in which no job comes twice."""
+    seen: set[str] = set()
+    first = size = 0
+    for i, (job_id, _, data) in enumerate(items):
+        if job_id in seen or size > MAX_CALL_BYTES:
+            yield items[first:i]
+            seen, first, size = set(), i, 0
+        seen.add(job_id)
+        size += len(data or b"")
+    if seen:
+        yield items[first:]
+
+
+@answers(run_end.ack)
+def ack(engine: PostgresEngine, job_id: str, token: str | None, data: bytes | None) -> Outcome:
+    (outcome,) = engine.runs.ack([(job_id, token, data)])
+    if outcome == run_end.NOT_ISSUED:
+        raise run_end.not_issued_error(job_id)
+    return outcome
+
+
+@answers(run_end.ack_batch)
+def ack_batch(engine: PostgresEngine, items: Finished) -> tuple[list[Outcome], StorageError | None]:
+    return engine.runs.ack(items), None
+
+
+@answers(run_end.fail)
+def fail(
+    engine: PostgresEngine,
+    job_id: str,
+    token: str | None,
+    text: str,
+    stack: tuple[str, ...],
+    error: BaseException | str,
+    *,
+    unrecoverable: bool,
+    work_done: bool = False,
+    cause: FailureReason = FailureReason.UNKNOWN,
+    error_type: str | None = None,
+) -> run_end.FailResult:
+    run = engine.db.value(
+        "select json_build_array(attempts_made, options::text, "
+        "state = 'active' and (token = $2) is not false) from $.job where id = $1",
+        job_id,
+        token,
+    )
+    wait_ms = back_off(engine, run[0], run[1], error) if run and run[2] else 0
+    kept = trimmed(stack, options_from(run[1], 1).stack_trace_limit) if run else ()
+    reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
+    if undecodable_of(error) == job_id:
+        reason = FailureReason.UNDECODABLE
+    engine.whole_stacks[job_id, text] = stack
+    try:
+        refused, will_retry = engine.db.change(
+            "fail", job_id, token, Failure(reason, text, kept), wait_ms, error_type, work_done
+        )
+    finally:
+        engine.whole_stacks.pop((job_id, text), None)
+    return run_end.FailResult(Outcome(refused is None, refused), will_retry)
+
+
+def back_off(
+    engine: PostgresEngine, attempts_made: int, stored: str, error: BaseException | str
+) -> int:
+    """The wait after the current run of a job with those options."""
+    options, attempt = options_from(stored, 1), attempts_made + 1
+    if attempt >= options.attempts:
+        return 0
+    return options.backoff.wait_ms(attempt, error, engine.state.ids.random)
+
+
+@answers(workers.renew_batch)
+def renew_batch(engine: PostgresEngine, items: Held) -> list[bool]:
+    renewed = []
+    # an old and a new run of one job may both be held
+    for part in _parts([(job_id, token, None) for job_id, token in items]):
+        lasting = set(
+            engine.db.repeatable("renew_runs", {job_id: token for job_id, token, _ in part})
+        )
+        renewed += [job_id in lasting for job_id, _, _ in part]
+    return renewed
+
+
+@answers(workers.release_unstarted)
+def release_unstarted(engine: PostgresEngine, items: Held) -> None:
+    engine.db.repeatable("release_runs", dict(items), True)
+
+
+@answers(workers.update_progress)
+def update_progress(
+    engine: PostgresEngine, job_id: str, token: str | None, percent: float, message: str | None
+) -> None:
+    if engine.db.change("update_progress", job_id, token, percent, message):
+        engine.runs.progressed(token)
+
+
+@answers(workers.cancel)
+def cancel(engine: PostgresEngine, job_id: str, queue: str | None, why: str | None) -> bool:
+    return bool(engine.db.change("cancel", job_id, queue, workers.cancel_text(why)))
+
+
+@answers(workers.announce_closing)
+def announce_closing(engine: PostgresEngine, job_id: str, token: str | None) -> None:
+    if token in engine.runs:
+        engine.runs.cancellation(job_id, token).set(CLOSING)
+
+
+@answers(workers.add_log)
+def add_log(engine: PostgresEngine, job_id: str, token: str | None, line: str, level: str) -> None:
+    is_kept = engine.state.config.keep_logs_jobs > 0
+    engine.db.change("add_log", job_id, token, line, level, is_kept)
+
+
+changes_by(workers.renew, "renew")
+changes_by(workers.release, "release")
+changes_by(workers.release_owner, "release_owner")
+changes_by(run_end.wait_for_children, "wait_for_children", run_end.CHILDLESS)

@@ -1,0 +1,215 @@
+"""Schedulers. Their times are worked out here, by the rules of `engines/memory/ops/schedule.py`."""
+
+from __future__ import annotations
+
+import json
+import logging
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py.engines.memory.ops import schedule
+from bunqueue_py.engines.memory.registries.schedules import Template
+from bunqueue_py.engines.postgres.operations import answers, changes_by, runs_here
+from bunqueue_py.engines.postgres.push import Units
+from bunqueue_py.errors import SerializationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.schedule import (
+    Definition,
+    Progress,
+    ScheduledJob,
+    Scheduler,
+    definition_body,
+    definition_from,
+    planned_moments,
+    scheduler_view,
+)
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+_log = logging.getLogger("bunqueue_py.schedules")
+
+FIRINGS_AT_ONCE = 50
+"""Each is a subtransaction, and more than 64 in one transaction slow the whole server down."""
+FIRING_BYTES = 1024 * 1024
+_FIRE_ALL = (
+    "select count(*) filter (where $.fire_schedule("
+    "c->>0, (c->>1)::bigint, c->2, c->3, substr($4::bytea, (c->>4)::int, (c->>5)::int)))"
+    " from jsonb_array_elements($3::jsonb) c"
+)
+
+
+class Stored(NamedTuple):
+    """A row of `schedule`, and the server's time when it was read."""
+
+    queue: str
+    id: str
+    version: int | None
+    definition: Definition
+    progress: Progress
+    now: int
+
+    def view(self, engine: PostgresEngine, with_data: bool = True) -> Scheduler:
+        loads = engine.decode if with_data else None
+        return scheduler_view(self.queue, self.id, self.definition, self.progress, loads)
+
+    def new_job(self, engine: PostgresEngine) -> Units:
+        template = schedule.template_of(engine.state, self.definition)
+        new = Units()
+        new.add(self.queue, *schedule.scheduled_record(engine.state.new_id(), None, template))
+        return new
+
+    def store(self, engine: PostgresEngine) -> bool:
+        """Returns False if the row has changed since it was read."""
+        body, planned = definition_body(self.definition), self.progress.planned_ms
+        stored = engine.db.change(
+            "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
+        )
+        if planned is not None and engine.storage._duties:
+            engine.duties.schedules_due.arm(max(planned, engine.state.now()))
+        return bool(stored)
+
+
+def read_schedules(engine: PostgresEngine, clauses: str, *values: Any) -> list[Stored]:
+    return [
+        Stored(
+            row["queue"],
+            row["id"],
+            row["version"],
+            definition_from(json.loads(row["definition"])),
+            Progress(**row["progress"]),
+            row["now"],
+        )
+        for row in engine.db.table(f"select *, $._now() now from $.schedule {clauses}", *values)
+    ]
+
+
+def _find(engine: PostgresEngine, queue: str, schedule_id: str) -> Stored | None:
+    return next(
+        iter(read_schedules(engine, "where queue = $1 and id = $2", queue, schedule_id)), None
+    )
+
+
+runs_here(schedule.define_schedule)
+changes_by(schedule.remove_schedule, "remove_schedule")
+
+
+@answers(schedule.upsert_schedule)
+def upsert_schedule(
+    engine: PostgresEngine, queue: str, schedule_id: str, definition: Definition, template: Template
+) -> Scheduler:
+    while True:
+        old = _find(engine, queue, schedule_id)
+        if old is None:
+            now = engine.db.read("_now")
+            new = Stored(
+                queue, schedule_id, None, definition, schedule.first_progress(definition, now), now
+            )
+        elif old.definition == definition:
+            return old.view(engine)
+        else:
+            progress = schedule.changed_progress(old.definition, old.progress, definition, old.now)
+            new = old._replace(definition=definition, progress=progress)
+        if new.store(engine):
+            return new.view(engine)
+
+
+@answers(schedule.set_schedule_paused)
+def set_schedule_paused(
+    engine: PostgresEngine, queue: str, schedule_id: str, paused: bool
+) -> bool | None:
+    while (old := _find(engine, queue, schedule_id)) is not None:
+        if old.progress.paused is paused:
+            return False
+        progress = schedule.paused_progress(old.definition, old.progress, paused, old.now)
+        if old._replace(progress=progress).store(engine):
+            return True
+    return None
+
+
+@answers(schedule.run_schedule_now)
+def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Job | None:
+    found = _find(engine, queue, schedule_id)
+    if found is None:
+        return None
+    new = found.new_job(engine)
+    answer = engine.db.change("run_schedule", schedule_id, new.units, new.payloads())
+    return None if answer is None else new.only_job(engine.state, answer)
+
+
+@answers(schedule.get_schedule)
+def get_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> Scheduler | None:
+    found = _find(engine, queue, schedule_id)
+    return None if found is None else found.view(engine)
+
+
+@answers(schedule.list_schedules)
+def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -> list[Scheduler]:
+    views = []
+    for found in read_schedules(
+        engine, "where $1::text is null or queue = $1 order by queue, id", queue
+    ):
+        try:
+            views.append(found.view(engine, with_data))
+        except SerializationError as error:
+            _log.warning("scheduler %s/%s is skipped: %s", found.queue, found.id, error)
+    return views
+
+
+@answers(schedule.preview_schedule)
+def preview_schedule(
+    engine: PostgresEngine, queue: str, schedule_id: str, n: int
+) -> list[datetime] | None:
+    found = _find(engine, queue, schedule_id)
+    return None if found is None else planned_moments(found.definition, found.progress, n)
+
+
+@answers(schedule.schedule_history)
+def schedule_history(
+    engine: PostgresEngine, queue: str, schedule_id: str
+) -> list[ScheduledJob] | None:
+    rows = engine.db.read("schedule_history", queue, schedule_id)
+    if rows is None:
+        return None
+    return [ScheduledJob(job_id, ms_to_moment(at_ms), JobState(end)) for job_id, at_ms, end in rows]
+
+
+class Firings:
+    """Due schedulers, which are fired in batches of one round trip each."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._calls: list[tuple[Any, ...]] = []
+        self._payloads = bytearray()
+        #: how many were fired here, and not by another process that was first
+        self.done = 0
+
+    def add(self, due: Stored, missed_until: int) -> None:
+        """Raises `CronError` or `ValidationError` if this machine cannot work out the scheduler's
+        times."""
+        engine, definition = self._engine, due.definition
+        plan = schedule.plan_firing(
+            definition, due.progress, due.now, missed_until, schedule.MAX_COUNTED
+        )
+        assert plan is not None
+        firing = {
+            **plan._asdict(),
+            "limit": definition.limit,
+            "prevent_overlap": definition.prevent_overlap,
+            "needs_worker": definition.skip_if_no_worker
+            and not engine.signals.is_awaited(("ready", due.queue)),
+        }
+        new = due.new_job(engine)
+        payload, start = new.payloads(), len(self._payloads) + 1
+        self._calls.append((due.id, due.version, firing, new.units, start, len(payload)))
+        self._payloads += payload
+        if len(self._calls) >= FIRINGS_AT_ONCE or len(self._payloads) >= FIRING_BYTES:
+            self.send()
+
+    def send(self) -> None:
+        calls, payloads = self._calls, bytes(self._payloads)
+        self._calls, self._payloads = [], bytearray()
+        if calls:
+            self.done += self._engine.db.repeatable_query(_FIRE_ALL, calls, payloads)

@@ -1,0 +1,256 @@
+"""What a manager tells the others about itself (`Session`), and the events that it gets for that
+(`EventFeed`)."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.clock import new_secret
+from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.runtime.alarms import Alarm
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.subscriptions import Subscription
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+from bunqueue_py.errors import BunqueueError, ManagerClosedError
+from bunqueue_py.model.events import EVENT_TYPES, Inbox
+from bunqueue_py.model.fail_fast import hurried
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+EVENTS_AT_ONCE = 1_000
+GATHER_MS = 50
+"""The pause between two readings of events, so that a busy queue has them read in batches."""
+
+_RESUME = (
+    "select case when exists (select from $.event where id = $1 and at_ms <= $2) then $1"
+    " else least($1, coalesce("
+    "  (select min(id) - 1 from $.event where at_ms > $2), (select max(id) from $.event), 0)) end"
+)
+"""The id after which to go on reading, given the last id and the latest time that were read. A
+failover to a standby that lagged takes the newest events back, and gives their ids to others."""
+
+
+class Session:
+    """The workers of this process, what they ask of groups, and which events are wanted here."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self.id = new_secret()
+        self._engine = engine
+        #: held during a report, or an older one could arrive last
+        self._lock = threading.RLock()
+        self._group_concurrency: dict[object, tuple[str, int]] = {}
+        self._is_known = False
+
+    def interests(self) -> list[tuple[str, str]]:
+        """The types and queues of the events that have a listener; the queue '' stands for all."""
+        return sorted(
+            {
+                (kind, queue or "")
+                for queue, types, _ in self._engine.state.events.registrations
+                for kind in (EVENT_TYPES if types is None else types)
+            }
+        )
+
+    def set_group_concurrency(self, queue: str, worker: object, bound: int | None) -> None:
+        if bound is None:
+            self._group_concurrency.pop(worker, None)
+            self.try_to_report()
+        else:
+            self._group_concurrency[worker] = queue, bound
+            self.report()
+
+    def report(self) -> None:
+        engine = self._engine
+        engine.check_version()
+        with self._lock:
+            now = engine.state.now()
+            workers = [_figures(entry, now) for entry in engine.state.workers.entries()]
+            # the smallest of each queue comes last
+            bounds = dict(sorted(self._group_concurrency.copy().values(), reverse=True))
+            interests = self.interests()
+            if workers or bounds or interests or self._is_known:
+                self._is_known = True
+                stale_after = engine.state.periods.worker_stale_after
+                with patience(min(REPORT_S, engine.db.timeout_s)):
+                    engine.db.repeatable("report", self.id, workers, interests, bounds, stale_after)
+
+    def try_to_report(self) -> None:
+        """Reports now if the server answers. Otherwise the next pulse does."""
+        with suppress(BunqueueError), hurried(lambda: self._engine.runs_threads):
+            self.report()
+
+    def workers(self) -> list[dict[str, Any]]:
+        """The figures of the workers of all processes, in the order of their start."""
+        state = self._engine.state
+        if len(state.workers):
+            self.report()
+        rows = self._engine.db.table(
+            "select figures, seen_ms, seen_ms <= $._now() - $1 stale from $.worker order by number",
+            state.periods.worker_stale_after,
+        )
+        return [{**row.pop("figures"), **row} for row in rows]
+
+    def end(self) -> None:
+        """Its commit also takes all earlier ones of this process to the disk."""
+        self._engine.db.change("end_session", self.id, "closed")
+
+
+REPORT_S = 4.0
+"""Short, since other threads wait for a report."""
+
+
+def _figures(entry: WorkerEntry, now: int) -> dict[str, Any]:
+    status = entry.status
+    if status.alive:
+        entry.lost_ms = None
+    elif entry.lost_ms is None:
+        entry.lost_ms = now
+    return {
+        **{name: getattr(entry, name) for name in ("id", "queue", "host", "pid", "started_ms")},
+        **{name: getattr(status, name) for name in _STATUS},
+        "silent_ms": now - entry.seen_ms(now),
+        "opens_ms": status.opens_ms(now),
+        "job_ids": [handler.job_id for handler in status.running()],
+    }
+
+
+_STATUS = ("name", "concurrency", "active", "busy", "processed", "failed", "paused")
+
+
+class EventFeed:
+    """Reads the events of all processes, and passes them to the listeners of this one."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._lock = threading.RLock()
+        #: the id of the last event that was read; `None` without a listener
+        self._past: int | None = None
+        #: no event up to `_past` is later than this
+        self._latest_ms = 0
+        self._read_ms = 0
+        self._alarm = Alarm()
+        self.loop = TaskLoop(
+            "postgres-events", engine.clock, self._alarm, threaded=engine.runs_threads
+        )
+        self.loop.add(
+            BackgroundTask("events", self._tick, registry=engine.state.tasks, retry=engine.retry)
+        )
+
+    def listen(
+        self, inbox: Inbox, queue: str | None, types: frozenset[str] | None
+    ) -> _Subscription:
+        """See `Engine.listen`."""
+        engine = self._engine
+        with self._lock:
+            # earlier events are not for the new listener
+            self.read(always=True)
+            if self._past is None:
+                self._past, self._latest_ms = engine.db.value(
+                    "select array[coalesce(max(id), 0), $._now()] from $.event"
+                )
+            local = engine.state.events.add(inbox, queue, types)
+        if local is None:
+            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+        try:
+            engine.session.report()
+        except BaseException:
+            local()
+            raise
+        self.start()
+        return _Subscription(self, local)
+
+    def change(self, change: Callable[[], None]) -> None:
+        """Changes a subscription, after it has had the events so far."""
+        if self._engine.is_forked or self._engine.is_closed:
+            change()
+            return
+        with self._lock:
+            with suppress(BunqueueError), patience(2):
+                self.read()
+            change()
+        self._engine.session.try_to_report()
+
+    def start(self) -> None:
+        self._engine.signals.listen()
+        self._alarm.set(self._engine.state.now() + self._engine.signals.poll_ms)
+        self.loop.start()
+
+    def announce(self) -> None:
+        """There are new events."""
+        if self._engine.runs_threads:
+            self._alarm.set(self._read_ms + GATHER_MS)
+        else:
+            with suppress(BunqueueError):  # the call that wrote them has succeeded
+                self.read()
+
+    def _tick(self) -> PassResult:
+        with patience(REPORT_S):
+            read = self.read()
+        return PassResult(read, self._engine.state.now() + self._engine.signals.poll_ms)
+
+    def read(self, *, always: bool = False) -> int:
+        """Numbers and publishes new events, if anything here wants them. Returns how many."""
+        engine = self._engine
+        with self._lock:
+            self._read_ms = engine.state.now()
+            if not engine.state.events.registrations:
+                self._past = None
+            is_wanted = always or self._past is not None or engine.webhooks.is_sending
+            return self._publish_all() if is_wanted else 0
+
+    def _publish_all(self) -> int:
+        published, more = 0, True
+        while more:
+            more = self._engine.db.repeatable("number_events")
+            while self._past is not None:
+                page = self._publish_page()
+                published += page
+                if page < EVENTS_AT_ONCE:
+                    break
+        return published
+
+    def _publish_page(self) -> int:
+        engine = self._engine
+        wanted: dict[str, list[str]] = {}
+        for kind, queue in engine.session.interests():
+            wanted.setdefault(kind, []).append(queue)
+        if self._past:
+            self._past = engine.db.value(_RESUME, self._past, self._latest_ms)
+        rows = engine.db.rows("read_events", wanted, self._past, EVENTS_AT_ONCE)
+        if rows:
+            self._latest_ms = engine.db.value(
+                "select greatest(max(at_ms), $3) from $.event where id > $1 and id <= $2",
+                *(self._past, int(rows[-1][1]), self._latest_ms),
+            )
+        for job_id, position, result, fields in rows:
+            self._past = int(position)
+            if fields is None:
+                continue
+            kind, queue, at_ms, number, details = json.loads(fields)
+            if kind == "health":
+                engine.state.events.publish_health(at_ms, details)
+            else:
+                details = details if result is None else {"result": result}
+                engine.state.events.pass_on(
+                    (kind, queue, job_id and job_id.decode(), at_ms, number, details)
+                )
+        if rows:
+            engine.state.events.report()
+        return len(rows)
+
+
+class _Subscription:
+    def __init__(self, feed: EventFeed, local: Subscription) -> None:
+        self._feed = feed
+        self._local = local
+
+    def set_types(self, types: frozenset[str] | None) -> None:
+        self._feed.change(lambda: self._local.set_types(types))
+
+    def __call__(self) -> None:
+        self._feed.change(self._local)

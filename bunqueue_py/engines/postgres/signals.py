@@ -1,0 +1,205 @@
+"""`Signals`: tells this and other processes what a commit has changed. A signal only saves a poll,
+so one that is lost costs time and nothing else."""
+
+from __future__ import annotations
+
+import json
+import logging
+import socket
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+
+from bunqueue_py._util.sync import spawn
+from bunqueue_py.clock import elapsed, new_secret
+from bunqueue_py.engines.postgres.connection import Address, Connection, is_ready
+from bunqueue_py.engines.postgres.database import Database, patience
+from bunqueue_py.engines.runtime.faults import Faults
+from bunqueue_py.engines.runtime.waiters import Waiter
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.storage.postgres import PostgresStorage
+
+_log = logging.getLogger("bunqueue_py.postgres")
+
+POLL_MS, DEAF_POLL_MS = 1_000, 200
+"""How long a waiter sleeps at most: while LISTEN works, and while it does not."""
+GATHER_S = 0.02
+"""The pause between two NOTIFYs of one process. Each takes a lock of the whole server."""
+CHECK_S = 5.0
+SIGNALS_A_MESSAGE = 25
+"""So many of the longest fit the 8,000 bytes of a NOTIFY."""
+
+Signal = tuple[str, str]
+"""A kind and a subject: `ready` and a queue, `outcome` and a job, or one that `on_signal` knows."""
+
+
+class Signals:
+    """Has a thread that sends, and one that listens. Each starts when it is first needed."""
+
+    def __init__(
+        self,
+        db: Database,
+        storage: PostgresStorage,
+        faults: Faults,
+        on_signal: Callable[[Signal], None],
+        *,
+        threaded: bool,
+    ) -> None:
+        self._db = db
+        self._faults = faults
+        self._channel = storage.schema
+        self._direct = None if storage._listen_address is None else Address(storage._listen_address)
+        self._on_signal = on_signal
+        self._threaded = threaded
+        self._name = new_secret()
+        self._lock = threading.RLock()  # a coroutine may be collected, and so leave, at any time
+        self._waiters: dict[Signal, dict[Waiter, None]] = {}
+        self._unsent: dict[Signal, None] = {}
+        self._last_signal = 0.0
+        self._has_unsent = threading.Event()
+        self._closed = threading.Event()
+        self._threads: dict[str, threading.Thread] = {}
+        self._stop_listening: socket.socket | None = None
+        self.poll_ms = DEAF_POLL_MS
+
+    # -- in this process ---------------------------------------------------------------------
+
+    @contextmanager
+    def waking(self, waiter: Waiter, signal: Signal) -> Iterator[None]:
+        """Has the signal wake the waiter while the block lasts."""
+        self.listen()
+        try:
+            with self._lock:
+                self._waiters.setdefault(signal, {})[waiter] = None
+            yield
+        finally:
+            with self._lock:
+                waiters = self._waiters.get(signal, {})
+                waiters.pop(waiter, None)
+                if not waiters:
+                    self._waiters.pop(signal, None)
+
+    def is_awaited(self, signal: Signal) -> bool:
+        return signal in self._waiters
+
+    def rearm(self, waiter: Waiter) -> None:
+        with self._lock:
+            waiter.rearm()
+
+    def wake(self, waiter: Waiter) -> None:
+        with self._lock:
+            waiter.wake()
+
+    def wake_all(self) -> None:
+        for signal in list(self._waiters):
+            self._deliver(signal)
+
+    def _deliver(self, signal: Signal) -> None:
+        for waiter in tuple(self._waiters.get(signal, ())):
+            self.wake(waiter)
+        self._on_signal(signal)
+
+    def _start(self, name: str, work: Callable[[], None]) -> None:
+        if self._threaded and name not in self._threads:
+            with self._lock:
+                if name not in self._threads and not self._closed.is_set():
+                    self._threads[name] = spawn(name, work)
+
+    # -- sending -----------------------------------------------------------------------------
+
+    def send(self, signals: Sequence[Signal]) -> None:
+        """Delivers the signals here at once, and elsewhere soon."""
+        with self._lock:
+            self._unsent.update(dict.fromkeys(signals))
+        for signal in signals:
+            self._deliver(signal)
+        # after a quiet time, waking the thread would take longer than sending
+        before, self._last_signal = self._last_signal, elapsed.monotonic()
+        if not self._threaded or self._last_signal - before > GATHER_S:
+            self._notify()
+        elif not self._has_unsent.is_set():
+            self._has_unsent.set()
+            self._start("postgres-notify", self._keep_sending)
+
+    def _keep_sending(self) -> None:
+        while not self._closed.is_set():
+            self._has_unsent.wait()
+            self._has_unsent.clear()
+            self._notify()
+            self._closed.wait(GATHER_S)
+
+    def _notify(self) -> None:
+        with self._lock:
+            signals, self._unsent = list(self._unsent), {}
+        with suppress(BunqueueError), patience(2):
+            for i in range(0, len(signals), SIGNALS_A_MESSAGE):
+                message = [self._name, *signals[i : i + SIGNALS_A_MESSAGE]]
+                self._db.notify(self._channel, message)
+
+    # -- listening ---------------------------------------------------------------------------
+
+    def listen(self) -> None:
+        """Begins to take the signals of other processes."""
+        self._start("postgres-listen", self._keep_listening)
+
+    def _keep_listening(self) -> None:
+        address = self._direct or self._db.address
+        stop, self._stop_listening = socket.socketpair()
+        with stop, self._stop_listening:
+            while not self._closed.is_set():
+                try:
+                    with closing(address.connect()) as connection:
+                        self._listen_on(connection, stop)
+                        return
+                except Exception as error:  # any kind: nothing would start this thread again
+                    self.poll_ms = DEAF_POLL_MS
+                    if not self._closed.is_set():
+                        text = f"LISTEN fails, so this process polls: {address.explain(error)}"
+                        self._faults.begin("listen", text)
+                self._closed.wait(0.5)
+
+    def _listen_on(self, connection: Connection, stop: socket.socket) -> None:
+        def soon() -> Callable[[], bool]:
+            deadline = elapsed.monotonic() + CHECK_S
+            return lambda: self._closed.is_set() or elapsed.monotonic() > deadline
+
+        raw = connection.pgconn
+        if self._direct is None and not connection.is_direct(soon()):
+            # a LISTEN would stay with a session that other clients get
+            _log.info("%s is a pooler: polling, since no listen_address is given", self._db.address)
+            self._faults.end("listen")
+            return
+        connection.run(f'listen "{self._channel}"', None, soon())
+        self._faults.end("listen")
+        self.poll_ms = POLL_MS
+        self.wake_all()  # for what was missed
+        while not self._closed.is_set():
+            while (message := raw.notifies()) is not None:
+                self._receive(message.extra)
+            if is_ready([raw.socket, stop.fileno()], CHECK_S):
+                raw.consume_input()
+            else:
+                connection.run("select", None, soon())
+
+    def _receive(self, message: bytes) -> None:
+        try:
+            sender, *pairs = json.loads(message)
+            signals = [(str(kind), str(subject)) for kind, subject in pairs]
+        except (ValueError, TypeError):
+            return  # something else uses a channel of this name
+        if sender != self._name:
+            for signal in signals:
+                self._deliver(signal)
+
+    def close(self, timeout: float | None) -> bool:
+        """Sends what is left. Returns whether its threads have ended in time."""
+        with self._lock:
+            self._closed.set()
+        self._has_unsent.set()
+        if self._stop_listening is not None:
+            with suppress(OSError):
+                self._stop_listening.send(b".")
+        self._notify()
+        for thread in self._threads.values():
+            thread.join(1 if timeout is None else min(1, timeout))
+        return not any(thread.is_alive() for thread in self._threads.values())

@@ -1,0 +1,284 @@
+"""Waiting for a job to take, for an outcome, or for a queue to be empty. A waiter looks, then
+sleeps until a signal comes or it is time to look again."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.engines.memory.ops import wait
+from bunqueue_py.engines.memory.ops.archive import not_found_error
+from bunqueue_py.engines.postgres import query
+from bunqueue_py.engines.postgres.operations import answers
+from bunqueue_py.engines.postgres.rows import record_of
+from bunqueue_py.engines.postgres.runs import Claim, release_unstarted
+from bunqueue_py.engines.postgres.signals import Signal
+from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
+from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
+from bunqueue_py.job import Job
+from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+SOON_MS = 10
+"""When to look again at a job that another call has locked."""
+
+Look = Callable[[], tuple[Any, "int | None"]]
+"""Returns what was awaited; or something false, and in how many ms to look again at the latest."""
+
+
+def _sleep_ms(engine: PostgresEngine, hint_ms: int | None, deadline: int | None) -> int:
+    """0 if the time is up."""
+    sleep_ms = engine.signals.poll_ms
+    if hint_ms is not None:
+        sleep_ms = min(sleep_ms, hint_ms if hint_ms > 0 else SOON_MS)
+    return sleep_ms if deadline is None else max(0, min(sleep_ms, deadline - engine.state.now()))
+
+
+def _ending(engine: PostgresEngine, look: Look, waiter: Waiter, deadline: int | None) -> Look:
+    """The same look, but it waits for a server that is away only while the wait lasts."""
+
+    def is_over() -> bool:
+        return waiter.cancelled or (deadline is not None and engine.state.now() >= deadline)
+
+    def ending() -> tuple[Any, int | None]:
+        with hurried(is_over):
+            return look()
+
+    return ending
+
+
+def _wait(
+    engine: PostgresEngine, look: Look, signal: Signal, waiter: Waiter, timeout_ms: int | None
+) -> Any:
+    """Returns `None` if the time is up or the waiter was cancelled."""
+    if timeout_ms == 0:
+        return None if waiter.cancelled else look()[0]
+    deadline = None if timeout_ms is None else engine.state.now() + timeout_ms
+    look = _ending(engine, look, waiter, deadline)
+    with engine.signals.waking(waiter, signal):
+        while True:
+            engine.signals.rearm(waiter)
+            if waiter.cancelled:
+                return None
+            found, hint_ms = look()
+            if found or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
+                return found
+            engine.clock.wait(waiter.lock, sleep_ms)
+
+
+async def _wait_async(
+    engine: PostgresEngine, look: Look, signal: Signal, waiter: LoopWaiter, timeout_ms: int | None
+) -> Any:
+    deadline = None if timeout_ms is None else engine.state.now() + timeout_ms
+    look = _ending(engine, look, waiter, None if timeout_ms == 0 else deadline)
+    with engine.signals.waking(waiter, signal):
+        while True:
+            engine.signals.rearm(waiter)
+            if waiter.cancelled:
+                return None
+            found, hint_ms = await engine.off_loop(look) if engine.runs_threads else look()
+            if found or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
+                return found
+            await waiter.sleep(sleep_ms)
+
+
+# -- jobs to take ----------------------------------------------------------------------------------
+
+
+def _give_back(engine: PostgresEngine, jobs: list[Job]) -> None:
+    if jobs:
+        with suppress(BunqueueError):  # then their leases run out
+            release_unstarted(engine, [(job.id, job.token) for job in jobs])
+
+
+def _claim(engine: PostgresEngine, claim: Claim, waiter: Waiter) -> tuple[list[Job], int | None]:
+    jobs, hint_ms = engine.runs.claim(claim)
+    if waiter.cancelled:
+        # they may have been added after `pause()` returned
+        _give_back(engine, jobs)
+        return [], 0
+    return jobs, hint_ms
+
+
+def take(engine: PostgresEngine, claim: Claim, waiter: Waiter, timeout_ms: int | None) -> list[Job]:
+    look = partial(_claim, engine, claim, waiter)
+    return _wait(engine, look, ("ready", claim.queue), waiter, timeout_ms) or []
+
+
+async def take_async(
+    engine: PostgresEngine, claim: Claim, waiter: LoopWaiter, timeout_ms: int | None
+) -> list[Job]:
+    """If the caller is cancelled, a claim that is under way gives its jobs back."""
+    taken: list[Job] = []
+    abandoned = False
+
+    def look() -> tuple[list[Job], int | None]:
+        jobs, hint_ms = _claim(engine, claim, waiter)
+        taken.extend(jobs)
+        if abandoned:
+            _give_back(engine, taken)
+        return jobs, hint_ms
+
+    try:
+        return await _wait_async(engine, look, ("ready", claim.queue), waiter, timeout_ms) or []
+    except BaseException:
+        abandoned = True
+        if taken:
+            engine.post(partial(_give_back, engine, taken))
+        raise
+
+
+# -- outcomes --------------------------------------------------------------------------------------
+
+
+class _OutcomeWait:
+    def __init__(self, engine: PostgresEngine, job_id: str, *, blocking: bool) -> None:
+        self._engine = engine
+        self._job_id = job_id
+        self._caller = explain.Caller.here(engine.state, blocking=blocking)
+        self._was_there = False
+
+    def look(self) -> tuple[Any, int | None]:
+        engine, job_id = self._engine, self._job_id
+        engine.check_open()
+        rows = engine.db.rows("await_outcome", job_id)
+        if not rows:
+            raise explain.removed_error(job_id) if self._was_there else not_found_error(job_id)
+        _, tag, data, failure = rows[0]
+        if tag == b"failed":
+            raise JobFailedError(job_id, *json.loads(failure))
+        if tag == b"completed":
+            return [query.decoded_result(engine, job_id, data)], None
+        if not self._was_there and any(self._caller) and (job := query.get_job(engine, job_id)):
+            _warn(engine, _held_up(engine, self._caller, job.queue, job))
+        self._was_there = True
+        return None, SOON_MS if tag == b"busy" else None
+
+    @hurried()
+    def timeout_error(self) -> WaitTimeoutError:
+        engine = self._engine
+        job = query.get_job(engine, self._job_id)
+        if job is None:
+            return explain.unfinished_error(self._job_id, "it no longer exists")
+        now = engine.state.now()
+        parts = [
+            explain.describe_job(record_of(job), job.state, now, now, partial(_place_of, engine))
+        ]
+        if held_up := _held_up(engine, self._caller, job.queue, job):
+            parts.append(held_up)
+        elif job.state in (JobState.WAITING, JobState.PRIORITIZED, JobState.DELAYED):
+            parts += _obstacles(engine, job.queue, job.group)
+        return explain.unfinished_error(job.id, "; ".join(parts))
+
+
+@answers(wait.wait_for_result)
+def wait_for_result(engine: PostgresEngine, job_id: str, timeout_ms: int | None) -> Any:
+    outcome = _OutcomeWait(engine, job_id, blocking=True)
+    found = _wait(engine, outcome.look, ("outcome", job_id), Waiter(), timeout_ms)
+    if not found:
+        raise outcome.timeout_error()
+    return found[0]
+
+
+@answers(wait.wait_for_result_async)
+async def wait_for_result_async(
+    engine: PostgresEngine, job_id: str, timeout_ms: int | None = None
+) -> Any:
+    outcome = _OutcomeWait(engine, job_id, blocking=False)
+    found = await _wait_async(
+        engine, outcome.look, ("outcome", job_id), engine.async_handle(), timeout_ms
+    )
+    if not found:
+        raise await engine.off_loop(outcome.timeout_error)
+    return found[0]
+
+
+@answers(wait.wait_until_empty)
+def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None) -> None:
+    began = engine.state.now()
+
+    def look() -> tuple[bool, int]:
+        engine.check_open()
+        # nothing announces this, since every ack would have to check
+        return engine.db.read("is_idle", queue), min(200, 5 + (engine.state.now() - began) // 20)
+
+    if _ending(engine, look, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
+        return
+    held_up = _held_up(engine, explain.Caller.here(engine.state, blocking=True), queue, None)
+    _warn(engine, held_up)
+    if _wait(engine, look, ("empty", queue), Waiter(), timeout_ms):
+        return
+    left = query.counts(engine, queue)
+    ready = left.waiting + left.prioritized + left.paused
+    causes = (
+        [held_up] if held_up else _obstacles(engine, queue, None) if ready or left.delayed else []
+    )
+    due = None if held_up or ready else engine.db.repeatable("next_start", queue)
+    raise explain.not_empty_error(
+        queue, left, causes, None if due is None else due - engine.state.now()
+    )
+
+
+# -- why a wait does not end -----------------------------------------------------------------------
+
+
+def _place_of(engine: PostgresEngine, job_id: str) -> tuple[JobState, str] | None:
+    job = query.get_job(engine, job_id)
+    return None if job is None else (job.state, job.queue)
+
+
+def _workers(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
+    loops = {entry.id: entry.status.loop for entry in engine.state.workers.entries()}
+    return [
+        explain.WorkerLoad(
+            w["name"], w["concurrency"], w["busy"], w["paused"], w["opens_ms"], loops.get(w["id"])
+        )
+        for w in engine.session.workers()
+        if w["queue"] == queue and not w["stale"]
+    ]
+
+
+def _held_up(
+    engine: PostgresEngine, caller: explain.Caller, queue: str, job: Job | None
+) -> str | None:
+    if not any(caller):
+        return None
+    job_id = None if job is None else job.id
+    holder = engine.db.value(
+        "select array[owner] from $.job where id = $1 and state = 'active'", job_id
+    )
+    runs = caller.job is not None and caller.job.token in engine.runs
+    return caller.holds_up(queue, _workers(engine, queue), job_id, holder or [], runs=runs)
+
+
+def _warn(engine: PostgresEngine, held_up: str | None) -> None:
+    if held_up is not None:
+        engine.state.waits.warning(f"a wait may never end, since {held_up}")
+
+
+def _obstacles(engine: PostgresEngine, queue: str, group: str | None) -> list[str]:
+    def limit(lane: str, default: int | None = None) -> explain.Limit:
+        found = query.limits_of(engine, queue, lane)
+        bound = found.concurrency or default
+        return explain.Limit(bound is not None and found.active >= bound, found.opens_ms)
+
+    of_group = None
+    if group is not None:
+        default = engine.db.value("select group_concurrency from $.queue where name = $1", queue)
+        of_group = group, query.group_of(engine, queue, group).paused, limit(group, default)
+    return explain.describe_obstacles(
+        engine.state,
+        queue,
+        _workers(engine, queue),
+        pulled=engine.signals.is_awaited(("ready", queue)),
+        paused=query.is_paused(engine, queue),
+        limit=limit(""),
+        group=of_group,
+    )

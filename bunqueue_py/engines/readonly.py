@@ -1,0 +1,574 @@
+"""`ReadonlyEngine`: answers queries from a file that another process may have open."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+from itertools import islice
+from typing import Any, TypeVar
+
+from bunqueue_py._util.durations import ms_to_moment, shown
+from bunqueue_py.clock import Clock
+from bunqueue_py.engines.memory.ops import dead_letters, query, schedule, search, workers
+from bunqueue_py.engines.memory.ops.counters import MINUTES_KIND, read_hour
+from bunqueue_py.engines.memory.ops.dead_letters import LetterStats
+from bunqueue_py.engines.memory.ops.dependents import EDGES_KIND, links_of
+from bunqueue_py.engines.memory.ops.effects import LOG_KIND, read_log_line
+from bunqueue_py.engines.memory.registries.results import LogLine
+from bunqueue_py.engines.memory.shard.counters import last_hour, last_two_hours, unpacked
+from bunqueue_py.engines.memory.shard.dirty import minutes_name
+from bunqueue_py.engines.memory.shard.finished import dead_letter_info
+from bunqueue_py.errors import (
+    ManagerClosedError,
+    ResultExpiredError,
+    SerializationError,
+    ValidationError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.codec import LIMIT, is_int
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.figures import MinuteCount, QueueOverview, queue_overview
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    GATED,
+    PENDING,
+    DeadLetterInfo,
+    JobRecord,
+)
+from bunqueue_py.model.links import put_edges, read_chunk
+from bunqueue_py.model.options import Options, checked_queue_name
+from bunqueue_py.model.rows import (
+    DATA,
+    QUEUE,
+    RESULT,
+    RESULT_SIZE,
+    SEQ,
+    STATE,
+    JobRow,
+    record_from,
+    row_of,
+)
+from bunqueue_py.model.schedule import (
+    HISTORY_KIND,
+    PROGRESS_KIND,
+    SCHEDULE_KIND,
+    Definition,
+    Progress,
+    ScheduledJob,
+    Scheduler,
+    definition_from,
+    history_from,
+    history_view,
+    planned_moments,
+    progress_from,
+    schedule_name,
+    scheduler_view,
+)
+from bunqueue_py.model.search import (
+    ALL_JOBS,
+    SEARCHED_BYTES,
+    CauseCount,
+    JobFilter,
+    count_causes,
+    flow_roots,
+)
+from bunqueue_py.model.settings import DeadLetterFilter
+from bunqueue_py.observe import metrics
+from bunqueue_py.storage.sqlite.connection import Connection
+from bunqueue_py.storage.sqlite.reader import (
+    Reader,
+    StoredRow,
+    count_jobs,
+    count_priorities,
+    failed_jobs,
+    find_job,
+    find_rest,
+    jobs_after,
+    jobs_with_text,
+    linked_jobs,
+    list_jobs,
+    list_rest,
+    list_rest_of,
+    oldest_ready,
+    start_of_payload,
+)
+from bunqueue_py.storage.sqlite.rows import RowDecoder, UndecodableRowError, text_of
+from bunqueue_py.types import FailureReason, JobCounts, JobState
+
+T = TypeVar("T")
+
+_log = logging.getLogger("bunqueue_py.storage")
+
+_PAGE = 200
+"""How many jobs `iter_jobs` reads at a time."""
+
+# the longest timeline that any manager can have written
+_OPTIONS = Options(max_timeline=1_000)
+
+_STATES = {
+    GATED: JobState.WAITING_CHILDREN,
+    ACTIVE: JobState.ACTIVE,
+    COMPLETED: JobState.COMPLETED,
+    FAILED: JobState.FAILED,
+}
+
+
+class _QueueStub:
+    """Stands for the queue of a record, of which only the name is needed here."""
+
+    __slots__ = ("name",)
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+
+class ReadonlyEngine:
+    """An engine that answers the reading verbs of `ops` from the file; see `_ANSWERS`."""
+
+    is_inert = False
+
+    def __init__(
+        self, manager: Any, reader: Reader, loads: Callable[[bytes], Any], clock: Clock
+    ) -> None:
+        self.manager = manager
+        self.reader = reader
+        self.decode = loads
+        self.clock = clock
+        self.closed = False
+
+    def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        self.check_open()
+        return _ANSWERS[verb](self, *args, **options)
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise ManagerClosedError("this read-only view is closed; open another")
+
+    # -- jobs --------------------------------------------------------------------------------
+
+    def queue_names(self) -> list[str]:
+        counts, settings = self._counts_and_settings(None)
+        return sorted(filter(_names_a_queue, counts.keys() | settings.keys()))
+
+    def make_queue(self, name: str) -> None:
+        """Does nothing. `Queue(name, view)` also works for a queue that does not exist."""
+
+    def counts(self, queue: str | None = None) -> JobCounts:
+        counts, settings = self._counts_and_settings(queue)
+        sums: Counter[str] = Counter()
+        for name, found in counts.items():
+            sums.update(vars(_with_pause(found, settings.get(name, {}))))
+        return JobCounts(**sums)
+
+    def overview(self) -> list[QueueOverview]:
+        now = self.clock.timeline_ms()
+
+        def minutes_of(connection: Connection, name: str) -> list[int]:
+            hours = {}
+            for hour in last_two_hours(now):
+                rows = find_rest(connection, MINUTES_KIND, minutes_name(name, hour))
+                hours[hour] = next(self._parsed(rows, lambda _, body: unpacked(str(body))), [])
+            return last_hour(hours, now)
+
+        def read(connection: Connection) -> list[QueueOverview]:
+            counts, oldest = count_jobs(connection, now), oldest_ready(connection, now)
+            settings, queues = _settings(connection), []
+            for name in sorted(filter(_names_a_queue, counts.keys() | settings.keys())):
+                own = settings.get(name, {})
+                queues.append(
+                    queue_overview(
+                        name,
+                        _with_pause(counts.get(name, JobCounts()), own),
+                        now - oldest[name] if name in oldest else None,
+                        bool(own.get("paused")),
+                        own["paused_at"] if is_int(own.get("paused_at"), 0, LIMIT) else None,
+                        None,
+                        minutes_of(connection, name),
+                    )
+                )
+            return queues
+
+        return self.reader.read(read)
+
+    def counts_per_priority(self, queue: str) -> dict[int, int]:
+        return self.reader.read(lambda connection: count_priorities(connection, queue))
+
+    def is_paused(self, queue: str) -> bool:
+        return bool(self.reader.read(_settings).get(queue, {}).get("paused"))
+
+    def get_job(self, job_id: str) -> Job | None:
+        row = self._row(job_id)
+        return None if row is None else self._job(row, self.clock.timeline_ms())
+
+    def get_by_custom_id(self, queue: str, custom_id: str) -> Job | None:
+        def find(connection: Connection) -> StoredRow | None:
+            for record in _records(jobs_with_text(connection, queue, custom_id)):
+                if record.custom_id == custom_id:
+                    return find_job(connection, record.id)
+            return None
+
+        raw, now = self.reader.read(find), self.clock.timeline_ms()
+        return (
+            None
+            if raw is None
+            else self._job(RowDecoder(_OPTIONS).row(raw, with_payload=True), now)
+        )
+
+    def get_state(self, job_id: str) -> JobState:
+        job = self.get_job(job_id)
+        return JobState.UNKNOWN if job is None else job.state
+
+    def get_result(self, job_id: str) -> Any:
+        row = self._row(job_id)
+        if row is None or row[STATE] != COMPLETED or row[RESULT_SIZE] < 0:
+            return None
+        data, what = row[RESULT], f"the result of job {row[0]}"
+        if data is None:
+            raise ResultExpiredError(f"{what} was evicted by newer results")
+        try:
+            return self.decode(data)
+        except (SerializationError, MemoryError):
+            raise
+        except Exception as error:  # the application's own serializer may raise anything
+            raise SerializationError(f"{what} cannot be decoded: {error!r}") from error
+
+    def get_jobs(
+        self,
+        queue: str,
+        states: Sequence[JobState],
+        offset: int,
+        limit: int,
+        *,
+        newest_first: bool,
+        with_data: bool,
+    ) -> list[Job]:
+        now = self.clock.timeline_ms()
+        rows = self.reader.read(
+            lambda connection: list_jobs(
+                connection,
+                queue,
+                states,
+                now,
+                offset=offset,
+                limit=limit,
+                newest_first=newest_first,
+                with_data=with_data,
+            )
+        )
+        return self._jobs(rows, now, with_data=with_data)
+
+    def iter_jobs(self, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
+        after = ""
+        while True:
+            self.check_open()
+            now, last = self.clock.timeline_ms(), after
+
+            def page(connection: Connection, now: int = now, last: str = last) -> list[StoredRow]:
+                return jobs_after(connection, queue, states, now, after=last, limit=_PAGE)
+
+            rows = self.reader.read(page)
+            yield from self._jobs(rows, now)
+            # the id of a damaged row may not be text. Such ids come last
+            after = next((row[0] for row in reversed(rows) if isinstance(row[0], str)), "")
+            if len(rows) < _PAGE or not after:
+                return
+
+    def find_jobs(
+        self,
+        queue: str,
+        states: Sequence[JobState],
+        wanted: JobFilter,
+        offset: int,
+        limit: int,
+        look_at: int,
+    ) -> search.Found:
+        now = self.clock.timeline_ms()
+
+        def read(connection: Connection) -> search.Found:
+            counts = count_jobs(connection, now, queue).get(queue, JobCounts())
+            total = sum(getattr(counts, state.name.lower()) for state in states)
+            rows = list_jobs(
+                connection, queue, states, now, limit=look_at, newest_first=True, with_data=False
+            )
+            matches = rows
+            if wanted != ALL_JOBS:
+                ids = {record.id for record in _matching(connection, rows, wanted)}
+                matches = [row for row in rows if row[0] in ids]
+            page = self._jobs(matches[offset : offset + limit], now, with_data=False)
+            return [*page], len(matches), len(rows), total
+
+        return self.reader.read(read)
+
+    def recent_flows(self, limit: int, look_at: int) -> search.Found:
+        def read(connection: Connection) -> tuple[list[JobRecord], int]:
+            rows, total = linked_jobs(connection, look_at)
+            records = {record.id: record for record in _records(rows)}
+            chunks = list_rest(connection, EDGES_KIND)
+            for key, edges in self._parsed(chunks, lambda key, body: (key, read_chunk(body))):
+                record = records.get(key.partition("\0")[0])
+                links = None if record is None else links_of(record)
+                if links is not None:
+                    put_edges(links, edges)
+            return flow_roots(records.values()), total
+
+        roots, total = self.reader.read(read)
+        now = self.clock.timeline_ms()
+        page = [self._job(row_of(root, 0), now, with_data=False) for root in roots[:limit]]
+        return [*page], len(roots), min(total, look_at), total
+
+    # -- dead letters ------------------------------------------------------------------------
+
+    def dlq_entries(
+        self, queue: str, wanted: DeadLetterFilter, offset: int, limit: int
+    ) -> list[Job]:
+        def page(connection: Connection) -> list[StoredRow]:
+            records = _dead_letters(connection, queue, wanted)
+            found = [record.id for record in islice(records, offset, offset + limit)]
+            rows = [find_job(connection, job_id) for job_id in found]
+            return [row for row in rows if row is not None]
+
+        return self._jobs(self.reader.read(page), self.clock.timeline_ms())
+
+    def dlq_causes(self, queue: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+        return self.reader.read(
+            lambda connection: count_causes(_dead_letters(connection, queue, wanted))
+        )
+
+    def dlq_len(self, queue: str) -> int:
+        return self.counts(queue).failed
+
+    def dlq_stats(self, queue: str) -> LetterStats:
+        def look(connection: Connection) -> list[tuple[str, bool, bool, int]]:
+            return [_figures(record) for record in _records(failed_jobs(connection, queue))]
+
+        found = self.reader.read(look)
+        moments = [since_ms for _, _, _, since_ms in found]
+        return LetterStats(
+            Counter(reason for reason, _, _, _ in found),
+            sum(retriable for _, retriable, _, _ in found),
+            sum(retried for _, _, retried, _ in found),
+            min(moments, default=None),
+            max(moments, default=None),
+        )
+
+    # -- schedulers, logs, minutes -----------------------------------------------------------
+
+    def scheduler_get(self, queue: str, schedule_id: str) -> Scheduler | None:
+        found = self._schedules(queue, schedule_id)
+        return scheduler_view(*found[0], self.decode) if found else None
+
+    def scheduler_list(self, queue: str | None, with_data: bool) -> list[Scheduler]:
+        loads = self.decode if with_data else None
+        return [scheduler_view(*found, loads) for found in self._schedules(queue)]
+
+    def scheduler_preview(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
+        found = self._schedules(queue, schedule_id)
+        return planned_moments(found[0][2], found[0][3], n) if found else None
+
+    def scheduler_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
+        name = schedule_name(queue, schedule_id)
+        rows = self.reader.read(lambda connection: find_rest(connection, HISTORY_KIND, name))
+        for history in self._parsed(rows, lambda _, body: history_from(body)):
+            return history_view(history, self.get_state)
+        return [] if self._schedules(queue, schedule_id) else None
+
+    def _schedules(
+        self, queue: str | None, schedule_id: str | None = None
+    ) -> list[tuple[str, str, Definition, Progress]]:
+        """Queue, id, definition and progress of one scheduler, or of all."""
+
+        def look(connection: Connection) -> tuple[list[Any], dict[Any, Any]]:
+            progress = dict(list_rest(connection, PROGRESS_KIND))
+            return list_rest(connection, SCHEDULE_KIND), progress
+
+        schedules, progress = self.reader.read(look)
+        found = []
+        for key, body in schedules:
+            try:
+                name, _, known = text_of(key).partition("\0")
+                if (queue not in (None, name)) or (schedule_id not in (None, known)):
+                    continue
+                definition = definition_from(json.loads(text_of(body)))
+                runs = progress_from(json.loads(text_of(progress[key])))[0]
+            except (ValueError, TypeError, LookupError, RecursionError) as error:
+                _log.warning("scheduler %s is skipped: %r", shown(key), error)
+            else:
+                found.append((name, known, definition, runs))
+        return found
+
+    def job_logs(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
+        found = self.reader.read(lambda connection: list_rest_of(connection, LOG_KIND, job_id))
+        lines = sorted(line for _, line in self._parsed(found, read_log_line))
+        # the newest lines without a gap, like a manager that opens the file
+        first = max(0, len(lines) - 1)
+        while first and lines[first - 1].number == lines[first].number - 1:
+            first -= 1
+        return lines[first:][offset : offset + limit], lines[-1].number + 1 if lines else 0
+
+    def minute_counts(self, queue: str, which: int) -> list[MinuteCount]:
+        found = self.reader.read(lambda connection: list_rest_of(connection, MINUTES_KIND, queue))
+        points: list[tuple[int, int]] = []
+        for part in self._parsed(found, partial(read_hour, which)):
+            points += part
+        return [MinuteCount(ms_to_moment(at), n) for at, n in sorted(points)]
+
+    def _parsed(
+        self, rows: list[tuple[Any, Any]], parse: Callable[[str, object], T]
+    ) -> Iterator[T]:
+        for key, body in rows:
+            try:
+                yield parse(text_of(key), json.loads(text_of(body)))
+            except (ValueError, TypeError, RecursionError) as error:
+                _log.warning("%s is skipped: %r", shown(key), error)
+
+    def _counts_and_settings(
+        self, queue: str | None
+    ) -> tuple[dict[str, JobCounts], dict[str, Any]]:
+        now = self.clock.timeline_ms()
+        return self.reader.read(
+            lambda connection: (count_jobs(connection, now, queue), _settings(connection))
+        )
+
+    def _row(self, job_id: str) -> JobRow | None:
+        raw = self.reader.read(lambda connection: find_job(connection, job_id))
+        return None if raw is None else RowDecoder(_OPTIONS).row(raw, with_payload=True)
+
+    def _jobs(self, rows: list[StoredRow], now: int, *, with_data: bool = True) -> list[Job]:
+        decoder = RowDecoder(_OPTIONS)
+        jobs = []
+        for raw in rows:
+            try:
+                row = decoder.row(raw, with_payload=with_data)
+            except UndecodableRowError as error:
+                _log_left_out(error)
+            else:
+                jobs.append(self._job(row, now, with_data=with_data))
+        return jobs
+
+    def _job(self, row: JobRow, now: int, *, with_data: bool = True) -> Job:
+        record = _record_of(row)
+        if record.state == PENDING:
+            high = JobState.PRIORITIZED if record.priority > 0 else JobState.WAITING
+            state = JobState.DELAYED if record.run_at_ms > now else high
+        else:
+            state = _STATES[record.state]
+        return Job.of(self.manager, row_of(record, row[SEQ]), state).detach(with_data=with_data)
+
+
+_ANSWERS: dict[Callable[..., Any], Callable[..., Any]] = {
+    dead_letters.count_dead_letters: ReadonlyEngine.dlq_len,
+    dead_letters.list_dead_letters: ReadonlyEngine.dlq_entries,
+    dead_letters.dead_letter_stats: ReadonlyEngine.dlq_stats,
+    dead_letters.dead_letter_causes: ReadonlyEngine.dlq_causes,
+    search.overview: ReadonlyEngine.overview,
+    search.find_jobs: ReadonlyEngine.find_jobs,
+    search.recent_flows: ReadonlyEngine.recent_flows,
+    schedule.schedule_history: ReadonlyEngine.scheduler_history,
+    workers.log_page: ReadonlyEngine.job_logs,
+    metrics.minute_counts: ReadonlyEngine.minute_counts,
+    query.counts: ReadonlyEngine.counts,
+    query.counts_per_priority: ReadonlyEngine.counts_per_priority,
+    query.get_by_custom_id: ReadonlyEngine.get_by_custom_id,
+    query.get_job: ReadonlyEngine.get_job,
+    query.get_jobs: ReadonlyEngine.get_jobs,
+    query.get_result: ReadonlyEngine.get_result,
+    query.get_state: ReadonlyEngine.get_state,
+    query.is_paused: ReadonlyEngine.is_paused,
+    query.iter_jobs: ReadonlyEngine.iter_jobs,
+    query.make_queue: ReadonlyEngine.make_queue,
+    query.queue_names: ReadonlyEngine.queue_names,
+    query.total_counts: ReadonlyEngine.counts,
+    schedule.list_schedules: ReadonlyEngine.scheduler_list,
+    schedule.get_schedule: ReadonlyEngine.scheduler_get,
+    schedule.preview_schedule: ReadonlyEngine.scheduler_preview,
+}
+
+
+# -- rows ------------------------------------------------------------------------------------------
+
+
+def _record_of(row: JobRow) -> JobRecord:
+    record = record_from(row, _QueueStub(row[QUEUE]), row[DATA] or b"")
+    if record.state == FAILED:
+        extras = record.need_extras()
+        if extras.failure is None:
+            extras.failure = Failure(FailureReason.UNKNOWN, "")
+        if extras.dead_letter is None:
+            extras.dead_letter = DeadLetterInfo(record.entered_ms)
+    return record
+
+
+def _records(rows: Iterable[StoredRow]) -> Iterator[JobRecord]:
+    """Decodes rows that were read without data. Leaves out damaged ones."""
+    decoder = RowDecoder(_OPTIONS)
+    for raw in rows:
+        try:
+            yield _record_of(decoder.row(raw))
+        except UndecodableRowError as error:
+            _log_left_out(error)
+
+
+def _matching(
+    connection: Connection, rows: Iterable[StoredRow], wanted: JobFilter
+) -> Iterator[JobRecord]:
+    for record in _records(rows):
+        if wanted.text is not None:
+            record.data = start_of_payload(connection, record.id, SEARCHED_BYTES)
+        if wanted.matches(record):
+            yield record
+
+
+def _dead_letters(
+    connection: Connection, queue: str, wanted: DeadLetterFilter
+) -> Iterator[JobRecord]:
+    return filter(
+        wanted.matches_entry, _matching(connection, failed_jobs(connection, queue), wanted.search)
+    )
+
+
+def _with_pause(counts: JobCounts, settings: dict[str, Any]) -> JobCounts:
+    if not settings.get("paused"):
+        return counts
+    return replace(counts, waiting=0, prioritized=0, paused=counts.waiting + counts.prioritized)
+
+
+def _log_left_out(error: UndecodableRowError) -> None:
+    _log.warning("%s; it is skipped", error)
+
+
+def _figures(record: JobRecord) -> tuple[str, bool, bool, int]:
+    """Of a dead letter: the reason, whether it will be retried, whether it was retried, and since
+    when it is one."""
+    dead_letter, extras = dead_letter_info(record), record.extras
+    assert extras is not None and extras.failure is not None
+    retriable = dead_letter.next_retry_ms is not None
+    return str(extras.failure.reason), retriable, extras.dlq_retries > 0, dead_letter.since_ms
+
+
+def _settings(connection: Connection) -> dict[str, Any]:
+    """The settings of each queue that has any."""
+    found = {}
+    for key, body in list_rest(connection, "queue"):
+        try:
+            settings = json.loads(text_of(body))
+        except (ValueError, RecursionError):
+            continue  # damaged; a manager that opens the file reports it
+        if isinstance(settings, dict):
+            found[key] = settings
+    return found
+
+
+def _names_a_queue(name: object) -> bool:
+    """False for the name in a damaged row."""
+    try:
+        checked_queue_name(name)
+    except ValidationError:
+        return False
+    return True

@@ -1,0 +1,1 @@
+"""The rules that all engines have in common. They get a `Context`, and never the jobs."""

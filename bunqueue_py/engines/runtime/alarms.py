@@ -1,0 +1,196 @@
+"""When each background task is due, and how its passes ended."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from copy import copy
+from dataclasses import dataclass
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.clock import Clock
+
+NEVER = 1 << 62
+
+
+class Alarm:
+    """The next moment at which a loop of background tasks must run, and the sleep of its thread.
+
+    Any thread may move the moment earlier. What is due already is set to the present, never to the
+    past: how late a pass comes tells how long the process was frozen.
+
+    `due_ms` may be read without the lock, to skip a needless `set`. `needs_start` says that a
+    moment is set and the thread does not run yet: callers then call `start`, with no lock held.
+    `sleeps` is False where one thread does everything: then there is no thread to wake, and no lock
+    is needed.
+    """
+
+    __slots__ = ("_bell", "_lock", "_rung", "due_ms", "needs_start", "served", "sleeps", "start")
+
+    def __init__(self) -> None:
+        self._lock = make_lock("alarm", LEAF)
+        self._bell = threading.Lock()
+        self._bell.acquire()
+        self._rung = False
+        self.due_ms = NEVER
+        self.served = True
+        self.needs_start = False
+        self.sleeps = True
+        self.start: Callable[[], None] = lambda: None
+
+    def set(self, due_ms: int) -> None:
+        """Moves the moment to `due_ms` if that is earlier, and wakes the thread."""
+        if not self.sleeps:
+            if due_ms < self.due_ms:
+                self.due_ms = due_ms
+            return
+        with self._lock:
+            if due_ms < self.due_ms:
+                # in this order: an exception in between must not move the moment without waking the
+                # thread, which reads the moment only when this lock is free
+                self._ring()
+                self.due_ms = due_ms
+                self.needs_start = not self.served
+
+    def move(self, due_ms: int) -> None:
+        """Sets the moment, whether earlier or later. Only where no thread sleeps until it."""
+        self.due_ms = due_ms
+
+    def ring(self) -> None:
+        """Wakes the thread, whatever the moment."""
+        with self._lock:
+            self._ring()
+
+    def clear(self) -> None:
+        """Begins a pass: the moment is what `set` gets from now on."""
+        with self._lock:
+            self.due_ms = NEVER
+
+    def sleep(self, clock: Clock) -> None:
+        """Blocks until the moment has come, or was moved earlier."""
+        due = self.due_ms
+        clock.wait(self._bell, None if due >= NEVER else max(0, due - clock.timeline_ms()))
+        with self._lock:
+            if self._rung:
+                # if the wait ended by time, the bell may still be free: take it back
+                self._bell.acquire(False)
+                self._rung = False
+
+    def _ring(self) -> None:
+        if not self._rung:
+            # in this order, for the same reason: an exception in between only wakes it once more
+            if self._bell.locked():
+                self._bell.release()
+            self._rung = True
+
+
+class DueTime:
+    """When one background task is due. Until it is armed, the task costs nothing.
+
+    `arm` may be called under a shard's lock. If the loop's thread does not run yet, the caller
+    starts it with `Alarm.start`, with no lock held.
+    """
+
+    __slots__ = ("_alarm", "_lock", "due_ms")
+
+    def __init__(self, alarm: Alarm) -> None:
+        self._alarm = alarm
+        self._lock = make_lock("due time", LEAF)
+        self.due_ms = NEVER
+
+    def arm(self, due_ms: int) -> None:
+        """Makes the task run at that moment, or earlier if it was armed for earlier."""
+        if due_ms >= self.due_ms:
+            return
+        with self._lock:
+            if due_ms < self.due_ms:
+                self.due_ms = due_ms
+        self._alarm.set(due_ms)
+
+    def take(self, now: int) -> int | None:
+        """If the task is due, clears the due time and returns how late it is; otherwise `None`."""
+        with self._lock:
+            late = now - self.due_ms
+            if late < 0:
+                return None
+            self.due_ms = NEVER
+            return late
+
+
+@dataclass(slots=True)
+class TaskStats:
+    """The passes of one background task; times in ms of the timeline. `failures` counts all that
+    failed, `in_a_row` those since the last success. `open_since_ms` is when its circuit opened,
+    `None` while it is closed."""
+
+    name: str
+    runs: int = 0
+    failures: int = 0
+    in_a_row: int = 0
+    last_run_ms: int | None = None
+    duration_ms: float = 0.0
+    late_ms: int = 0
+    error: str | None = None
+    open_since_ms: int | None = None
+
+    def ran(self, at_ms: int, duration_ms: float, late_ms: int) -> None:
+        """Counts a pass."""
+        self.runs += 1
+        self.last_run_ms = at_ms
+        self.duration_ms = duration_ms
+        self.late_ms = late_ms
+
+
+class TaskRegistry:
+    """The statistics of all background tasks, in the order in which the tasks were added."""
+
+    def __init__(self, circuit_failures: int) -> None:
+        self._circuit_failures = circuit_failures
+        self._lock = make_lock("background tasks", LEAF)
+        self._tasks: dict[str, TaskStats] = {}
+
+    def add(self, name: str) -> TaskStats:
+        """Adds a task. As long as its last pass succeeded, the thread that runs it may call `ran`
+        without the lock: a worker's heartbeat may run some hundred times a second."""
+        with self._lock:
+            stats = self._tasks[name] = TaskStats(name)
+        return stats
+
+    def remove(self, name: str) -> None:
+        """Deletes the task's statistics."""
+        with self._lock:
+            self._tasks.pop(name, None)
+
+    def succeeded(self, name: str, at_ms: int, duration_ms: float, late_ms: int) -> bool:
+        """Counts a pass that succeeded; returns whether it closed the circuit."""
+        with self._lock:
+            stats = self._tasks.get(name)
+            if stats is None:
+                return False
+            stats.ran(at_ms, duration_ms, late_ms)
+            if not stats.in_a_row:
+                return False
+            was_open = stats.open_since_ms is not None
+            stats.in_a_row, stats.open_since_ms = 0, None
+            return was_open
+
+    def failed(
+        self, name: str, at_ms: int, duration_ms: float, late_ms: int, error: str
+    ) -> tuple[TaskStats, bool]:
+        """Counts a pass that raised; returns a copy of the statistics, and whether this failure
+        opened the circuit."""
+        with self._lock:
+            stats = self._tasks.get(name) or TaskStats(name)
+            stats.ran(at_ms, duration_ms, late_ms)
+            stats.failures += 1
+            stats.in_a_row += 1
+            stats.error = error
+            opens = stats.open_since_ms is None and stats.in_a_row >= self._circuit_failures
+            if opens:
+                stats.open_since_ms = at_ms
+            return copy(stats), opens
+
+    def all(self) -> tuple[TaskStats, ...]:
+        """Copies of the statistics of all tasks."""
+        with self._lock:
+            return tuple(map(copy, self._tasks.values()))

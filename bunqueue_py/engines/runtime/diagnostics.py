@@ -1,0 +1,164 @@
+"""What a manager logs and measures of its jobs: failed runs, and the time of push, pull and ack."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Callable
+
+from bunqueue_py._util.display import time_span
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.engines.runtime.alarms import DueTime
+from bunqueue_py.model.events import PERIOD_MS, log
+from bunqueue_py.model.failure import Failure, one_line
+from bunqueue_py.model.figures import Distribution, Histogram, distribution
+from bunqueue_py.model.tracebacks import as_text, group_members
+from bunqueue_py.types import FailureReason
+
+LINES_OF_QUEUE = 10
+"""Maximum number of lines in a period about one queue's retries, and about its final failures."""
+LINES_IN_ALL = 100
+"""The same for all queues together. Retries take no line from final failures."""
+_QUEUES_NAMED = 5
+_REQUESTED = (FailureReason.CANCELLED, FailureReason.DISCARDED)
+
+_log = logging.getLogger("bunqueue_py.jobs")
+
+
+class FailureLog:
+    """Logs each failed run: a warning if the job runs again, else an error with the traceback.
+
+    Of each kind it logs the first 10 failures in a minute. At the end of the minute, when `due` is
+    due, it logs how many more there were. Call it without a lock.
+    """
+
+    def __init__(self, due: DueTime, timeline_ms: Callable[[], int]) -> None:
+        self.due = due
+        self._now = timeline_ms
+        self._lock = make_lock("failures", LEAF)
+        self._ends_ms = 0
+        self._shown: Counter[tuple[str, bool]] = Counter()
+        self._lines = [0, 0]  # about retries, and about final failures
+        self._more: Counter[tuple[str, bool]] = Counter()
+
+    def failed(
+        self,
+        queue: str,
+        name: str,
+        job_id: str,
+        attempt: tuple[int, int] | None,
+        failure: Failure,
+        wait_ms: int | None,
+    ) -> None:
+        """Logs one failure. `attempt`: its number and the maximum, `None` if no run was charged;
+        `wait_ms`: the time until the next one, `None` if there is none."""
+        final = wait_ms is None
+        level = logging.ERROR if final else logging.WARNING
+        if failure.reason in _REQUESTED or not _log.isEnabledFor(level):
+            return
+        if not self._has_room(queue, final):
+            return
+        which = "" if attempt is None else ", attempt {} of {}".format(*attempt)
+        text = one_line(failure.error)
+        if wait_ms is None:
+            after = f"\n{as_text(failure.stack)}" if failure.stack else ""
+        else:
+            # the text of a group says nothing about what went wrong
+            if members := group_members(failure.stack):
+                text += f" [{one_line('; '.join(members))}]"
+            wait = f"{wait_ms / 1000:g} s" if wait_ms < 60_000 else time_span(wait_ms / 1000)
+            after = f"; runs again {f'in {wait}' if wait_ms > 0 else 'at once'}"
+        log(
+            _log,
+            level,
+            "queue %r: job %r (%s) failed%s%s: %s%s",
+            *(queue, name, job_id, " permanently" if final else "", which, text, after),
+            extra={"queue": queue, "job_id": job_id},
+        )
+
+    def _has_room(self, queue: str, final: bool) -> bool:
+        """Whether the failure gets a line of its own; otherwise it is counted."""
+        now, kind = self._now(), (queue, final)
+        if now >= self._ends_ms:
+            self.sum_up()
+        with self._lock:
+            if not self._shown:
+                self._ends_ms = now + PERIOD_MS
+            if self._shown[kind] < LINES_OF_QUEUE and self._lines[final] < LINES_IN_ALL:
+                self._shown[kind] += 1
+                self._lines[final] += 1
+                return True
+            self._more[kind] += 1
+            ends_ms = self._ends_ms
+        self.due.arm(ends_ms)
+        return False
+
+    def sum_up(self) -> int:
+        """Ends the period: logs how many failures had no line of their own, and returns that."""
+        with self._lock:
+            more, self._more = self._more, Counter()
+            self._shown.clear()
+            self._lines = [0, 0]
+        if not more:
+            return 0
+        number, final = sum(more.values()), sum(n for (_, ended), n in more.items() if ended)
+        queues: Counter[str] = Counter()
+        for (queue, _), n in more.items():
+            queues[queue] += n
+        named = [f"{n:,} of queue {queue!r}" for queue, n in queues.most_common(_QUEUES_NAMED)]
+        if len(queues) > _QUEUES_NAMED:
+            named.append(f"the rest of {len(queues) - _QUEUES_NAMED:,} other queues")
+        log(
+            _log,
+            logging.ERROR if final else logging.WARNING,
+            "%s more failures in the last minute, %s of them permanent: %s",
+            *(f"{number:,}", f"{final:,}" if final else "none", ", ".join(named)),
+        )
+        return number
+
+
+UNIT_NS = 6_250
+BUCKETS = 22
+"""Number of buckets. Their bounds go from 6.25 microseconds to 13.1 s; one is 0.1 ms."""
+SAMPLED = 31
+"""One call in 32 is timed, beginning with the first: those at which a counter of the queue has none
+of these bits set. Reading the clock twice and noting the difference costs a tenth of the call."""
+
+
+class OperationTimes:
+    """The durations of one operation, as far as its calls are timed."""
+
+    __slots__ = ("_elapsed_ns", "_lock", "_spread")
+
+    def __init__(self, name: str, elapsed_ns: Callable[[], int]) -> None:
+        self._elapsed_ns = elapsed_ns
+        self._lock = make_lock(f"latencies of {name}", LEAF)
+        self._spread = Histogram()
+
+    def end(self, began_ns: int) -> None:
+        """Notes the duration of a call that began at `began_ns` and ends now."""
+        units = (self._elapsed_ns() - began_ns) // UNIT_NS
+        with self._lock:
+            self._spread.note(units)
+
+    def read(self) -> Distribution:
+        """The distribution of the durations so far."""
+        with self._lock:
+            pair = list(self._spread.counts), self._spread.total
+        return distribution([pair], UNIT_NS / 1e9, BUCKETS)
+
+
+class Timings:
+    """How long push, pull and ack take. Exists only if `ManagerConfig.measure_times` is set."""
+
+    __slots__ = ("ack", "now_ns", "pull", "push")
+
+    def __init__(self, elapsed_ns: Callable[[], int]) -> None:
+        self.now_ns = elapsed_ns
+        self.push, self.pull, self.ack = (
+            OperationTimes(name, elapsed_ns) for name in ("push", "pull", "ack")
+        )
+
+    def read(self) -> dict[str, Distribution]:
+        """The distributions so far, by operation."""
+        return {"push": self.push.read(), "pull": self.pull.read(), "ack": self.ack.read()}

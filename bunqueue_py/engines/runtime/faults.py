@@ -1,0 +1,45 @@
+"""`Faults`: errors that keep jobs from being accepted, delivered or completed while they last.
+
+A loop that retries reports each failure here instead of logging it. The error is then logged once,
+and `health()` names it until the loop succeeds again.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.model.events import log
+
+_log = logging.getLogger("bunqueue_py.storage")
+
+
+class Faults:
+    """The current faults of one engine. Any thread may call it, with no lock held."""
+
+    def __init__(self) -> None:
+        self._lock = make_lock("faults", LEAF)
+        self._texts: dict[str, str] = {}
+
+    def begin(self, key: str, text: str, error: BaseException | None = None) -> None:
+        """Notes that the activity `key` has failed. Only its first failure in a row is logged,
+        with the traceback of `error`; `health()` shows the latest text."""
+        with self._lock:
+            is_new = key not in self._texts
+            self._texts[key] = text
+        if is_new:
+            log(_log, logging.ERROR, "%s", text, exc_info=error)
+
+    def end(self, key: str) -> None:
+        """Notes that the activity `key` has succeeded. Cheap if it had not failed."""
+        if key not in self._texts:
+            return
+        with self._lock:
+            text = self._texts.pop(key, None)
+        if text is not None:
+            log(_log, logging.INFO, "recovered from: %s", text)
+
+    def problems(self) -> list[str]:
+        """The texts of the current faults, oldest first."""
+        with self._lock:
+            return list(self._texts.values())

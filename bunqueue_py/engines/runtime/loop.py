@@ -1,0 +1,391 @@
+"""The loop that runs background tasks on one thread. It sleeps until a task is due, and deals with
+tasks that fail.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from typing import NamedTuple
+
+from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
+from bunqueue_py.clock import Clock
+from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime, TaskRegistry
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.events import log
+from bunqueue_py.model.failure import bounded
+
+MIN_WORK_NS = 1_000_000
+"""A pass works at least this long before it pauses."""
+MAX_WORK_NS = 5 * MIN_WORK_NS
+"""And at most this long: then Python hands the interpreter to another thread anyway."""
+PAUSE_MS = 1
+"""Length of a pause if no other thread wants the interpreter."""
+BUSY_PAUSE_MS = 5
+"""Length of a pause if another thread does."""
+SHARE = 10
+"""Beside other busy threads, a pass works for a tenth of the time."""
+
+
+class GiveWay:
+    """Pauses a long pass, so that other threads get the interpreter. Called between two batches,
+    with no lock held, by the thread of one loop.
+
+    A Python thread that works keeps the interpreter for the switch interval, 5 ms, however briefly
+    it holds a lock. Every call of the application that meets a clean-up would take that long. So
+    the pass pauses a little after each millisecond of work. If it does not get the interpreter back
+    at once, other threads are busy: it then pauses longer, so that fewer than one call in a hundred
+    meets a batch, and such a call waits for that batch only.
+    """
+
+    def __init__(self, clock: Clock, stopping: Callable[[], bool]) -> None:
+        self._clock = clock
+        self._stopping = stopping
+        #: never released: waiting for it is the pause
+        self._lock = threading.Lock()
+        self._lock.acquire()
+        self._pause_ms = PAUSE_MS
+        self._work_ns = MIN_WORK_NS
+        self._since = 0
+
+    def begin(self) -> None:
+        """Notes that a pass begins."""
+        self._since = self._clock.elapsed_ns()
+
+    def __call__(self) -> None:
+        """Pauses if the pass has worked for long enough and the loop is not being stopped."""
+        clock = self._clock
+        now = clock.elapsed_ns()
+        if now - self._since < self._work_ns or self._stopping():
+            return
+        clock.wait(self._lock, self._pause_ms)
+        self._since = clock.elapsed_ns()
+        away = self._since - now
+        busy = away > (self._pause_ms + PAUSE_MS) * 1_000_000
+        self._pause_ms = BUSY_PAUSE_MS if busy else PAUSE_MS
+        self._work_ns = min(max(MIN_WORK_NS, away // SHARE), MAX_WORK_NS) if busy else MIN_WORK_NS
+
+
+def never_give_way() -> None:
+    """Replaces `GiveWay` where the caller runs the passes on its own thread."""
+
+
+_log = logging.getLogger("bunqueue_py.tasks")
+
+
+class PassResult(NamedTuple):
+    """How much a pass did, and when the next one is due (timeline ms; `None`: when it is armed).
+    `late_ms` says how late its work was, if that differs from how late the pass itself was."""
+
+    done: int
+    next_due: int | None
+    late_ms: int | None = None
+
+
+class RetryPolicy(NamedTuple):
+    """When a failed task runs again: after `first` ms, doubling up to `slow`, and every `slow` ms
+    while its circuit is open. `on_change` is called, with no lock held, when a circuit opens (with
+    the last error) or closes (with `None`)."""
+
+    first: int = 1_000
+    slow: int = 60_000
+    on_change: Callable[[str, str | None], None] = lambda name, error: None
+
+
+class BackgroundTask:
+    """A function that the loop calls, and the statistics of its passes.
+
+    With a `due_time` it runs when that has come. Without one it runs in every pass of the loop, and
+    `next_due` may tell when there will be something to do. After a failure it does not run before
+    its retry is due, whatever else wakes the loop.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        tick: Callable[[], PassResult],
+        due_time: DueTime | None = None,
+        *,
+        registry: TaskRegistry | None = None,
+        retry: RetryPolicy | None = None,
+        next_due: Callable[[], int | None] | None = None,
+    ) -> None:
+        self.name = name
+        self.tick = tick
+        self.due_time = due_time
+        self.next_due = next_due
+        self._registry = TaskRegistry(5) if registry is None else registry
+        self._retry = RetryPolicy() if retry is None else retry
+        #: when a failed task is tried again
+        self.not_before = 0
+        #: what `TaskLoop.look_ahead` found, for a task without a `due_time`
+        self.ahead_ms = NEVER
+        self.stats = self._registry.add(name)
+        self._last_error: type[BaseException] | None = None
+
+    def run(self, clock: Clock, late_ms: int = 0, *, sturdy: bool = True) -> PassResult:
+        """Runs one pass if it is due. Logs what it raises, so that the other tasks go on. Unless
+        `sturdy`, exceptions such as `KeyboardInterrupt` are raised to the caller."""
+        now = clock.timeline_ms()
+        if now < self.not_before:
+            return PassResult(0, self.not_before)
+        if self.due_time is not None:
+            late = self.due_time.take(now)
+            if late is None:
+                return PassResult(0, self.due_time.due_ms if self.due_time.due_ms < NEVER else None)
+            late_ms = late
+        began, _ = clock.effort()
+        try:
+            result = self.tick()
+        except ManagerClosedError:
+            return PassResult(0, None)
+        except BaseException as error:  # a broken task must not end the loop of the others
+            if not sturdy and not isinstance(error, Exception):
+                if self.due_time is not None:
+                    self.due_time.arm(now)
+                raise
+            return self._failed(error, now, clock.effort()[0] - began, late_ms)
+        self.not_before = 0
+        if result.late_ms is not None:
+            late_ms = result.late_ms
+        took_ms, stats = clock.effort()[0] - began, self.stats
+        if not stats.in_a_row:
+            stats.ran(now, took_ms, late_ms)
+        elif self._registry.succeeded(self.name, now, took_ms, late_ms):
+            self._retry.on_change(self.name, None)
+        if self.due_time is not None and result.next_due is not None:
+            self.due_time.arm(result.next_due)
+        return result
+
+    def end(self) -> None:
+        """Deletes the task's statistics."""
+        self._registry.remove(self.name)
+
+    def _failed(self, error: BaseException, now: int, took_ms: float, late_ms: int) -> PassResult:
+        text = bounded(f"{type(error).__name__}: {_error_text(error)}", 500)
+        stats, opens = self._registry.failed(self.name, now, took_ms, late_ms, text)
+        delay = min(self._retry.first << min(stats.in_a_row - 1, 10), self._retry.slow)
+        if stats.open_since_ms is not None:
+            delay = self._retry.slow
+        self.not_before = now + delay
+        if self.due_time is not None:
+            self.due_time.arm(self.not_before)
+        if stats.in_a_row == 1 or type(error) is not self._last_error:
+            message = "maintenance task %r failed; it is retried until it succeeds"
+            log(_log, logging.ERROR, message, self.name, exc_info=error)
+        self._last_error = type(error)
+        if opens:
+            self._retry.on_change(self.name, text)
+        return PassResult(0, self.not_before)
+
+
+def _error_text(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # the __str__ of an application's exception may raise
+        return "(its text raised)"
+
+
+class TaskLoop:
+    """Runs tasks when its alarm is due.
+
+    If `threaded`, it does so on one thread named `bunqueue-<name>`, which starts when it is first
+    needed. Otherwise the owner calls `run_pass`, or, between calls in which nothing but time has
+    passed, the faster `look_ahead` and `run_ahead`.
+    """
+
+    def __init__(self, name: str, clock: Clock, alarm: Alarm, *, threaded: bool) -> None:
+        self._name = name
+        self._clock = clock
+        self._alarm = alarm
+        self._lock = make_lock(f"loop {name}", LEAF)
+        self._tasks: tuple[BackgroundTask, ...] = ()
+        #: the tasks without a due time, which come first, and the due times of the others
+        self._untimed: tuple[BackgroundTask, ...] = ()
+        self._due_times: tuple[DueTime, ...] = ()
+        #: the earliest of these at the last `look_ahead`
+        self._first_due_ms = NEVER
+        self._thread: threading.Thread | None = None
+        #: the thread that runs this loop, set by itself. If an exception hits `start` before
+        #: `_thread` is set, a second thread may be started, and ends when it sees this
+        self._runner: threading.Thread | None = None
+        self._stopping = False
+        self._owed_ms: int | None = None
+        self._threaded = threaded
+        self._pauses = GiveWay(clock, lambda: self._stopping) if threaded else None
+        #: called by tasks between two batches, with no lock held
+        self.give_way: Callable[[], None] = self._pauses or never_give_way
+        #: called on the loop's own thread, with no lock held, with how late each pass begins
+        self.on_pass: Callable[[int], None] | None = None
+        #: how late the current pass began; 0 where the caller runs the passes
+        self.late_ms = 0
+        #: called at the end of `run_ahead`, for what else a whole pass does
+        self.after_run_ahead: Callable[[], object] = lambda: None
+        #: asked when the thread wakes and nothing is due: whether to run a pass all the same
+        self.needs_pass: Callable[[], bool] = lambda: False
+        alarm.served = not threaded
+        alarm.needs_start = threaded and alarm.due_ms < NEVER
+        alarm.start = self.start
+
+    def add(self, task: BackgroundTask) -> None:
+        """Adds a task; it runs from the next pass on."""
+        with self._lock:
+            self._set_tasks((*self._tasks, task))
+
+    def remove(self, task: BackgroundTask) -> None:
+        """Removes a task; a pass that is under way may still run it once."""
+        with self._lock:
+            self._set_tasks(tuple(t for t in self._tasks if t is not task))
+        task.end()
+
+    def _set_tasks(self, tasks: tuple[BackgroundTask, ...]) -> None:
+        self._tasks = tasks
+        self._untimed = tuple(task for task in tasks if task.due_time is None)
+        self._due_times = tuple(task.due_time for task in tasks if task.due_time is not None)
+
+    @property
+    def tasks(self) -> tuple[BackgroundTask, ...]:
+        """All tasks, in the order in which they were added."""
+        return self._tasks
+
+    def start(self) -> None:
+        """Starts the thread if the loop has one and it does not run yet."""
+        alarm = self._alarm
+        with self._lock:
+            alarm.needs_start = False
+            if alarm.served or self._stopping:
+                return
+            alarm.served = True
+        try:
+            self._thread = spawn(self._name, self._run)
+        except BaseException:  # the system has no more threads now: the next `start` tries again
+            alarm.served, alarm.needs_start = False, True
+            raise
+
+    def run_pass(self) -> int:
+        """Runs all tasks that are due; sets the alarm to the earliest moment at which one is next.
+        Returns how much they did."""
+        clock, late_ms = self._clock, self.late_ms
+        self._alarm.clear()
+        if self._pauses is not None:
+            self._pauses.begin()
+        done, earliest, now = 0, NEVER, clock.timeline_ms()
+        try:
+            for task in self._tasks:
+                due_time = task.due_time
+                if due_time is not None and due_time.due_ms > now:
+                    if due_time.due_ms < earliest:
+                        earliest = due_time.due_ms
+                    continue
+                result = task.run(clock, late_ms, sturdy=self._threaded)
+                done += result.done
+                due = result.next_due
+                if due is not None and due < earliest:
+                    earliest = due
+        except BaseException:
+            # Ctrl-C on the caller's thread: the tasks that have not run are due in the next pass
+            self._alarm.set(clock.timeline_ms())
+            raise
+        if earliest < NEVER:
+            self._alarm.set(earliest)
+        return done
+
+    def look_ahead(self) -> int:
+        """Sets the alarm to the earliest moment at which there is something to do, and returns it.
+        That may be later than it was: the alarm also rings for jobs that have ended since. Call it
+        when nothing is due now and no other thread acts."""
+        earliest = NEVER
+        for task in self._untimed:
+            next_due = task.next_due
+            if next_due is None or task.not_before:
+                due = task.run(self._clock).next_due
+            else:
+                due = next_due()
+            if due is None:
+                due = NEVER
+            elif due < earliest:
+                earliest = due
+            task.ahead_ms = due
+        first = NEVER
+        for due_time in self._due_times:
+            if due_time.due_ms < first:
+                first = due_time.due_ms
+        self._first_due_ms = first
+        if first < earliest:
+            earliest = first
+        self._alarm.move(earliest)
+        return earliest
+
+    def run_ahead(self) -> None:
+        """Runs only the tasks that the last `look_ahead` found due by now. Call it only if nothing
+        but time has passed since: the other tasks have nothing to do then."""
+        clock, alarm, first = self._clock, self._alarm, self._first_due_ms
+        now = clock.timeline_ms()
+        earliest = first if first > now else NEVER
+        # from here on, arming a due time also moves the alarm
+        alarm.move(NEVER)
+        try:
+            for task in self._untimed:
+                ahead = task.ahead_ms
+                if ahead <= now:
+                    due = task.run(clock, sturdy=False).next_due
+                    ahead = NEVER if due is None else due
+                elif not task.not_before:
+                    # counted as a pass that found nothing to do, as most passes do
+                    task.stats.ran(now, 0.0, 0)
+                if ahead < earliest:
+                    earliest = ahead
+            if first <= now:
+                for task in self._tasks:
+                    if task.due_time is not None:
+                        due = task.run(clock, sturdy=False).next_due
+                        if due is not None:
+                            alarm.set(due)
+            self.after_run_ahead()
+        except BaseException:
+            alarm.set(clock.timeline_ms())
+            raise
+        if earliest < alarm.due_ms:
+            alarm.move(earliest)
+
+    def stop(self, timeout: float | None = None) -> bool:
+        """Ends the thread; returns whether it ended in time. May be called before `start`, twice,
+        and on the thread itself, which then ends after its pass."""
+        with self._lock:
+            self._stopping = True
+        self._alarm.ring()
+        thread = self._runner or self._thread
+        if thread is None or thread is threading.current_thread():
+            return True
+        return join_thread(thread, timeout)
+
+    def turn(self) -> None:
+        """What the thread does each time it wakes: runs a pass if one is due."""
+        due, now = self._alarm.due_ms, self._clock.timeline_ms()
+        if due > now and self.needs_pass():
+            due = now
+        if due <= now:
+            self._owed_ms = due
+            self.late_ms = now - due
+            if self.on_pass is not None:
+                self.on_pass(self.late_ms)
+            self.run_pass()
+            self.late_ms = 0
+            self._owed_ms = None
+
+    def behind_ms(self, now: int) -> int:
+        """How long ago the pass was due that is still to be finished; 0 if there is none. For other
+        threads."""
+        owed = self._owed_ms
+        return max(0, now - (self._alarm.due_ms if owed is None else owed))
+
+    def _run(self) -> None:
+        with self._lock:
+            if self._runner is not None:
+                return
+            self._runner = threading.current_thread()
+        while not self._stopping:
+            self.turn()
+            if not self._stopping:
+                self._alarm.sleep(self._clock)

@@ -1,0 +1,400 @@
+"""Who gets events: the subscriptions of listeners in this process, and webhooks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from itertools import count
+from typing import Any, Protocol
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.model.events import EVENT_TYPES, EventMailbox, Inbox, Mailbox, RawEvent
+from bunqueue_py.model.webhooks import Webhook, WebhookSpec, checked_webhook
+
+Registration = tuple["str | None", "frozenset[str] | None", Inbox]
+"""The queue and the event types that a listener wants (`None`: all), and where its events go."""
+
+Receiver = tuple["str | None", Callable[[RawEvent], bool]]
+"""For one event type: the queue that a listener wants (`None`: all), and its `Inbox.offer`."""
+
+
+class EventSource(Protocol):
+    """What publishing an event needs of a queue."""
+
+    name: str
+    event_seq: int
+    shard: Any
+
+
+Publisher = Callable[["EventSource", "str | None", int, "dict[str, Any] | None"], None]
+"""Publishes an event of one type, given its queue, job id, moment and data."""
+
+
+class HealthWatcher(Protocol):
+    """Publishes `health` events (see `Checks`). It works only while a listener wants them."""
+
+    def begin(self) -> None:
+        """The first listener for `health` events has subscribed."""
+
+    def touch(self, at_ms: int) -> None:
+        """The first event after `touch_at_next_event` happens. Called under a shard's lock."""
+
+
+class Subscriptions:
+    """The subscriptions of all listeners.
+
+    An event without a listener must cost next to nothing. So `any` says whether there is a listener
+    at all, and `publishers` holds a function for each event type that has one. Those for the types
+    that every job causes are also attributes: `pushed`, `active`, `completed`, `empty`.
+    """
+
+    def __init__(self) -> None:
+        self._lock = make_lock("subscriptions", LEAF)
+        self.registrations: tuple[Registration, ...] = ()
+        self.watcher: HealthWatcher | None = None
+        #: whether there is a listener for `health` events, and how often that has changed
+        self.has_health_listener, self.health_changes = False, 0
+        #: whether the next event calls `watcher.touch`
+        self._touch_pending = False
+        #: whether a listener has lost an event that is not logged yet
+        self._has_losses = False
+        self._closed = False
+        self._health_numbers = count(1)
+        self._lost_before = 0
+        self._set(())
+
+    def add(
+        self, mailbox: Inbox, queue: str | None, types: frozenset[str] | None
+    ) -> Subscription | None:
+        """Subscribes the mailbox to events of that queue and those types (`None`: all). Returns
+        `None` if the manager is closed."""
+        registration = (queue, types, mailbox)
+        return Subscription(self, registration) if self.replace(None, registration) else None
+
+    def replace(self, old: Registration | None, new: Registration | None) -> bool:
+        """Replaces one registration. Without `old` it adds `new`, without `new` it removes `old`.
+        Returns False if `old` is not there, or the manager takes no more listeners. Also removes
+        the registrations whose reader is gone."""
+        with self._lock:
+            before = self.registrations
+            if self._closed if old is None else all(entry is not old for entry in before):
+                return False
+            had_health_listener = self.has_health_listener
+            entries = [new if entry is old else entry for entry in before]
+            if old is None:
+                entries.append(new)
+            left = tuple(e for e in entries if e is not None and not e[2].is_abandoned)
+            # `lost` must not fall when a listener leaves
+            gone, kept = _buffers(before), _buffers(left)
+            self._lost_before += sum(box.lost for key, box in gone.items() if key not in kept)
+            self._set(left)
+        if self.has_health_listener and not had_health_listener and self.watcher is not None:
+            self.watcher.begin()
+        return True
+
+    def _set(self, registrations: tuple[Registration, ...]) -> None:
+        """Stores the registrations, and builds the publishers for them."""
+        watched = self.watcher is not None and any(map(_wants_health, registrations))
+        if watched is not self.has_health_listener:
+            self.has_health_listener = self._touch_pending = watched
+            self.health_changes += 1
+        # the checks need every event, whether or not there is a listener for its type
+        by_type: dict[str, list[Registration]] = {kind: [] for kind in EVENT_TYPES if watched}
+        for entry in registrations:
+            for kind in EVENT_TYPES if entry[1] is None else entry[1]:
+                by_type.setdefault(kind, []).append(entry)
+        receivers = {
+            kind: tuple((queue, box.offer) for queue, _, box in found)
+            for kind, found in by_type.items()
+        }
+        publishers = {kind: self._publish_to_all(kind, found) for kind, found in receivers.items()}
+        for kind, found in by_type.items():
+            if len(found) != 1 or self._touch_pending:
+                continue
+            queue, _, box = found[0]
+            if isinstance(box, EventMailbox):
+                publishers[kind] = _publish_to_one(kind, queue, box, publishers[kind])
+            elif isinstance(box, Mailbox) and box.keep is not None and queue is None:
+                publishers[kind] = _publish_unbounded(kind, box.keep)
+        self.registrations = registrations
+        # other threads read these without the lock: so each is replaced, never changed
+        self._receivers: Mapping[str, tuple[Receiver, ...]] = receivers
+        self.publishers: dict[str, Publisher] = publishers
+        self.pushed, self.active = publishers.get("pushed"), publishers.get("active")
+        self.completed, self.empty = publishers.get("completed"), publishers.get("empty")
+        self.any = bool(publishers)
+
+    def _publish_to_all(self, kind: str, receivers: tuple[Receiver, ...]) -> Publisher:
+        def publish(
+            source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
+        ) -> None:
+            source.event_seq = number = source.event_seq + 1
+            event: RawEvent = (kind, source.name, job_id, now, number, carried)
+            if self._touch_pending:
+                self._touch_watcher(now)
+            for queue, offer in receivers:
+                if (queue is None or queue == source.name) and offer(event):
+                    self._has_losses = True
+            if self._has_losses:
+                # logged after the shard's lock is released, since log handlers are foreign code.
+                # The listener cannot log it: it may be in a call that never returns
+                self._has_losses = False
+                source.shard.after.append(self.report)
+
+        return publish
+
+    def touch_at_next_event(self) -> None:
+        """Makes the next event call `watcher.touch`, if there is a listener for `health` events."""
+        with self._lock:
+            self._touch_pending = self.has_health_listener
+            self._set(self.registrations)
+
+    def _touch_watcher(self, at_ms: int) -> None:
+        with self._lock:
+            pending, self._touch_pending = self._touch_pending, False
+            self._set(self.registrations)
+        if pending and self.watcher is not None:
+            self.watcher.touch(at_ms)
+
+    def publish_health(self, at_ms: int, carried: dict[str, Any]) -> None:
+        """Publishes a `health` event. It belongs to no queue, and has a number of its own."""
+        self.pass_on(("health", "", None, at_ms, next(self._health_numbers), carried))
+
+    def pass_on(self, event: RawEvent) -> None:
+        """Publishes an event that has its number already."""
+        for queue, offer in self._receivers.get(event[0], ()):
+            if queue in (None, event[1]) and offer(event):
+                self._has_losses = True
+
+    def report(self) -> None:
+        """Logs which listeners have lost events. Called with no lock held."""
+        for mailbox in self.mailboxes():
+            mailbox.report()
+
+    def close(self) -> None:
+        """Takes no more listeners."""
+        with self._lock:
+            self._closed = True
+
+    def buffers(self) -> list[Inbox]:
+        """The buffers in which events wait for listeners, each once."""
+        found = [mailbox.buffer for mailbox in self.mailboxes()]
+        return list({id(buffer): buffer for buffer in found if buffer is not None}.values())
+
+    @property
+    def lost(self) -> int:
+        """How many events all listeners have lost, including those that have left."""
+        with self._lock:
+            return self._lost_before + sum(b.lost for b in _buffers(self.registrations).values())
+
+    def mailboxes(self) -> list[Inbox]:
+        """The mailboxes of all listeners, in the order of subscription."""
+        return [mailbox for _, _, mailbox in self.registrations]
+
+
+class Subscription:
+    """Ends or changes the subscription of one mailbox. Call it to unsubscribe."""
+
+    def __init__(self, subscriptions: Subscriptions, registration: Registration) -> None:
+        self._subscriptions = subscriptions
+        self._registration: Registration | None = registration
+
+    def set_types(self, types: frozenset[str] | None) -> None:
+        """Changes which event types the mailbox gets. For one thread at a time."""
+        if self._registration is not None:
+            queue, _, mailbox = self._registration
+            changed = (queue, types, mailbox)
+            if self._subscriptions.replace(self._registration, changed):
+                self._registration = changed
+
+    def __call__(self) -> None:
+        if self._registration is not None:
+            self._subscriptions.replace(self._registration, None)
+            self._registration = None
+
+
+def _buffers(registrations: tuple[Registration, ...]) -> dict[int, Inbox]:
+    """The buffers of the listeners by identity. A mailbox without one counts its losses itself."""
+    buffers = [box.buffer or box for _, _, box in registrations]
+    return {id(buffer): buffer for buffer in buffers}
+
+
+def _wants_health(registration: Registration) -> bool:
+    queue, types, inbox = registration
+    return queue is None and (types is None or "health" in types) and inbox.buffer is not None
+
+
+def _publish_unbounded(kind: str, keep: Callable[[RawEvent], object]) -> Publisher:
+    """Publishes to a single listener that takes every event and never loses one."""
+
+    def publish(
+        source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
+    ) -> None:
+        source.event_seq = number = source.event_seq + 1
+        keep((kind, source.name, job_id, now, number, carried))
+
+    return publish
+
+
+def _publish_to_one(
+    kind: str, queue: str | None, box: EventMailbox, publish_to_all: Publisher
+) -> Publisher:
+    """Publishes to a single listener, of one queue or all. It is `Mailbox.offer` inlined: every job
+    pays for this."""
+    items, easy, append = box.items, box.easy, box.items.append
+
+    def publish(
+        source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
+    ) -> None:
+        if len(items) < easy:
+            name = source.name
+            source.event_seq = number = source.event_seq + 1
+            if queue is None or queue == name:
+                append((kind, name, job_id, now, number, carried))
+                # after the append, since a reader clears `awake` before its last look at `items`
+                if not box.awake:
+                    box.ring()
+        else:
+            publish_to_all(source, job_id, now, carried)
+
+    return publish
+
+
+# -- webhooks --------------------------------------------------------------------------------------
+
+MAX_FAILURES = 20
+"""After this many failed deliveries in a row a webhook is disabled."""
+
+
+@dataclass(eq=False)
+class Hook:
+    """One webhook, and how its deliveries ended. Guarded by the lock of its registry."""
+
+    id: str
+    spec: WebhookSpec
+    enabled: bool = True
+    delivered: int = 0
+    failed: int = 0
+    in_a_row: int = 0
+    last_error: str | None = None
+
+    def view(self) -> Webhook:
+        """The copy that users get."""
+        spec = self.spec
+        return Webhook(
+            id=self.id,
+            url=spec.url,
+            events=spec.events,
+            queue=spec.queue,
+            enabled=self.enabled,
+            has_secret=spec.secret is not None,
+            header_names=tuple(name for name, _ in spec.headers),
+            delivered=self.delivered,
+            failed=self.failed,
+            failures_in_a_row=self.in_a_row,
+            last_error=self.last_error,
+        )
+
+    def body(self) -> dict[str, Any]:
+        """What the storage keeps of it, as JSON types."""
+        spec = self.spec
+        return {
+            "url": spec.url,
+            "events": list(spec.events),
+            "queue": spec.queue,
+            "secret": spec.secret,
+            "headers": dict(spec.headers),
+            "enabled": self.enabled,
+        }
+
+
+WEBHOOK_KIND = "webhook"
+"""The kind of the rows that a file keeps of webhooks."""
+
+
+class WebhookRegistry:
+    """All webhooks by id, in the order in which they were added."""
+
+    def __init__(self) -> None:
+        self._lock = make_lock("webhooks", LEAF)
+        self._hooks: dict[str, Hook] = {}
+        #: returns the number of deliveries that are not made yet; the sender sets it
+        self.waiting: Callable[[], int] = int
+
+    def __len__(self) -> int:
+        return len(self._hooks)
+
+    def add(self, hook_id: str, spec: WebhookSpec) -> None:
+        """Adds a webhook, enabled."""
+        with self._lock:
+            self._hooks[hook_id] = Hook(hook_id, spec)
+
+    def restore(self, hook_id: str, body: dict[str, Any]) -> None:
+        """Adds a webhook from the storage. Raises `ValueError`, `KeyError` or `TypeError` if its
+        body is damaged."""
+        enabled = body["enabled"]
+        spec = checked_webhook(
+            body["url"], body["events"], body["queue"], body["secret"], body["headers"]
+        )
+        with self._lock:
+            hook = self._hooks[hook_id] = Hook(hook_id, spec)
+            hook.enabled = enabled is True
+
+    def remove(self, hook_id: str) -> bool:
+        """Removes a webhook; returns whether there was one."""
+        with self._lock:
+            return self._hooks.pop(hook_id, None) is not None
+
+    def spec(self, hook_id: str) -> WebhookSpec | None:
+        """What was registered; `None` if there is no such webhook."""
+        with self._lock:
+            hook = self._hooks.get(hook_id)
+            return None if hook is None else hook.spec
+
+    def is_enabled(self, hook_id: str) -> bool:
+        """Whether there is such a webhook and it is enabled."""
+        with self._lock:
+            hook = self._hooks.get(hook_id)
+            return hook is not None and hook.enabled
+
+    def views(self) -> list[Webhook]:
+        """Copies of all webhooks."""
+        with self._lock:
+            return [hook.view() for hook in self._hooks.values()]
+
+    def body(self, hook_id: str) -> dict[str, Any] | None:
+        """What the storage keeps of it; `None` if there is no such webhook."""
+        with self._lock:
+            hook = self._hooks.get(hook_id)
+            return None if hook is None else hook.body()
+
+    def set_enabled(self, hook_id: str, enabled: bool) -> bool | None:
+        """Enables or disables a webhook, and resets its count of failures in a row. Returns whether
+        that changed it, `None` if there is no such webhook."""
+        with self._lock:
+            hook = self._hooks.get(hook_id)
+            if hook is None:
+                return None
+            changed = hook.enabled is not enabled
+            hook.enabled = enabled
+            hook.in_a_row = 0
+            return changed
+
+    def note(self, hook_id: str, error: str | None) -> bool:
+        """Counts a delivery that succeeded (`None`) or failed; returns whether that disables the
+        webhook."""
+        with self._lock:
+            hook = self._hooks.get(hook_id)
+            if hook is None:
+                return False
+            if error is None:
+                hook.delivered += 1
+                hook.in_a_row = 0
+                return False
+            hook.failed += 1
+            hook.in_a_row += 1
+            hook.last_error = error
+            if not hook.enabled or hook.in_a_row < MAX_FAILURES:
+                return False
+            hook.enabled = False
+            return True

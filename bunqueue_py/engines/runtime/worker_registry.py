@@ -1,0 +1,150 @@
+"""The workers of a manager: who they are, what they have done, and when they were last seen."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+from weakref import WeakKeyDictionary
+
+from bunqueue_py._util.sync import LEAF, make_lock
+
+
+class HandlerStatus(Protocol):
+    """A handler that has not returned yet: its job, its delivery, and its times in ms."""
+
+    @property
+    def job_id(self) -> str: ...
+    @property
+    def token(self) -> str | None: ...
+    @property
+    def started_ms(self) -> int | None: ...
+    @property
+    def timeout_ms(self) -> int | None: ...
+    @property
+    def lease_ms(self) -> int: ...
+
+
+class WorkerStatus(Protocol):
+    """What a worker says about itself. May be read from any thread, without a lock."""
+
+    @property
+    def name(self) -> str:
+        """The name of the worker, which also owns the jobs that it holds."""
+
+    @property
+    def concurrency(self) -> int:
+        """How many jobs it may run at once."""
+
+    @property
+    def active(self) -> int:
+        """How many jobs it holds, started or not."""
+
+    @property
+    def busy(self) -> int:
+        """How many of its handlers are running."""
+
+    @property
+    def processed(self) -> int:
+        """How many jobs it has completed."""
+
+    @property
+    def failed(self) -> int:
+        """How many runs have failed in it."""
+
+    @property
+    def paused(self) -> bool:
+        """Whether the worker itself is paused."""
+
+    def opens_ms(self, now: int) -> int | None:
+        """When its own rate limit lets it start a job again; `None` if it may now."""
+
+    @property
+    def loop(self) -> object | None:
+        """The event loop that its handlers run on; `None` for threads and processes."""
+
+    @property
+    def alive(self) -> bool:
+        """Whether any of its threads, processes or event loops still exists."""
+
+    @property
+    def last_seen_ms(self) -> int:
+        """When it last gave a sign of life, while it holds jobs."""
+
+    def running(self) -> Sequence[HandlerStatus]:
+        """The handlers that have not returned."""
+
+
+@dataclass(eq=False, slots=True)
+class WorkerEntry:
+    """One worker. `lost_ms`: when it was found dead; `suspected_ms`: when it was first found
+    silent; `stale_ms`: since when it counts as stale."""
+
+    id: str
+    queue: str
+    status: WorkerStatus
+    host: str
+    pid: int
+    started_ms: int
+    lost_ms: int | None = None
+    suspected_ms: int | None = None
+    stale_ms: int | None = None
+
+    def seen_ms(self, now: int) -> int:
+        """When it was last seen alive. An idle worker counts as seen now; one that holds jobs was
+        seen at its last heartbeat."""
+        if self.lost_ms is not None:
+            return self.lost_ms
+        return min(now, self.status.last_seen_ms) if self.status.active else now
+
+
+class WorkerRegistry:
+    """The workers that have started and not left, by id, in the order in which they started."""
+
+    def __init__(self) -> None:
+        self._lock = make_lock("workers", LEAF)
+        self._entries: dict[str, WorkerEntry] = {}
+        #: workers that were created and neither started nor closed, with their queues
+        self._unstarted: WeakKeyDictionary[object, str] = WeakKeyDictionary()
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def created(self, worker: object, queue: str) -> None:
+        """Notes that a worker was created. It may never be started."""
+        with self._lock:
+            self._unstarted[worker] = queue
+
+    def started_or_closed(self, worker: object) -> None:
+        """Forgets that the worker was not started."""
+        with self._lock:
+            self._unstarted.pop(worker, None)
+
+    def waits_for_start(self, queue: str) -> bool:
+        """Whether a worker of that queue was created and never started."""
+        with self._lock:
+            return queue in self._unstarted.values()
+
+    def join(self, entry: WorkerEntry) -> None:
+        """Adds a worker that has started."""
+        with self._lock:
+            self._entries[entry.id] = entry
+
+    def leave(self, worker_id: str) -> WorkerEntry | None:
+        """Removes a worker; returns `None` if it had left before."""
+        with self._lock:
+            return self._entries.pop(worker_id, None)
+
+    def entries(self) -> list[WorkerEntry]:
+        """All workers."""
+        with self._lock:
+            return list(self._entries.values())
+
+    def of_queue(self, queue: str) -> list[WorkerEntry]:
+        """The workers of that queue."""
+        return [entry for entry in self.entries() if entry.queue == queue]
+
+    def has_owner(self, name: str, *, besides: WorkerEntry) -> bool:
+        """Whether another living worker holds jobs under the same name."""
+        others = (entry for entry in self.entries() if entry is not besides)
+        return any(entry.status.name == name and entry.lost_ms is None for entry in others)

@@ -1,0 +1,185 @@
+"""Messages between the owner of a file and other processes, over this system's transport."""
+
+from __future__ import annotations
+
+import json
+import struct
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from bunqueue_py.clock import elapsed
+from bunqueue_py.engines.shared.transport import Disconnected, Listener, Stream
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.serializers import _make_encode
+
+if sys.platform == "win32":
+    from bunqueue_py.engines.shared import pipes as _transport
+else:
+    from bunqueue_py.engines.shared import sockets as _transport
+
+Message = tuple[list[object], list[bytes]]
+"""What a message says, as JSON has it, and its blobs."""
+
+MAX_BYTES = 1 << 30
+"""The most that one message may have. A batch that is larger is to be added in parts."""
+
+
+_HEAD = struct.Struct("!4sII")
+_HEAD_SIZE, _pack_head, _unpack_head = _HEAD.size, _HEAD.pack, _HEAD.unpack_from
+_MARK = b"bunq"
+_CHUNK = 1 << 16
+_SPIN_S = 0.0002
+
+
+class OwnerSilent(Exception):
+    """The owner lives, and has not answered in time."""
+
+    connection: Connection | None = None
+    """Where its reply will come, if it has got the whole message."""
+
+
+# `json.dumps` would make an encoder for every message
+_to_json = _make_encode(any_value=True)
+_scan: Any = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
+
+
+class Connection:
+    """One connection: messages go both ways. For one thread at a time in each direction.
+
+    `allowed`: the seconds that the other side may take for its reply before that is silence.
+    """
+
+    __slots__ = ("_is_prompt", "_on_silence", "_pause", "_rest", "_stream", "allowed")
+
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
+        self._rest = b""
+        self._on_silence: Callable[[float], float] | None = None
+        self._pause: float | None = None
+        self.allowed = 0.0
+        self._is_prompt = False
+
+    def authenticate(self) -> None:
+        """Raises `Disconnected` unless the other side may use the file. Both sides call it before
+        their first message, and wait as `watch` has set."""
+        self._stream.authenticate(self._exchange)
+
+    def _exchange(self, data: bytes, size: int) -> bytes:
+        while data:
+            data = data[self._transfer(self._stream.send, data) :]
+        found = self._fill(size)
+        self._rest = found[size:]
+        return found[:size]
+
+    def watch(self, on_silence: Callable[[float], float] | None) -> None:
+        """Has `on_silence` called while the other side neither reads nor writes: with 0 at first,
+        then with the seconds so far less `allowed`, so with a negative number while it is in time.
+        It returns after how many more seconds it wants to be called again, or raises."""
+        self._on_silence = on_silence
+        self._pause = None if on_silence is None else on_silence(0)
+        self._stream.settimeout(self._pause)
+
+    def send(self, values: list[object], blobs: list[bytes]) -> None:
+        """Raises `Disconnected`, and `ValidationError` for a message that is too long."""
+        sizes = [*map(len, blobs)]
+        text, size = "".join(_to_json([sizes, *values], 0)).encode(), sum(sizes)
+        if len(text) + size > MAX_BYTES:
+            raise ValidationError(
+                f"a message between processes may have {MAX_BYTES:,} bytes, not "
+                f"{len(text) + size:,}: split it into several calls"
+            )
+        message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
+        sent = self._transfer(self._stream.send, message)
+        while sent < len(message):
+            sent += self._transfer(self._stream.send, memoryview(message)[sent:])
+
+    def receive_reply(self) -> Message:
+        """`receive` after a `send`. If the last reply came at once, looks for this one without
+        sleeping: to be woken takes about as long as the call, and costs the owner as much again."""
+        now = elapsed.perf_counter
+        began = now()
+        if self._is_prompt:
+            self._stream.spin(began + _SPIN_S)
+        reply = self.receive()
+        self._is_prompt = now() - began < _SPIN_S
+        return reply
+
+    def receive(self) -> Message:
+        """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be
+        called again after `on_silence` has raised."""
+        found = self._rest = self._rest or self._transfer(self._stream.recv, _CHUNK)
+        if len(found) < _HEAD_SIZE:
+            found = self._fill(_HEAD_SIZE)
+        mark, length, size = _unpack_head(found)
+        if mark != _MARK or length + size > MAX_BYTES:
+            raise Disconnected
+        at = _HEAD_SIZE + length
+        if len(found) < at + size:
+            found = self._fill(at + size)
+        self._rest = found[at + size :]
+        try:
+            (sizes, *values), _ = _scan(found[_HEAD_SIZE:at].decode(), 0)
+        except (StopIteration, ValueError, TypeError, RecursionError):
+            raise Disconnected from None
+        blobs = []
+        for part in sizes:
+            blobs.append(found[at : (at := at + part)])
+        return values, blobs
+
+    def _fill(self, size: int) -> bytes:
+        """Reads until at least `size` bytes are buffered, and returns the buffer."""
+        parts, have = [self._rest], len(self._rest)
+        try:
+            while have < size:
+                part = self._transfer(self._stream.recv, max(_CHUNK, min(size - have, 1 << 24)))
+                if not part:
+                    raise Disconnected
+                parts.append(part)
+                have += len(part)
+        finally:
+            self._rest = b"".join(parts)
+        return self._rest
+
+    def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
+        """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
+        try:
+            return call(argument)
+        except TimeoutError:
+            pass
+        except OSError as error:
+            raise Disconnected from error
+        assert self._on_silence is not None and self._pause is not None
+        waited = self._pause
+        try:
+            while True:
+                pause = self._on_silence(waited - self.allowed)
+                self._stream.settimeout(pause)
+                with suppress(TimeoutError):
+                    return call(argument)
+                waited += pause
+        except OSError as error:
+            raise Disconnected from error
+        finally:
+            with suppress(OSError):  # another thread has closed it
+                self._stream.settimeout(self._pause)
+
+    def end(self) -> None:
+        """Ends the connection; a thread that waits for a message gets `Disconnected`."""
+        self._stream.end()
+
+    def __del__(self) -> None:
+        with suppress(AttributeError):  # Ctrl-C came before it had one
+            self._stream.close()
+
+
+def listen(database: str) -> Listener:
+    """Starts to listen for other processes. The caller must own the database."""
+    return _transport.Listener(database)
+
+
+def connect(database: str) -> Connection:
+    """Connects to the owner of the database. Raises `Disconnected` if there is none, and does not
+    wait for it. The caller must call `authenticate` next."""
+    return Connection(_transport.connect(database))

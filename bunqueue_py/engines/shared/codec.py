@@ -1,0 +1,473 @@
+"""How arguments and results of verbs cross from one process to another: as JSON and blobs.
+
+Nothing in a message is executed. An object of this library crosses as the name of its class and its
+values, a function as its import path. What the application has put into a job crosses as the bytes
+that its serializer made, so that the owner of the file never decodes it.
+
+An array in the JSON begins with a letter that says what it stands for:
+
+| array | value |
+| ----- | ----- |
+| `["l", ...]`, `["t", ...]`, `["s", ...]`, `["f", ...]` | list, tuple, set, frozenset |
+| `["d", key, value, ...]`, `["c", key, value, ...]` | dict, Counter |
+| `["b", blob]` | bytes |
+| `["a", blob]`, `["a", blob, error]` | a value of the application, or why it cannot be encoded |
+| `["j", blob, state, token, duplicate, row]` | a job |
+| `["T", column, ...]` | a list of tuples of one length |
+| `["S", blob]` | a list of texts, one on each line |
+| `["R", count, value]` | a list of equal outcomes, or of `None` |
+| `["J", [job, ids, tokens], ...]` | a list of jobs: each with the following ones that are like it |
+| `["e", class, name]` | a member of an enum |
+| `["n", class, ...]`, `["o", class, name, value, ...]` | a named tuple, another object |
+| `["r", number]` | one of the specs and nodes at the end, which may refer to each other |
+| `["x", class, args, attributes]` | an exception |
+| `["p", path]` | a function |
+| `["v", tag, ...]` | a date, a time or another value that JSON lacks |
+| `["*"]` | `ANY` |
+| `["?", text]` | something that cannot cross, as its `repr` |
+
+`blob` is a number among the blobs of the message. The last value of a message is the list of its
+specs and nodes, or 0.
+"""
+
+from __future__ import annotations
+
+import builtins
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from enum import Enum
+from functools import cache
+from importlib import import_module
+from itertools import chain, groupby, repeat
+from types import NoneType
+from typing import Any
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.json_tags import _BUILDERS, _LEAVES
+from bunqueue_py.errors import SerializationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.codec import options_text, read_options, row_from_parts, row_parts
+from bunqueue_py.model.failure import HandlerError
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.import_path import ByPath, import_path
+from bunqueue_py.model.options import JobSpec, Options
+from bunqueue_py.model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobSnapshot
+from bunqueue_py.model.timing import Timing, timing_from
+from bunqueue_py.types import ANY, JobState, Outcome
+
+PACKAGE = __name__.partition(".")[0]
+_PLAIN = frozenset({str, int, float, bool, type(None)})
+_TABLE_ROWS = 4
+"""From this length on, it is checked whether the items of a list are alike."""
+_STATES = {str(state): state for state in JobState}
+_SEQUENCES: dict[type, str] = {list: "l", tuple: "t", set: "s", frozenset: "f"}
+_MAPPINGS: dict[type, str] = {dict: "d", Counter: "c"}
+_MAKERS: dict[str, Callable[[Any], Any]] = {
+    "l": list,
+    "t": tuple,
+    "s": set,
+    "f": frozenset,
+    "d": dict,
+    "c": lambda items: Counter(dict(items)),
+}
+
+
+class Encoded:
+    """A value of the application, as the process that owns the file has it: encoded, or with the
+    reason why it cannot be."""
+
+    __slots__ = ("data", "error")
+
+    def __init__(self, data: bytes, error: BaseException | None = None) -> None:
+        self.data = data
+        self.error = error
+
+    def dumps(self) -> bytes:
+        """The bytes; raises what the serializer has raised."""
+        if self.error is not None:
+            raise self.error
+        return self.data
+
+
+class Foreign:
+    """Stands for an argument that cannot cross. The verb refuses it, and names it by its text."""
+
+    __slots__ = ("_text",)
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    def __repr__(self) -> str:
+        return self._text
+
+
+class AppValue:
+    """Marks an argument that the application's serializer is to encode."""
+
+    __slots__ = ("value",)
+
+    def __init__(self, value: Any) -> None:
+        self.value = value
+
+
+class _Parts(list[bytes]):
+    """The blobs of a message that is being packed or unpacked, and its specs and nodes. Most have
+    none of these, so there is no `__init__` to call."""
+
+    shared: list[Any] | None = None
+    _numbers: dict[int, int]
+
+    def add(self, data: bytes) -> int:
+        """Adds a blob, and returns its number."""
+        self.append(data)
+        return len(self) - 1
+
+    def share(self, value: Any) -> int:
+        """The number of a spec or node."""
+        if self.shared is None:
+            self.shared, self._numbers = [], {}
+        number = self._numbers.setdefault(id(value), len(self.shared))
+        if number == len(self.shared):
+            self.shared.append(value)
+        return number
+
+
+class Codec:
+    """Packs and unpacks the values of messages for one side.
+
+    `dumps` and `loads` are the serializer's, on the side of the application. The owner has neither:
+    there a value of the application is an `Encoded`. `manager` is what jobs belong to.
+    """
+
+    max_timeline = 20
+    """How many steps a job's timeline has at most, as the owner says."""
+
+    def __init__(
+        self,
+        manager: Any = None,
+        dumps: Callable[[Any], bytes] | None = None,
+        loads: Callable[[bytes], Any] | None = None,
+    ) -> None:
+        self._manager = manager
+        self._dumps = dumps
+        self._loads = loads
+
+    def pack(self, values: Sequence[Any]) -> tuple[list[Any], list[bytes]]:
+        """The values as JSON can hold them, and their blobs."""
+        parts = _Parts()
+        packed = self._pack_all(values, parts)
+        shared = parts.shared
+        # each may bring in others, so the list grows meanwhile
+        packed.append(0 if shared is None else self._pack_shared(shared, parts))
+        return packed, parts
+
+    def _pack_shared(self, shared: list[Any], parts: _Parts) -> list[Any]:
+        return [self._pack_object(value, type(value), parts) for value in shared]
+
+    def unpack(self, packed: list[Any], blobs: list[bytes]) -> list[Any]:
+        """The values that `pack` was given."""
+        parts = _Parts(blobs)
+        if packed[-1]:
+            self._unpack_shared(packed[-1], parts)
+        return self._unpack_all(packed[:-1], parts)
+
+    def _unpack_shared(self, shared: list[Any], parts: _Parts) -> None:
+        parts.shared = [object.__new__(_class_of(cls)) for _, cls, *_ in shared]
+        for made, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
+            self._fill(made, attributes, parts)
+
+    # most values are plain, so these two save most of the calls. A comprehension would be one
+    # more call before Python 3.12
+
+    def _pack_all(self, values: Iterable[Any], parts: _Parts) -> list[Any]:
+        packed = []
+        for value in values:
+            packed.append(value if value.__class__ in _PLAIN else self._pack(value, parts))
+        return packed
+
+    def _unpack_all(self, values: Iterable[Any], parts: _Parts) -> list[Any]:
+        found = []
+        for value in values:
+            found.append(self._unpack(value, parts) if value.__class__ is list else value)
+        return found
+
+    def _pack(self, value: Any, parts: _Parts) -> Any:
+        # in the order of how often they cross
+        kind = value.__class__
+        if kind is AppValue:
+            return self._pack_data(value.value, parts)
+        if kind is Job:
+            return _packed_job(value, parts)
+        if kind in _MAPPINGS:
+            if not value:
+                return [_MAPPINGS[kind]]
+            return [_MAPPINGS[kind], *self._pack_all(chain.from_iterable(value.items()), parts)]
+        if kind in _SEQUENCES:
+            if kind is list and len(value) >= _TABLE_ROWS:
+                return self._pack_long_list(value, parts)
+            return [_SEQUENCES[kind], *self._pack_all(value, parts)]
+        if kind in _PLAIN:
+            return value
+        if value is ANY:
+            return ["*"]
+        if kind is bytes:
+            return ["b", parts.add(value)]
+        if kind is Encoded:
+            return ["a", parts.add(value.data)]
+        if isinstance(value, JobSnapshot):
+            return _packed_job(value, parts)
+        if isinstance(value, (JobSpec, FlowNode)):
+            return ["r", parts.share(value)]
+        return self._pack_other(value, kind, parts)
+
+    def _pack_long_list(self, items: Sequence[Any], parts: _Parts) -> list[Any]:
+        """Like items cross together, which takes far fewer steps."""
+        kinds = set(map(type, items))
+        if kinds == {str}:
+            lines = "\n".join(items)
+            if lines.isascii() and lines.count("\n") == len(items) - 1:
+                return ["S", parts.add(lines.encode())]
+        elif kinds == {NoneType}:
+            return ["R", len(items), None]
+        elif kinds == {Job}:
+            return self._pack_jobs(items, parts)
+        elif kinds == {tuple} and items[0] and len(set(map(len, items))) == 1:
+            return ["T", *(self._pack_long_list(each, parts) for each in zip(*items, strict=True))]
+        elif kinds == {Outcome} and items.count(items[0]) == len(items):
+            return ["R", len(items), self._pack(items[0], parts)]
+        return ["l", *self._pack_all(items, parts)]
+
+    def _pack_jobs(self, jobs: Sequence[Job], parts: _Parts) -> list[Any]:
+        """Jobs that a worker claims together mostly differ in nothing but id, token and data."""
+        packed: list[Any] = ["J"]
+        for _, alike in groupby(jobs, _common_values):
+            first, *others = alike
+            values = _packed_job(first, parts)
+            if first._row[DATA] is not None:
+                parts += [job._row[DATA] or b"" for job in others]
+            ids, tokens = [job._id for job in others], [job.token for job in others]
+            packed.append([values, self._pack(ids, parts), self._pack(tokens, parts)])
+        return packed
+
+    def _pack_data(self, value: Any, parts: _Parts) -> list[Any] | None:
+        """A value of the application."""
+        if value.__class__ is Encoded:
+            return ["a", parts.add(value.data)]
+        if self._dumps is None:
+            return None  # the owner has left it out
+        try:
+            encoded = self._dumps(value)
+        except SerializationError as error:
+            # the verb raises it, and says of which job it is
+            return ["a", parts.add(b""), self._pack(error, parts)]
+        return ["a", parts.add(encoded)]
+
+    def _pack_object(self, value: Any, kind: type, parts: _Parts) -> list[Any]:
+        packed: list[Any] = ["o", _class_name(kind)]
+        for name in _fields_of(kind):
+            item = getattr(value, name, _MISSING)
+            if item is not _MISSING:
+                is_data = name == "data" and isinstance(value, (JobSpec, FlowNode))
+                packed += name, (self._pack_data if is_data else self._pack)(item, parts)
+        return packed
+
+    def _pack_other(self, value: Any, kind: type, parts: _Parts) -> Any:
+        if kind is Options:
+            return ["o", "Options", options_text(value), value.max_timeline]
+        if kind is Timing:
+            return ["o", "Timing", self._pack(value.parts(), parts)]
+        if kind in _LEAVES:
+            return ["v", *_LEAVES[kind](value)]
+        if isinstance(value, BaseException):
+            return self._pack_error(value, parts)
+        if kind.__module__.partition(".")[0] == PACKAGE:
+            if isinstance(value, Enum):
+                return ["e", _class_name(kind), value.name]
+            if isinstance(value, tuple):
+                return ["n", _class_name(kind), *self._pack_all(value, parts)]
+            return self._pack_object(value, kind, parts)
+        # a subclass of a plain type, such as an enum of text, is as good as its value
+        if isinstance(value, str):
+            return str.__str__(value)
+        if isinstance(value, int):
+            return int(value)
+        if isinstance(value, float):
+            return float(value)
+        path = import_path(value) if callable(value) else None
+        return ["?", shown(value)] if path is None else ["p", path]
+
+    def _pack_error(self, error: BaseException, parts: _Parts) -> list[Any]:
+        kind: type = type(error)
+        if kind.__module__.partition(".")[0] != PACKAGE and not hasattr(builtins, kind.__name__):
+            return ["x", "HandlerError", ["t", _error_text(error)], ["d"], None]
+        attributes = {
+            name: item
+            for name, item in getattr(error, "__dict__", {}).items()
+            if not name.startswith("__")
+        }
+        cause = error.__cause__
+        return [
+            "x",
+            _class_name(kind),
+            self._pack(tuple(error.args), parts),
+            self._pack(attributes, parts),
+            None if cause is None else self._pack(cause, parts),
+        ]
+
+    def _unpack(self, packed: Any, parts: _Parts) -> Any:
+        if packed.__class__ is not list:
+            return packed
+        tag = packed[0]
+        if tag == "j":
+            return self._unpack_job(packed, parts)
+        if tag == "a":
+            return self._unpack_data(packed, parts)
+        rest = packed[1:]
+        if tag in _MAKERS:
+            items = rest and self._unpack_all(rest, parts)
+            if items and tag in "dc":
+                items = list(zip(items[::2], items[1::2], strict=True))
+            return _MAKERS[tag](items)
+        return self._unpack_other(tag, rest, parts)
+
+    def _unpack_other(self, tag: str, rest: list[Any], parts: _Parts) -> Any:
+        if tag == "b":
+            return parts[rest[0]]
+        if tag == "J":
+            return [job for alike in rest for job in self._unpack_alike(alike, parts)]
+        if tag == "T":
+            return list(zip(*self._unpack_all(rest, parts), strict=True))
+        if tag == "S":
+            return parts[rest[0]].decode().split("\n")
+        if tag == "R":
+            return [self._unpack(rest[1], parts)] * rest[0]
+        if tag == "r":
+            return (parts.shared or ())[rest[0]]
+        if tag == "e":
+            return _class_of(rest[0])[rest[1]]
+        if tag == "n":
+            return _class_of(rest[0])(*self._unpack_all(rest[1:], parts))
+        if tag == "o":
+            return self._unpack_object(rest, parts)
+        if tag == "x":
+            return self._unpack_error(rest, parts)
+        if tag == "p":
+            return ByPath(rest[0])
+        if tag == "v":
+            return _BUILDERS[rest[0]](*rest[1:])
+        if tag == "*":
+            return ANY
+        if tag == "?":
+            return Foreign(rest[0])
+        raise ValueError(f"{shown(tag)} is not known")
+
+    def _unpack_job(self, packed: Sequence[Any], parts: _Parts) -> Job:
+        _, blob, state, token, duplicate, row = packed
+        data = None if blob is None else parts[blob]
+        found = row_from_parts(row, data, self.max_timeline)
+        return Job.of(self._manager, found, _STATES[state], token, duplicate)
+
+    def _unpack_alike(self, packed: list[Any], parts: _Parts) -> list[Job]:
+        first, ids, tokens = self._unpack_all(packed, parts)
+        blob = packed[0][1]
+        blobs = [None] * len(ids) if blob is None else parts[blob + 1 : blob + 1 + len(ids)]
+        columns: list[Any] = list(map(repeat, first._row))
+        columns[ID], columns[DATA] = ids, blobs
+        rows = zip(*columns, strict=False)
+        same = repeat(first._state), tokens, repeat(first.duplicate)
+        return [first, *map(Job.of, repeat(self._manager), rows, *same)]
+
+    def _unpack_data(self, packed: list[Any], parts: _Parts) -> Any:
+        data = parts[packed[1]]
+        if self._loads is None:
+            return Encoded(data, self._unpack(packed[2], parts) if len(packed) > 2 else None)
+        try:
+            return self._loads(data)
+        except (SerializationError, MemoryError):
+            raise
+        except Exception as error:  # the application's own serializer may raise anything
+            raise SerializationError(f"a value cannot be decoded: {error!r}") from error
+
+    def _unpack_object(self, packed: list[Any], parts: _Parts) -> Any:
+        name, *values = packed
+        if name == "Options":
+            return read_options(*values)
+        if name == "Timing":
+            return timing_from(self._unpack(values[0], parts))
+        made = object.__new__(_class_of(name))
+        self._fill(made, values, parts)
+        return made
+
+    def _fill(self, made: Any, attributes: list[Any], parts: _Parts) -> None:
+        for name, item in zip(attributes[::2], attributes[1::2], strict=True):
+            object.__setattr__(made, name, self._unpack(item, parts))
+
+    def _unpack_error(self, packed: list[Any], parts: _Parts) -> BaseException:
+        name, args, attributes, cause = packed
+        cls = HandlerError if name == "HandlerError" else _class_of(name)
+        given = self._unpack(args, parts)
+        error: BaseException = cls.__new__(cls, *given)
+        error.args = given
+        for attribute, item in self._unpack(attributes, parts).items():
+            setattr(error, attribute, item)
+        if cause is not None:
+            error.__cause__ = self._unpack(cause, parts)
+        return error
+
+
+_MISSING: Any = object()
+
+
+def _packed_job(job: JobSnapshot, parts: _Parts) -> list[Any]:
+    data = job._row[DATA]
+    blob = None if data is None else parts.add(data)
+    return ["j", blob, job._state, job.token, job.duplicate, row_parts(job._row)]
+
+
+def _common_values(job: JobSnapshot) -> tuple[Any, ...]:
+    row = job._row
+    return row[QUEUE:DATA], row[DATA] is None, row[RESULT_SIZE], job._state, job.duplicate
+
+
+def _error_text(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # the __str__ of an application's exception may raise
+        return type(error).__name__
+
+
+@cache
+def _class_name(cls: type) -> str:
+    """The name of a class of this library, or of a builtin one."""
+    module = "" if cls.__module__ == "builtins" else cls.__module__[len(PACKAGE) + 1 :]
+    return f"{module}:{cls.__qualname__}"
+
+
+@cache
+def _class_of(name: str) -> Any:
+    """The class of that name. Only a class that holds values, so none that does something when one
+    is made."""
+    module, _, path = name.partition(":")
+    if not module:
+        found = getattr(builtins, path, None)
+        if isinstance(found, type) and issubclass(found, BaseException):
+            return found
+        raise ValueError(f"{shown(path)} is not an exception")
+    found = import_module(f"{PACKAGE}.{module}")
+    for part in path.split("."):
+        found = getattr(found, part)
+    if not isinstance(found, type):
+        raise ValueError(f"{shown(name)} is not a class")
+    return found
+
+
+@cache
+def _fields_of(cls: type) -> tuple[str, ...]:
+    """The names of what an object of that class has."""
+    fields = getattr(cls, "__dataclass_fields__", None)
+    if fields is not None:
+        return tuple(fields)
+    names: list[str] = []
+    for base in reversed(cls.__mro__):
+        names += getattr(base, "__slots__", ())
+    return tuple(names)

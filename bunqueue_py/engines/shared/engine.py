@@ -1,0 +1,914 @@
+"""`JoinedEngine`: reaches the jobs of a file whose owner is another process."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import threading
+from collections import OrderedDict, deque
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import count
+from math import inf
+from typing import TYPE_CHECKING, Any
+from weakref import WeakValueDictionary
+
+from bunqueue_py._util import forks
+from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock, wait_for_event
+from bunqueue_py.clock import Clock, SystemIds
+from bunqueue_py.engines.interface import ManagedWorker, WaitHandle
+from bunqueue_py.engines.memory.ops import (
+    ack,
+    admit,
+    change,
+    control,
+    dead_letters,
+    expiry,
+    flows,
+    locking,
+    outbox,
+    push,
+    query,
+    schedule,
+    search,
+    wait,
+    workers,
+)
+from bunqueue_py.engines.runtime.alarms import Alarm, TaskRegistry
+from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.webhooks import Webhooks
+from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
+from bunqueue_py.engines.shared.calls import Link, OwnerCalls
+from bunqueue_py.engines.shared.codec import AppValue, Codec
+from bunqueue_py.engines.shared.server import name_of
+from bunqueue_py.engines.shared.takeover import Run
+from bunqueue_py.errors import (
+    ForkedManagerError,
+    LockError,
+    ManagerClosedError,
+    SerializationError,
+    StorageError,
+    WaitTimeoutError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, Cancellation, DeliveryOwner
+from bunqueue_py.model.checks import read_past
+from bunqueue_py.model.events import Inbox, Mailbox
+from bunqueue_py.model.figures import HealthReport, StorageStatus
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.options import MAX_BATCH
+from bunqueue_py.model.rows import ATTEMPTS_MADE, STARTED
+from bunqueue_py.serializers import Serializer, bounded_dumps, too_large_error
+from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.types import ANY, GroupChoice
+from bunqueue_py.types import Report as FileReport
+
+if TYPE_CHECKING:
+    import asyncio
+
+_log = logging.getLogger("bunqueue_py.share")
+
+SLICE_MS = 30_000
+"""A call that waits asks again after this long, so that the owner notices who no longer waits."""
+MAX_WAITS = 1_000
+"""How many coroutines may wait for a job at the same time; each takes a thread."""
+MAX_TAKEN = 10_000
+MAX_DATA_BYTES = 1 << 30
+"""While there is no owner, whose own bound counts."""
+HEALTH_S = 5.0
+"""How long `health` waits for the owner."""
+NOTICES_S = 2.0
+"""How long a close waits for events that are on the way."""
+
+
+_ENDED = StorageError, ManagerClosedError
+"""What a call may raise that only tells the owner that something has ended here."""
+
+
+class Handle:
+    """A `WaitHandle`: its number is that of a waiter in the owner."""
+
+    __slots__ = ("cancelled", "group", "number")
+
+    def __init__(self, number: int, group: GroupChoice = ANY) -> None:
+        self.number = number
+        self.group = group
+        self.cancelled = False
+
+
+class RemoteWebhooks:
+    """`manager.webhooks` of a process that has joined: every call is the owner's."""
+
+    def __init__(self, engine: JoinedEngine) -> None:
+        self._engine = engine
+
+    def __len__(self) -> int:
+        return int(self._engine.calls.read("webhooks", "__len__", [], {}))
+
+    def __getattr__(self, name: str) -> Callable[..., Any]:
+        if name.startswith("_") or not hasattr(Webhooks, name):
+            raise AttributeError(name)
+        calls = self._engine.calls
+        ask = calls.read if name in ("list", "test") else calls.once
+        return lambda *args, **options: ask("webhooks", name, list(args), options)
+
+
+class RemoteEvents:
+    """An `EventSubscription`."""
+
+    def __init__(self, engine: JoinedEngine, number: int) -> None:
+        self._engine = engine
+        self._number = number
+
+    def set_types(self, types: frozenset[str] | None) -> None:
+        self._engine.change_types(self._number, types)
+
+    def __call__(self) -> None:
+        self._engine.unlisten(self._number)
+
+
+class JoinedEngine:
+    """The `Engine` of a manager that has joined the owner of a file.
+
+    Every call is a message to the owner. What the application puts into a job is encoded and
+    decoded here.
+    """
+
+    crew_class: type[Any] | None = None
+    is_inert = False
+    is_remote = False
+    _is_forked = False
+    may_block = True
+    batch_ms = 20
+    return_after_ms = 100
+
+    def __init__(
+        self,
+        manager: Any,
+        serializer: Serializer,
+        clock: Clock,
+        find: Callable[[JoinedEngine], None],
+        *,
+        threaded: bool = True,
+        timeout_s: float = 30,
+    ) -> None:
+        self.clock = clock
+        self.serializer = serializer
+        self.runs_threads = threaded
+        self.decode: Callable[[bytes], Any] = serializer.loads
+        codec = Codec(manager, self._dumps, serializer.loads)
+        self.calls = OwnerCalls(codec, lambda: find(self), timeout_s)
+        self.calls.on_new_owner = self._introduce
+        self._new_id = SystemIds().job_id
+        self._lock = make_lock("link to the owner", LEAF)
+        self._numbers = count(1)
+        self.alarm = Alarm()
+        self.beats = TaskLoop("beat", clock, self.alarm, threaded=threaded)
+        self._tasks = TaskRegistry(5)
+        self._courier = Mailbox("courier", lambda call: call(), clock.timeline_ms)
+        self._courier_runs = False
+        self._threads = ThreadPool()
+        self._waits = ThreadPool("waits", MAX_WAITS)
+        self._workers: dict[int, tuple[ManagedWorker, BackgroundTask, int, WorkerStatus, str]] = {}
+        self._group_defaults: dict[int, tuple[str, int]] = {}
+        #: whether its workers and listeners are to move to an engine of this process
+        self.hands_over = False
+        self._reported: dict[int, list[Any]] = {}
+        self._holders = WeakValueDictionary[int, DeliveryOwner]()
+        #: the numbers of walks and awaits that were left early, and that the owner still keeps.
+        #: The next one tells it: the garbage collector may end them under any lock
+        self._abandoned: deque[int] = deque()
+        self._inboxes: dict[int, tuple[Inbox, str | None, frozenset[str] | None]] = {}
+        #: the jobs that coroutines await, and functions that end the waits
+        self._outcomes: dict[int, tuple[str | None, Callable[[Any, Any], None]]] = {}
+        self._cancellations: OrderedDict[str, Cancellation] = OrderedDict()
+        self.begin: Callable[[str, str | None], bool] = self.calls.begin
+        self.push: Callable[..., Any] = self._push
+        self.pull: Callable[..., Any] = self._pull
+        self.ack: Callable[..., Any] = partial(self.do, ack.ack)
+        self._own: dict[Callable[..., Any], Callable[..., Any]] = {
+            push.encode: self._encode_data,
+            push.push_batch: self._push_batch,
+            query.iter_jobs: self._iter_jobs,
+            wait.wait_for_result: self._wait_for,
+            wait.wait_for_result_async: self._wait_for_async,
+            wait.wait_until_empty: self._wait_until_empty,
+            workers.announce_closing: self._announce_closing,
+            control.set_worker_group_concurrency: self._set_group_default,
+            flows.add_flows: self._add_flows,
+            ack.ack_batch: self._ack_batch,
+            workers.release_unstarted: self._release_unstarted,
+        }
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        self.check_open()
+        own = self._own.get(verb)
+        if own is not None:
+            return own(*args, **options)
+        name = name_of(verb)
+        if verb in _READS or name.startswith(("observe.", "engines.rules.")):
+            return self.calls.read("do", name, list(args), options)
+        if verb in _ONCE:
+            return self.calls.once("do", name, list(args), options)
+        ends = [args[1]] if verb in _ENDS_RUN else []
+        return self.calls.keep("do", name, list(args), options, ends=ends)
+
+    def _push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Any:
+        self.check_open()
+        ids = [self._new_id()]
+        return self.calls.keep("push", queue, AppValue(data), name, options, ids=ids)
+
+    def _push_batch(self, queue: str, specs: Any) -> Any:
+        given = [
+            (spec[0], AppValue(spec[1])) if isinstance(spec, tuple) and len(spec) == 2 else spec
+            for spec in read_past(MAX_BATCH, specs, "jobs")
+        ]
+        ids = [self._new_id() for _ in given]
+        jobs = self.calls.keep("do", name_of(push.push_batch), [queue, given], {}, ids=ids)
+        if not all(jobs):
+            raise StorageError(
+                "the batch was added, but the owner of the shared file exited before reporting "
+                "which jobs were duplicates or were refused",
+                accepted=True,
+            )
+        return jobs
+
+    def _add_flows(self, plan: FlowPlan, **options: Any) -> Any:
+        ids = [self._new_id() for _ in range(len(plan))]
+        return self.calls.keep("do", name_of(flows.add_flows), [plan], options, ids=ids)
+
+    def _ack_batch(self, items: Sequence[tuple[str, str | None, bytes | None]]) -> Any:
+        ends = [token for _, token, _ in items]
+        return self.calls.keep("do", name_of(ack.ack_batch), [list(items)], {}, ends=ends)
+
+    def _release_unstarted(self, items: Sequence[tuple[str, str | None]]) -> Any:
+        name = name_of(workers.release_unstarted)
+        ends = [token for _, token in items]
+        return self.calls.keep("do", name, [list(items)], {}, ends=ends)
+
+    def encode(self, result: Any) -> bytes:
+        return self._encode_data(result, "the result")
+
+    def _dumps(self, data: Any) -> bytes:
+        return bounded_dumps(self.serializer, self.max_data_bytes)(data)
+
+    def _encode_data(self, data: Any, what: str, bound: int | None = None) -> bytes:
+        encoded = self._dumps(data)
+        most = self.max_data_bytes if bound is None else min(bound, self.max_data_bytes)
+        if encoded.__class__ is bytes and len(encoded) > most:
+            raise too_large_error(what, len(encoded), most)
+        return encoded
+
+    @property
+    def max_data_bytes(self) -> int:
+        link = self.calls.link
+        return MAX_DATA_BYTES if link is None else int(link.told["max_data_bytes"])
+
+    @property
+    def owner_pid(self) -> int | None:
+        """The process that owns the file; `None` if there is none now."""
+        link = self.calls.link
+        return None if link is None else link.told["pid"]
+
+    def _iter_jobs(self, queue: str, states: Any) -> Iterator[Any]:
+        number, more = next(self._numbers), True
+        seen: set[str] = set()  # a new owner begins again
+        name = name_of(query.iter_jobs)
+        self._report_abandoned()
+        try:
+            while more:
+                jobs, more = self.calls.read("walk", number, name, [queue, states])
+                yield from (job for job in jobs if job._id not in seen)
+                seen.update(job._id for job in jobs)
+        finally:
+            if more:
+                self._abandoned.append(number)
+
+    def _report_abandoned(self) -> None:
+        numbers, link = [], self.calls.link
+        with suppress(IndexError):
+            while True:
+                numbers.append(self._abandoned.pop())
+        if numbers and link is not None and link.told.get("forgets"):
+            self.calls.tell("forget", numbers)
+
+    def _sliced(self, verb: Callable[..., Any], what: str, timeout_ms: int | None) -> Any:
+        now = self.clock.timeline_ms
+        until = None if timeout_ms is None else now() + timeout_ms
+        while True:
+            left = SLICE_MS if until is None else max(0, until - now())
+            try:
+                left = min(left, SLICE_MS)
+                waits = inf if until is None else left / 1000
+                return self.calls.read("do", name_of(verb), [what, left], {}, waits=waits)
+            except WaitTimeoutError:
+                if until is not None and now() >= until:
+                    raise
+                self.check_open()
+
+    def _wait_for(self, job_id: str, timeout_ms: int | None) -> Any:
+        return self._sliced(wait.wait_for_result, job_id, timeout_ms)
+
+    def _wait_until_empty(self, queue: str, timeout_ms: int | None) -> None:
+        self._sliced(wait.wait_until_empty, queue, timeout_ms)
+
+    async def _wait_for_async(self, job_id: str, timeout_ms: int | None = None) -> Any:
+        import asyncio
+
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[Any] = loop.create_future()
+
+        def settle(result: Any, error: BaseException | None) -> None:
+            if not future.done():
+                if error is None:
+                    future.set_result(result)
+                else:
+                    future.set_exception(error)
+
+        def done(result: Any, error: BaseException | None) -> None:
+            with suppress(RuntimeError):  # the loop was closed meanwhile
+                loop.call_soon_threadsafe(settle, result, error)
+
+        def watch() -> None:
+            self._report_abandoned()
+            self.calls.read("watch", number, job_id)
+
+        number = next(self._numbers)
+        self._outcomes[number] = job_id, done
+        try:
+            await self.off_loop(watch)
+            if timeout_ms is None:
+                return await future
+            await asyncio.wait([future], timeout=timeout_ms / 1000)
+            if future.done():
+                return future.result()
+            # which says why the job is not finished
+            return await self.off_loop(lambda: self._wait_for(job_id, 0))
+        finally:
+            if self._outcomes.pop(number, None) is not None:
+                self._abandoned.append(number)
+            future.cancel()  # or asyncio would log an error that nobody waits for any more
+
+    # -- life --------------------------------------------------------------------------------
+
+    def check_open(self) -> None:
+        if self.is_forked:
+            raise ForkedManagerError(
+                "this worker or listener belongs to the parent process; create a new one in the "
+                "child"
+            )
+        if self.calls.closed:
+            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+
+    @property
+    def is_forked(self) -> bool:
+        forks.notice()
+        return self._is_forked
+
+    def health(self) -> HealthReport:
+        self.check_open()
+        try:
+            found: HealthReport = self.calls.probe(HEALTH_S, "own", "health")
+        except StorageError as error:
+            storage = StorageStatus(persistent=True, error=str(error))
+            found = HealthReport(False, (str(error),), (), storage, (), (), 0, self.owner_pid)
+        here = tuple(
+            f"maintenance task {task.name!r} fails: {task.error}"
+            for task in self._tasks.all()
+            if task.in_a_row
+        )
+        return replace(found, ok=False, problems=found.problems + here) if here else found
+
+    def run_pending(self) -> int:
+        self.check_open()
+        return self.beats.run_pass() + self.deliver_events()
+
+    def next_due(self) -> int | None:
+        found: int | None = self.calls.read("own", "next_due")
+        return found
+
+    async def off_loop(self, fn: Callable[[], Any]) -> Any:
+        return await self._threads(fn)
+
+    #: there is nothing to close but the connections
+    storage_is_open = False
+
+    def open(self) -> None:
+        """There is nothing to start."""
+
+    def abort_open(self) -> None:
+        """Ends an engine that could not be opened completely."""
+        self.close(0)
+
+    def check_not_forked(self) -> None:
+        """A forked child joins anew, so there is nothing to refuse."""
+
+    def close_storage(self, deadline: int | None) -> None:
+        """The owner has the storage."""
+
+    def backup(self, path: PathInput) -> None:
+        """See `QueueManager.backup`."""
+        self.calls.read("own", "backup", absolute(path, "path"), waits=inf)
+
+    def verify(self) -> FileReport:
+        """See `QueueManager.verify`."""
+        found: FileReport = self.calls.read("own", "verify", waits=inf)
+        return found
+
+    @property
+    def webhooks(self) -> RemoteWebhooks:
+        """The webhooks of the owner."""
+        return RemoteWebhooks(self)
+
+    def __repr__(self) -> str:
+        owner = self.owner_pid
+        return f"joined to {'no process' if owner is None else f'process {owner}'}"
+
+    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
+        """Waits until the owner has written what this process has changed, then ends the
+        connections. Returns whether all threads have ended, and the storage's error, if any."""
+        problem = None
+        now = self.clock.timeline_ms
+        try:
+            if not self.calls.closed and self.runs_threads:
+                self.calls.flush(None if deadline is None else max(1, (deadline - now()) / 1000))
+            if self._inboxes:
+                self._await_notices()
+        except StorageError as error:
+            problem = error
+        except WaitTimeoutError as error:
+            problem = StorageError(str(error), accepted=True)
+        finally:
+            self.calls.close()
+        for _, done in list(self._outcomes.values()):
+            done(None, ManagerClosedError("this manager is closed; open a new QueueManager"))
+        for inbox, _, _ in list(self._inboxes.values()):
+            inbox.close(1)
+        self.deliver_events()
+        ended = True
+        for end in (
+            self.calls.join,
+            self.beats.stop,
+            self._threads.close,
+            self._waits.close,
+            self._courier.close,
+        ):
+            seconds = None if deadline is None else max(0, deadline - now()) / 1000
+            ended = end(seconds) and ended
+        return ended, problem
+
+    def _await_notices(self) -> None:
+        """Waits until everything has come that the owner had to tell before this call."""
+        number = next(self._numbers)
+        came = threading.Event()
+        self._outcomes[number] = None, lambda result, error: came.set()
+        self.calls.tell("echo", number)
+        if self.runs_threads and self.calls.link is not None:
+            wait_for_event(came, NOTICES_S)
+
+    def disown(self) -> None:
+        """In a forked child: refuses all calls. Takes no lock, which the parent may have held."""
+        self.calls.closed = True
+        self._is_forked = True
+
+    # -- how workers take jobs ---------------------------------------------------------------
+
+    def wait_handle(self) -> WaitHandle:
+        return Handle(next(self._numbers))
+
+    def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:
+        return Handle(next(self._numbers), group)
+
+    def _claim(
+        self,
+        queue: str,
+        limit: int,
+        timeout_ms: int | None,
+        lease_ms: int | None,
+        owner: str | None,
+        group: GroupChoice,
+        handle: Handle | None,
+        begun: bool,
+    ) -> list[Job]:
+        self.check_open()
+        now = self.clock.timeline_ms
+        until = None if timeout_ms is None else now() + timeout_ms
+        holder, heard = None, False
+        if isinstance(owner, DeliveryOwner):
+            holder, heard = id(owner), owner.on_progress is not None
+            self._holders[holder] = owner
+        while True:
+            left = SLICE_MS if until is None else max(0, until - now())
+            jobs: list[Job] = self.calls.claim(
+                queue,
+                limit,
+                min(left, SLICE_MS),
+                lease_ms,
+                None if owner is None else str(owner),
+                holder,
+                heard,
+                group,
+                0 if handle is None else handle.number,
+                begun,
+                figures=list if holder is None else self._new_figures,
+                runs_of=partial(_runs_of, lease_ms, owner, holder),
+                begun=begun,
+                waits=inf if until is None else min(left, SLICE_MS) / 1000,
+                cancelled=lambda: handle is not None and handle.cancelled,
+            )
+            if jobs or (handle is not None and handle.cancelled):
+                return jobs
+            if until is not None and now() >= until:
+                return jobs
+            self.check_open()
+
+    def _pull(
+        self,
+        queue: str,
+        limit: int,
+        timeout_ms: int | None,
+        lease_ms: int | None,
+        owner: str | None,
+        group: GroupChoice = ANY,
+    ) -> list[Job]:
+        return self._claim(queue, limit, timeout_ms, lease_ms, owner, group, None, True)
+
+    def claim(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int,
+        owner: str,
+        handle: WaitHandle,
+        *,
+        timeout_ms: int | None = None,
+        begun: bool = False,
+    ) -> list[Job]:
+        assert isinstance(handle, Handle)
+        if handle.cancelled:
+            return []
+        return self._claim(queue, limit, timeout_ms, lease_ms, owner, ANY, handle, begun)
+
+    async def claim_async(
+        self,
+        queue: str,
+        limit: int,
+        lease_ms: int | None,
+        owner: str | None,
+        handle: WaitHandle,
+        timeout_ms: int | None = None,
+    ) -> list[Job]:
+
+        assert isinstance(handle, Handle)
+        asked, taken = (queue, limit, timeout_ms, lease_ms, owner), list[Job]()
+
+        def claim() -> None:
+            jobs = self._claim(*asked, handle.group, handle, True)
+            with self._lock:
+                if not handle.cancelled:
+                    taken.extend(jobs)
+                    return
+            self._give_back(jobs)
+
+        try:
+            await self._waits(claim)
+            return taken
+        except BaseException:
+            with self._lock:
+                handle.cancelled = True
+            # both may wait for the owner, and the event loop must not
+            self.start_courier()
+            self.post(partial(self._send_cancel, queue, handle))
+            self.post(partial(self._give_back, taken))
+            raise
+
+    def _give_back(self, jobs: Sequence[Job]) -> None:
+        if jobs:
+            with suppress(*_ENDED):
+                self.do(workers.release_unstarted, [(job._id, job.token) for job in jobs])
+
+    def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
+        assert isinstance(handle, Handle)
+        if not handle.cancelled:
+            handle.cancelled = True
+            self._send_cancel(queue, handle)
+
+    def _send_cancel(self, queue: str, handle: Handle) -> None:
+        self.calls.tell("cancel_wait", queue, handle.number)
+
+    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
+        self.calls.tell("mark_begun", list(items))
+
+    def watched(self, queue: str) -> Container[str]:
+        return ()
+
+    def contended(self, queue: str) -> Callable[[], bool]:
+        return lambda: False
+
+    # -- workers -----------------------------------------------------------------------------
+
+    def new_worker_name(self) -> str:
+        found: str = self.calls.read("own", "new_worker_name")
+        return found
+
+    def worker_created(self, worker: ManagedWorker, queue: str) -> None:
+        """Only the owner's own workers that were never started are named in errors."""
+
+    def attach(
+        self,
+        worker: ManagedWorker,
+        tick: Callable[[], tuple[int, int | None]],
+        queue: str,
+        card: WorkerStatus,
+    ) -> None:
+        number = next(self._numbers)
+
+        def beat() -> PassResult:
+            renewed, due = tick()
+            if renewed:
+                self.report_workers()
+            return PassResult(renewed, due)
+
+        task = BackgroundTask(f"beat of {card.name}", beat, registry=self._tasks)
+        self._attach(self.calls.read, number, card, queue)
+        self._workers[id(worker)] = worker, task, number, card, queue
+        self.beats.add(task)
+        self.beats.start()
+
+    def _attach(self, ask: Callable[..., Any], number: int, card: WorkerStatus, queue: str) -> None:
+        told = self._reported[number] = _status_of(card, self.clock.timeline_ms())
+        worker_id = f"{socket.gethostname()}:{os.getpid()}:{number}"
+        ask("attach", number, worker_id, queue, card.name, told)
+
+    def report_workers(self) -> None:
+        """Tells the owner what the workers have done since the last time."""
+        if figures := self._new_figures():
+            self.calls.tell("report", figures)
+
+    def _new_figures(self) -> list[list[Any]]:
+        now, found = self.clock.timeline_ms(), []
+        for _, _, number, status, _ in list(self._workers.values()):
+            figures = _status_of(status, now)
+            # one that holds jobs is heard of at each heartbeat
+            if status.active or figures != self._reported.get(number):
+                self._reported[number] = figures
+                found.append([number, *figures])
+        return found
+
+    def detach(self, worker: ManagedWorker) -> None:
+        attached = self._workers.pop(id(worker), None)
+        if attached is not None:
+            _, task, number, _, _ = attached
+            self.beats.remove(task)
+            self._reported.pop(number, None)
+            self.calls.tell("detach", number, False)
+
+    def died(self, card: WorkerStatus) -> None:
+        for _, _, number, status, _ in list(self._workers.values()):
+            if status is card:
+                self.calls.tell("detach", number, True)
+
+    def beat_at(self, due_ms: int) -> None:
+        if due_ms < self.alarm.due_ms:
+            self.alarm.set(due_ms)
+
+    def attached(self) -> list[ManagedWorker]:
+        """The workers that run, which the manager closes before itself."""
+        return [worker for worker, *_ in list(self._workers.values())]
+
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        return self._cancellation(self.calls.read, job_id, token)
+
+    def _cancellation(
+        self, ask: Callable[..., Any], job_id: str, token: str | None
+    ) -> Cancellation:
+        if token is None:
+            raise workers.looked_up_error(job_id)
+        known = self._cancellations.get(token)
+        if known is not None:
+            return known
+        made = Cancellation(self.clock)
+        self._keep(self._cancellations, token, made)
+        try:
+            reason = ask("cancellation", job_id, token)
+        except LockError:  # the run has ended under an earlier owner
+            reason = LOCK_LOST
+        if reason is not None:
+            made.set(reason)
+        return made
+
+    @staticmethod
+    def _keep(kept: OrderedDict[str, Any], token: str, value: Any) -> None:
+        kept[token] = value
+        if len(kept) > MAX_TAKEN:
+            kept.popitem(last=False)
+
+    def _announce_closing(self, job_id: str, token: str | None) -> None:
+        """Works without an owner. A handler that reads `job.cancelled` later sees it too."""
+        self._cancellation(self.calls.tell, job_id, token).set(CLOSING)
+
+    def _set_group_default(self, queue: str, worker: object, bound: int | None) -> None:
+        if bound is None:
+            self._group_defaults.pop(id(worker), None)
+        else:
+            self._group_defaults[id(worker)] = queue, bound
+        self.calls.tell("set_group_default", queue, id(worker), bound)
+
+    # -- listeners ---------------------------------------------------------------------------
+
+    def listen(self, inbox: Inbox, queue: str | None, types: frozenset[str] | None) -> RemoteEvents:
+        self.check_open()
+        number = next(self._numbers)
+        self._inboxes[number] = inbox, queue, types
+        self.calls.read("listen", number, queue, types)
+        return RemoteEvents(self, number)
+
+    def change_types(self, number: int, types: frozenset[str] | None) -> None:
+        """See `EventSubscription.set_types`."""
+        inbox, queue, _ = self._inboxes[number]
+        self._inboxes[number] = inbox, queue, types
+        self.calls.read("set_types", number, types)
+
+    def unlisten(self, number: int) -> None:
+        """Ends a subscription."""
+        if self._inboxes.pop(number, None) is not None and not self.calls.closed:
+            self.calls.tell("unlisten", number)
+
+    def deliver_events(self) -> int:
+        if self.runs_threads:
+            return 0
+        return sum(inbox.drain() for inbox, _, _ in list(self._inboxes.values()))
+
+    def start_courier(self) -> None:
+        with self._lock:
+            if not self._courier_runs and self.runs_threads:
+                self._courier_runs = True
+                self._courier.start()
+
+    def post(self, fn: Callable[[], None]) -> None:
+        self._courier.offer(fn)
+
+    def take_notice(self, values: list[Any], blobs: list[bytes]) -> None:
+        """Something that the owner tells by itself."""
+        try:
+            kind, *told = self.calls.codec.unpack(values, blobs)
+        except SerializationError as error:
+            if values[0] != "outcome":
+                raise
+            kind, told = "outcome", [values[1], False, error]  # or its caller would wait for ever
+        if kind == "event":
+            number, raw = told
+            listener = self._inboxes.get(number)
+            if listener is not None:
+                listener[0].offer(raw)
+        elif kind == "told":
+            number, job_id, token, reason = told
+            self.calls.run_ended(token)
+            holder = self._holders.get(number)
+            after = None if holder is None else holder.on_end(job_id, token, reason)
+            if after is not None:
+                after()
+        elif kind == "progressed":
+            number, job_id, token = told
+            progressed = getattr(self._holders.get(number), "on_progress", None)
+            if progressed is not None:
+                progressed(job_id, token)
+        elif kind == "cancelled":
+            token, reason = told
+            cancellation = self._cancellations.get(token)
+            if cancellation is not None:
+                cancellation.set(reason)
+        elif kind == "outcome":
+            number, completed, found = told
+            awaited = self._outcomes.pop(number, None)
+            if awaited is not None:
+                awaited[1](*((found, None) if completed else (None, found)))
+        elif kind == "settled":
+            self.calls.settled(*told)
+        elif kind == "committed":
+            self.calls.committed(*told)
+
+    def _introduce(self, link: Link) -> None:
+        """Makes the waiting coroutines, workers and listeners known to a new owner."""
+        ask = partial(self.calls.ask, link)
+        for number, (job_id, _) in list(self._outcomes.items()):
+            if job_id is not None:
+                ask("watch_again", number, job_id)
+        if self.hands_over:
+            return
+        for worker, (queue, bound) in list(self._group_defaults.items()):
+            ask("set_group_default", queue, worker, bound)
+        for _, _, number, status, queue in list(self._workers.values()):
+            self._attach(ask, number, status, queue)
+        for number, (_, queue_name, types) in list(self._inboxes.items()):
+            ask("listen", number, queue_name, types)
+
+
+def _runs_of(
+    lease_ms: int | None, owner: str | None, holder: int | None, jobs: Sequence[Job]
+) -> list[Run]:
+    name = None if owner is None else str(owner)
+    # as the constructor does, in half the time
+    return [
+        tuple.__new__(
+            Run,
+            (
+                job._id,
+                job.token,
+                lease_ms,
+                name,
+                holder,
+                job._row[STARTED],
+                job._row[ATTEMPTS_MADE],
+            ),
+        )
+        for job in jobs
+    ]
+
+
+def _status_of(card: WorkerStatus, now: int) -> list[Any]:
+    """What the owner is told of a worker; see `RemoteWorker.update`."""
+    return [
+        card.concurrency,
+        card.active,
+        card.busy,
+        card.processed,
+        card.failed,
+        card.paused,
+        card.alive,
+        card.opens_ms(now),
+        list(card.running()),
+    ]
+
+
+_READS = frozenset(
+    {
+        admit.key_owner,
+        control.group_names,
+        control.group_of,
+        control.limits_of,
+        dead_letters.count_dead_letters,
+        dead_letters.dead_letter_causes,
+        dead_letters.dead_letter_stats,
+        dead_letters.get_dlq_settings,
+        dead_letters.list_dead_letters,
+        expiry.get_stall_settings,
+        flows.dependency_results,
+        flows.failed_dependencies,
+        flows.ignored_failures,
+        flows.unprocessed_children,
+        outbox.id_in_queue,
+        outbox.leave_deletion_to_adds,
+        outbox.register_outbox,
+        outbox.watch_outbox,
+        query.counts,
+        query.counts_per_priority,
+        query.get_by_custom_id,
+        query.get_job,
+        query.get_jobs,
+        query.get_result,
+        query.get_state,
+        query.is_paused,
+        query.make_queue,
+        query.queue_names,
+        query.total_counts,
+        schedule.get_schedule,
+        schedule.list_schedules,
+        schedule.preview_schedule,
+        schedule.schedule_history,
+        search.find_jobs,
+        search.overview,
+        search.recent_flows,
+        locking.flush,
+        workers.add_log,
+        workers.log_page,
+        workers.renew,
+        workers.renew_batch,
+        workers.update_progress,
+    }
+)
+"""Verbs that change nothing, or that may be made twice."""
+
+_ONCE = frozenset(
+    {
+        change.promote_all,
+        change.retry_all,
+        control.clean,
+        control.drain,
+        control.obliterate,
+        dead_letters.purge_dead_letters,
+        dead_letters.retry_dead_letters,
+        flows.remove_unprocessed_children,
+        schedule.run_schedule_now,
+        workers.release_owner,
+    }
+)
+"""Verbs that count or take what there is. All others are kept, and repeated to the next owner."""
+
+_ENDS_RUN = frozenset({ack.ack, ack.fail, ack.wait_for_children, workers.release})
+"""Verbs whose second argument is the token of a run that they end."""

@@ -1,0 +1,198 @@
+"""The transport on POSIX systems: a Unix socket beside the file, with the file's permissions."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from hashlib import sha256
+from typing import TYPE_CHECKING
+from weakref import WeakSet
+
+from bunqueue_py._util import forks
+from bunqueue_py._util.durations import shown
+from bunqueue_py.clock import elapsed, new_secret
+from bunqueue_py.engines.shared.transport import BacklogFull, Disconnected, Exchange, NoAddress
+from bunqueue_py.errors import StorageError
+from bunqueue_py.storage.sqlite.ownership import give_access_like
+
+assert sys.platform != "win32" or not TYPE_CHECKING  # mypy does not check the rest for Windows
+
+_NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)
+"""Without it, writing to a process that has ended kills a program that does not ignore SIGPIPE."""
+_MAX_NAME = 80
+_MAX_ADDRESS = 100
+"""A little less than the shortest address that a system takes."""
+
+
+_sockets: WeakSet[socket.socket] = WeakSet()
+
+
+def _close_inherited() -> None:
+    """While a forked child has a copy of a socket, nobody notices the death of its parent."""
+    for inherited in list(_sockets):
+        inherited.close()
+
+
+forks.on_fork(_close_inherited)
+
+
+def _ours(made: socket.socket) -> socket.socket:
+    made.settimeout(None)  # whatever the application has given to `socket.setdefaulttimeout`
+    _sockets.add(made)
+    return made
+
+
+class SocketStream:
+    """A connected socket. See `transport.Stream`."""
+
+    __slots__ = ("_poll", "_socket", "close", "recv", "settimeout")
+
+    def __init__(self, opened: socket.socket) -> None:
+        self._socket = _ours(opened)
+        self.recv, self.settimeout, self.close = opened.recv, opened.settimeout, opened.close
+        self._poll = select.poll() if hasattr(select, "poll") else None  # eventlet removes it
+        if self._poll is not None:
+            self._poll.register(opened, select.POLLIN)
+
+    def authenticate(self, exchange: Exchange) -> None:
+        """The system has checked the permissions of the socket."""
+
+    def send(self, data: bytes | memoryview) -> int:
+        return self._socket.send(data, _NO_SIGNAL)
+
+    def spin(self, until: float) -> None:
+        if self._poll is not None:
+            look, now = self._poll.poll, elapsed.perf_counter
+            while not look(0) and now() < until:
+                os.sched_yield()  # the owner may be waiting for this core
+
+    def end(self) -> None:
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+        self._socket.close()
+
+
+def socket_path(database: str) -> str:
+    """Where the socket of that database stands, given its real path."""
+    folder, name = os.path.split(database)
+    if len(os.fsencode(name)) > _MAX_NAME:
+        name = sha256(os.fsencode(name)).hexdigest()[:32]
+    return os.path.join(folder, f"{name}.sock")
+
+
+@contextmanager
+def _address(path: str, *, to_bind: bool = False) -> Iterator[str]:
+    """An address for the socket at that path: a long one is reached by a shorter way."""
+    if len(os.fsencode(path)) <= _MAX_ADDRESS:
+        yield path
+        return
+    folder, name = os.path.split(path)
+    if os.path.isdir("/proc/self/fd"):
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            yield f"/proc/self/fd/{descriptor}/{name}"
+        finally:
+            os.close(descriptor)
+        return
+    with tempfile.TemporaryDirectory(prefix="bq") as short:
+        link = os.path.join(short, "f")
+        if not to_bind:
+            os.symlink(path, link)
+            yield link
+            return
+        # `bind` does not follow a link in the last part of a path, so the socket is renamed
+        os.symlink(folder, link)
+        temporary = f".{new_secret()[:8]}"
+        yield os.path.join(link, temporary)
+        try:
+            os.rename(os.path.join(folder, temporary), path)
+        except OSError:
+            os.unlink(os.path.join(folder, temporary))
+            raise
+
+
+class Listener:
+    """The socket beside the database, for all who may write to that. The caller owns the database:
+    a socket that is there was left by a process that died. See `transport.Listener`."""
+
+    def __init__(self, database: str) -> None:
+        self._database = database
+        path = self.path = socket_path(database)
+        made = self._socket = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+        try:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+            with _address(path, to_bind=True) as address:
+                made.bind(address)
+            # nobody can connect before `listen`, so nobody gets in who may not
+            give_access_like(database, path)
+            made.listen(socket.SOMAXCONN)
+            self._file = os.stat(path)
+        except OSError as error:
+            made.close()
+            raise StorageError(
+                f"{shown(path)}: a socket cannot be created ({error.strerror or error}), and "
+                "share needs one beside the file. Put the file on a local disk, or open it without "
+                "share"
+            ) from error
+
+    def accept(self, seconds: float) -> SocketStream | None:
+        self._socket.settimeout(seconds)
+        try:
+            return SocketStream(self._socket.accept()[0])
+        except TimeoutError:
+            return None
+
+    def _is_in_place(self) -> bool:
+        with suppress(OSError):
+            return os.path.samestat(self._file, os.stat(self.path))
+        return False
+
+    def is_lost(self) -> bool:
+        if self._is_in_place():
+            return False
+        os.stat(self._database)
+        try:
+            connect(self._database).end()
+        except BacklogFull:
+            pass
+        except Disconnected:
+            return True
+        raise StorageError(f"another process listens at {shown(self.path)}: stop one of the two")
+
+    def close(self) -> None:
+        if self._is_in_place():
+            with suppress(OSError):
+                os.unlink(self.path)
+        with suppress(OSError):  # wakes the thread in `accept`, where the system does that
+            self._socket.shutdown(socket.SHUT_RDWR)
+        self._socket.close()
+
+
+def connect(database: str) -> SocketStream:
+    """A connection to the owner of the database. Raises `Disconnected` if there is none, and
+    never waits."""
+    made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+    try:
+        made.setblocking(False)
+        with _address(socket_path(database)) as address:
+            made.connect(address)
+    except PermissionError as error:
+        made.close()
+        raise StorageError(
+            f"{shown(database)} is shared by another user, and this user may not write to it: "
+            "give both users write permission for the file and its folder, then restart the owner"
+        ) from error
+    except FileNotFoundError as error:
+        made.close()
+        raise NoAddress from error
+    except OSError as error:
+        made.close()
+        # macOS refuses a connection if the backlog is full, so a refusal does not prove a death
+        raise (BacklogFull if isinstance(error, BlockingIOError) else Disconnected) from error
+    return SocketStream(made)

@@ -1,0 +1,605 @@
+"""`Job`: a snapshot of a job, with methods that act on the job itself."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Generator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple
+
+from typing_extensions import Self, TypeVar
+
+from bunqueue_py._util.durations import ms_to_moment, optional_moment
+from bunqueue_py.engines.memory.ops.outbox import id_in_queue
+from bunqueue_py.errors import JobNotFoundError, JobStateError, SerializationError
+from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.failure import undecodable_of
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.job import AttemptRow, plain_timeline
+from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
+from bunqueue_py.types import Attempt, Duration, JobState, LogPage, TimelineEntry
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.base_manager import ManagerCalls
+
+
+R = TypeVar("R", default=Any, covariant=True)
+
+
+class Job(JobSnapshot, Generic[R]):
+    """A snapshot of a job; `refresh()` reads its current state. `token` is set if the job was
+    pulled, or passed to a handler, and `None` if it was only looked up. For type checkers,
+    `Job[str]` is a job whose result is a `str`.
+
+    >>> from bunqueue_py import QueueManager
+    >>> with QueueManager() as manager:
+    ...     job = manager.push("emails", {"to": "ada@example.com"}, name="welcome")
+    ...     job.name, job.data["to"], str(job.state)
+    ('welcome', 'ada@example.com', 'waiting')
+    """
+
+    __slots__ = ()
+    _manager: ManagerCalls
+
+    def __repr__(self) -> str:
+        return f"<Job {self._id} {self._name!r} of {self._queue!r}: {self._state}>"
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Job) and other._id == self._id
+
+    def __hash__(self) -> int:
+        return hash(self._id)
+
+    # -- values ------------------------------------------------------------------------------
+
+    @property
+    def id(self) -> str:
+        """The job's id, a UUIDv7 as text."""
+        return self._id
+
+    @property
+    def queue(self) -> str:
+        """The name of the job's queue."""
+        return self._queue
+
+    @property
+    def name(self) -> str:
+        """The kind of job. Workers with several handlers choose one by this name."""
+        return self._name
+
+    @property
+    def data(self) -> Any:
+        """The job's data, decoded on first access. This is a copy of the object that was added.
+
+        Raises `SerializationError` if it cannot be decoded. If a handler raises that error, the job
+        fails permanently, with the reason `undecodable`.
+        """
+        data = self._value
+        if data is UNREAD:
+            encoded = self._row[DATA]
+            if encoded is None:
+                found = self._manager.get_job(self._id)
+                if found is None:
+                    raise self._gone()
+                data = found.data
+            else:
+                decode = self._manager.decode
+                try:
+                    data = decode(encoded)
+                except MemoryError:
+                    raise
+                except SerializationError as error:
+                    undecodable_of(error, self._id)
+                    raise
+                except Exception as error:  # the application's own serializer may raise anything
+                    wrapped = SerializationError(
+                        f"the data of job {self._id} cannot be decoded: {error!r}"
+                    )
+                    undecodable_of(wrapped, self._id)
+                    raise wrapped from error
+            self._value = data
+        return data
+
+    @property
+    def state(self) -> JobState:
+        """The job's state."""
+        return self._state
+
+    @property
+    def priority(self) -> int:
+        """The job's priority. Jobs with a higher priority run first."""
+        return self._priority
+
+    @property
+    def created_at(self) -> datetime:
+        """When the job was added."""
+        return ms_to_moment(self._created_ms)
+
+    @property
+    def run_at(self) -> datetime:
+        """The earliest time of the job's next run."""
+        return ms_to_moment(self._run_at_ms)
+
+    @property
+    def entered_at(self) -> datetime:
+        """When the job entered its current state."""
+        # nothing is noted at the moment when a delayed job becomes due
+        ready = self._state in (JobState.WAITING, JobState.PRIORITIZED)
+        return ms_to_moment(max(self._entered_ms, self._run_at_ms if ready else 0))
+
+    @property
+    def started_at(self) -> datetime | None:
+        """When the job's latest run started."""
+        return optional_moment(self._started_ms)
+
+    @property
+    def finished_at(self) -> datetime | None:
+        """When the job completed or failed permanently."""
+        finished = self._state in (JobState.COMPLETED, JobState.FAILED)
+        return ms_to_moment(self._entered_ms) if finished else None
+
+    @property
+    def attempt(self) -> int:
+        """The number of the current or next attempt, starting at 1. For a finished job, the number
+        of its last attempt."""
+        if self._state is JobState.FAILED:
+            return max(1, self._attempts_made)
+        return self._attempts_made + 1
+
+    @property
+    def attempts_made(self) -> int:
+        """The number of attempts that have failed so far."""
+        return self._attempts_made
+
+    @property
+    def max_attempts(self) -> int:
+        """The maximum number of attempts."""
+        return self._options.attempts
+
+    @property
+    def progress(self) -> float:
+        """The job's progress, 0 to 100, as last reported by its handler."""
+        extras = self._extras
+        return 0 if extras is None else extras.progress
+
+    @property
+    def progress_message(self) -> str | None:
+        """The message that the handler last reported with the progress."""
+        extras = self._extras
+        return None if extras is None else extras.progress_message
+
+    @property
+    def return_value(self) -> Any:
+        """The result of a completed job; `None` in every other state. Raises `ResultExpiredError`
+        if it was evicted by newer results."""
+        if self._state is not JobState.COMPLETED:
+            return None
+        return self._manager.get_result(self._id)
+
+    @property
+    def failed_reason(self) -> str | None:
+        """The `FailureReason` of a job that failed permanently."""
+        extras = self._extras
+        if extras is None or extras.failure is None or self._state is not JobState.FAILED:
+            return None
+        return str(extras.failure.reason)
+
+    @property
+    def error(self) -> str | None:
+        """The error of the last failed attempt, as text."""
+        extras = self._extras
+        return None if extras is None or extras.failure is None else extras.failure.error
+
+    @property
+    def stacktrace(self) -> list[str]:
+        """The traceback lines of `error`, shortened to `stack_trace_limit`."""
+        extras = self._extras
+        return [] if extras is None or extras.failure is None else list(extras.failure.stack)
+
+    @property
+    def failed_attempts(self) -> list[Attempt]:
+        """The job's last 50 failed attempts, oldest first. A manual retry keeps them."""
+        extras = self._extras
+        return [] if extras is None else [_attempt_from(row) for row in extras.attempts]
+
+    @property
+    def custom_id(self) -> str | None:
+        """The `custom_id` that the job was added with."""
+        return self._custom_id
+
+    @property
+    def deduplication_key(self) -> str | None:
+        """The deduplication key that the job was added with. Another job may own the key now; see
+        `queue.deduplication.owner(key)`."""
+        return None if self._terms is None else self._terms[0]
+
+    @property
+    def group(self) -> str | None:
+        """The name of the job's group."""
+        extras = self._extras
+        return None if extras is None else extras.group
+
+    @property
+    def tags(self) -> tuple[str, ...]:
+        """The tags that the job was added with."""
+        extras = self._extras
+        return () if extras is None else extras.tags
+
+    @property
+    def parent_id(self) -> str | None:
+        """The id of the parent job."""
+        extras = self._extras
+        return None if extras is None or extras.links is None else extras.links.parent_id
+
+    @property
+    def children_ids(self) -> tuple[str, ...]:
+        """The ids of the job's children, in the order in which they were added."""
+        extras = self._extras
+        return () if extras is None or extras.links is None else extras.links.others(children=True)
+
+    @property
+    def depends_on(self) -> tuple[str, ...]:
+        """The ids of the jobs that must complete before this job runs, excluding its children."""
+        extras = self._extras
+        return () if extras is None or extras.links is None else extras.links.others(children=False)
+
+    @property
+    def stall_count(self) -> int:
+        """How many of the job's runs have stalled: the lock expired or, for a run without a lock,
+        the heartbeats stopped."""
+        extras = self._extras
+        return 0 if extras is None else extras.stall_count
+
+    @property
+    def timeline(self) -> list[TimelineEntry]:
+        """The states that the job has entered and their timestamps, up to `max_timeline`
+        entries."""
+        extras = self._extras
+        steps = None if extras is None else extras.timeline
+        if not isinstance(steps, tuple):
+            steps = plain_timeline(self._created_ms, self._run_at_ms, self._started_ms, steps)
+            if self._state in (JobState.COMPLETED, JobState.FAILED):
+                steps = (*steps, (str(self._state), self._entered_ms))
+            steps = steps[-self._options.max_timeline :]
+        return [TimelineEntry(step, ms_to_moment(at_ms)) for step, at_ms in steps]
+
+    @property
+    def cancelled(self) -> Cancellation:
+        """In a handler: signals that the handler should stop, like a `threading.Event` with a
+        `reason`; see `Cancellation`. Raises `LockError` if the job was only looked up."""
+        try:
+            return self._cancelled
+        except AttributeError:
+            pass
+        self._cancelled: Cancellation = self._manager.backend.cancellation(self._id, self.token)
+        return self._cancelled
+
+    @property
+    def now(self) -> datetime:
+        """The current time of the manager's clock, which a test can set."""
+        return self._manager.now
+
+    # -- calls -------------------------------------------------------------------------------
+
+    def result(self, timeout: Duration | None = None) -> R:
+        """Waits until the job has completed, and returns its result.
+
+        Raises `JobFailedError`, `JobNotFoundError` if it was removed, `ResultExpiredError`,
+        `WaitTimeoutError`, `ManagerClosedError`.
+        """
+        return self._manager.wait_for(self._id, timeout)  # type: ignore[no-any-return]
+
+    def __await__(self) -> Generator[Any, None, R]:
+        """`await job` is like `job.result()`, but does not block the event loop."""
+        return self._manager.wait_for_async(self._id).__await__()
+
+    def refresh(self) -> Self:
+        """Reads the job again, and updates this object. Raises `JobNotFoundError`."""
+        found = self._manager.get_job(self._id)
+        if found is None:
+            raise self._gone()
+        self._row, self._state = found._row, found._state
+        self._value = UNREAD
+        return self
+
+    def remove(self) -> bool:
+        """Removes the job; see `Queue.remove`."""
+        return self._manager.remove(self._id)
+
+    def retry(self) -> bool:
+        """Runs a finished job again; see `Queue.retry`."""
+        return self._manager.retry(self._id)
+
+    def promote(self) -> bool:
+        """Makes a delayed job ready at once; see `Queue.promote`."""
+        return self._manager.promote(self._id)
+
+    def discard(self) -> bool:
+        """Permanently fails a waiting job; see `Queue.discard`."""
+        return self._manager.discard(self._id)
+
+    def update_data(self, data: Any) -> bool:
+        """Replaces the job's data; see `Queue.update_data`. This object keeps the old data until
+        `refresh()`. In a handler, raises `LockError` if this run has lost its lock."""
+        return self._manager.update_data(self, data)
+
+    def change_priority(self, priority: int, lifo: bool | None = None) -> bool:
+        """Changes the priority of a waiting job; see `Queue.change_priority`."""
+        return self._manager.change_priority(self._id, priority, lifo)
+
+    def change_delay(self, delay: Duration) -> bool:
+        """Changes the delay of a waiting job; see `Queue.change_delay`."""
+        return self._manager.change_delay(self._id, delay)
+
+    def update_progress(self, percent: float, message: str | None = None) -> None:
+        """In a handler: reports the progress, 0 to 100. Raises `LockError` if this run has lost its
+        lock, `JobNotFoundError` if the job was removed."""
+        self._manager.update_progress(self, percent, message)
+
+    def log(self, text: str, level: str = "info") -> None:
+        """In a handler: adds a line to the job's log.
+
+        `text` is truncated to 10,000 characters. `level`: debug, info, warning, error or critical.
+        A job keeps its last 100 lines. Logs are kept for the 10,000 jobs that were last written to
+        (`keep_logs_jobs`), as long as the job is in memory. Raises `LockError` if this run has lost
+        its lock, `JobNotFoundError` if the job was removed.
+        """
+        self._manager.add_log(self, text, level)
+
+    def logs(self, offset: int = 0, limit: int = 100) -> LogPage:
+        """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
+        return self._manager.job_logs(self._id, offset, limit)
+
+    def extend_lock(self, duration: Duration) -> bool:
+        """In a handler: locks the job for `duration` from now, and again for that long at each
+        heartbeat. Returns False if the lock was lost."""
+        return self._manager.extend_lock(self, duration)
+
+    def add_child(self, node: FlowNode) -> Job:
+        """Adds a child to this job, and returns it. The node may have children of its own.
+
+        If this job has not started, it waits for the child. If this job is running, it continues,
+        and its handler may raise `WaitForChildren`. Raises `JobStateError` if this job is finished
+        or this run has lost its lock, `JobNotFoundError`, and the errors of `FlowProducer.add`.
+        """
+        return self._manager.add_child(self, node)
+
+    def children_values(self, offset: int = 0, limit: int | None = None) -> dict[str, Any]:
+        """Returns the results of the job's children and dependencies, by id, in the order in which
+        they were added. Jobs that have not completed are left out. `offset` and `limit` choose a
+        page of these jobs. Raises `ResultExpiredError` if a result was deleted."""
+        return self._manager.children_values(self._id, offset, limit)
+
+    def failed_children(self) -> dict[str, str]:
+        """Returns the errors of the children and dependencies that have failed permanently, by id,
+        excluding those in `ignored_failures()`."""
+        return self._manager.failed_children(self._id)
+
+    def ignored_failures(self) -> dict[str, str]:
+        """Returns the errors of the children and dependencies that have failed permanently and have
+        `on_failure="ignore_dependency"`, by id."""
+        return self._manager.ignored_failures(self._id)
+
+    def unprocessed_children(self) -> list[str]:
+        """Returns the ids of the children that have neither completed nor failed permanently."""
+        return self._manager.unprocessed_children(self._id)
+
+    def remove_dependency(self, job: Job | str) -> bool:
+        """Stops this job from waiting for the given job, which is not changed. Returns False if
+        this job was not waiting for it. Raises `JobStateError` if this job has completed."""
+        return self._manager.remove_dependency(self._id, job)
+
+    def remove_unprocessed_children(self) -> list[str]:
+        """Removes the children that have not started, with all jobs that only they wait for.
+        Returns their ids. Raises `JobStateError` if this job has completed."""
+        return self._manager.remove_unprocessed_children(self._id)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Returns the job's fields as a dictionary, with times as ISO 8601 text."""
+        return {
+            "id": self.id,
+            "queue": self.queue,
+            "name": self.name,
+            "data": self.data,
+            "state": str(self.state),
+            "priority": self.priority,
+            "created_at": self.created_at.isoformat(),
+            "run_at": self.run_at.isoformat(),
+            "started_at": None if self.started_at is None else self.started_at.isoformat(),
+            "finished_at": None if self.finished_at is None else self.finished_at.isoformat(),
+            "attempt": self.attempt,
+            "attempts_made": self.attempts_made,
+            "max_attempts": self.max_attempts,
+            "progress": self.progress,
+            "progress_message": self.progress_message,
+            "failed_reason": self.failed_reason,
+            "error": self.error,
+            "stacktrace": self.stacktrace,
+            "custom_id": self.custom_id,
+            "deduplication_key": self.deduplication_key,
+            "group": self.group,
+            "tags": list(self.tags),
+            "parent_id": self.parent_id,
+            "children_ids": list(self.children_ids),
+            "depends_on": list(self.depends_on),
+            "stall_count": self.stall_count,
+        }
+
+    def _gone(self) -> JobNotFoundError:
+        return JobNotFoundError(f"job {self._id} no longer exists", job_id=self._id)
+
+
+class Ack(NamedTuple):
+    """One item of `ack_batch`: a pulled job, or its id and token, and its result.
+
+    >>> Ack("0190-...", result=42, token="...").result
+    42
+    """
+
+    job: Job | str
+    result: Any = None
+    token: str | None = None
+
+
+@dataclass(frozen=True)
+class SearchResult:
+    """The result of a search. `matches` is the number of matching jobs, and `jobs` is one page of
+    them; large data is read on first access. `total` is the number of jobs that could be searched,
+    and `looked_at` is how many of them, newest first, were searched."""
+
+    jobs: Sequence[Job]
+    matches: int
+    looked_at: int
+    total: int
+
+
+@dataclass(frozen=True)
+class DlqEntry:
+    """A dead letter: a job that has failed permanently.
+
+    `entered_at`: when it first failed permanently. A failed automatic retry does not change this,
+    nor `expires_at`. `retry_count`: how often it was retried from the dead letters.
+    `next_retry_at`: the next automatic retry; `None` if there is none. `expires_at`: when it will
+    be removed; `None`: never.
+    """
+
+    job: Job
+    entered_at: datetime
+    reason: str
+    error: str
+    attempts: Sequence[Attempt]
+    retry_count: int
+    last_retry_at: datetime | None
+    next_retry_at: datetime | None = None
+    expires_at: datetime | None = None
+
+
+def dlq_entry(job: Job) -> DlqEntry:
+    """Converts the snapshot of a failed job."""
+    extras = job._extras
+    assert extras is not None and extras.failure is not None and extras.dead_letter is not None
+    return DlqEntry(
+        job=job,
+        entered_at=ms_to_moment(extras.dead_letter.since_ms),
+        reason=str(extras.failure.reason),
+        error=extras.failure.error,
+        attempts=job.failed_attempts,
+        retry_count=extras.dlq_retries,
+        last_retry_at=optional_moment(extras.last_retry_ms),
+        next_retry_at=optional_moment(extras.dead_letter.next_retry_ms),
+        expires_at=optional_moment(extras.dead_letter.expires_ms),
+    )
+
+
+def _attempt_from(row: AttemptRow) -> Attempt:
+    started = row.started_ms
+    return Attempt(
+        attempt=row.attempt,
+        started_at=optional_moment(started),
+        failed_at=ms_to_moment(row.failed_ms),
+        reason=str(row.failure.reason),
+        error=row.failure.error,
+        duration=None if started is None else (row.failed_ms - started) / 1000,
+        error_type=row.error_type,
+        worker=row.worker,
+    )
+
+
+def current_job() -> Job | None:
+    """Returns the job of the handler or task that calls this; `None` outside of one. In a batch it
+    is the first job.
+
+    >>> current_job() is None
+    True
+    """
+    return current_snapshot()  # type: ignore[return-value]
+
+
+class JobLogFilter(logging.Filter):
+    """Gives every log record made in a handler a `job_id` and a `queue`; other records get `"-"`.
+    The library's own records about a job already have both attributes.
+
+    Add the filter to a `logging` handler, and name the two attributes in its format. In a batch
+    they are those of the first job. The filter never drops a record.
+
+    >>> import logging
+    >>> handler = logging.StreamHandler()
+    >>> handler.addFilter(JobLogFilter())
+    >>> handler.setFormatter(logging.Formatter("%(queue)s %(job_id)s %(message)s"))
+    """
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Adds `job_id` and `queue` to the record."""
+        job = current_snapshot()
+        if not hasattr(record, "job_id"):
+            record.job_id = "-" if job is None else job._id
+            record.queue = "-" if job is None else job._queue
+        return True
+
+
+class UncommittedJob(Job[R]):
+    """A job that was added inside `manager.joining()`. It knows what it was added with. For
+    everything else it first looks whether it has come into the queue."""
+
+    __slots__ = ("_duplicate",)
+    #: `None` while only the queue can tell
+    _duplicate: bool | None
+
+    @classmethod
+    def written(cls, manager: ManagerCalls, row: JobRow, *, in_flow: bool) -> Self:
+        """The job of a row that was written just now."""
+        job = cls.of(manager, row, JobState.WAITING)
+        job._manager = _AfterCommit(job, manager)  # type: ignore[assignment]
+        if not in_flow and (job._custom_id is not None or job._terms is not None):
+            job._duplicate = None
+        return job
+
+    @property
+    def id(self) -> str:
+        """Its id, or that of the job whose duplicate it is."""
+        if self._duplicate is None:
+            self._find_in_queue()
+        return self._id
+
+    @property
+    def duplicate(self) -> bool:
+        """Whether the queue had a job with its custom id or key."""
+        if self._duplicate is None:
+            self._find_in_queue()
+        return bool(self._duplicate)
+
+    @duplicate.setter
+    def duplicate(self, value: bool) -> None:
+        self._duplicate = value
+
+    def _find_in_queue(self) -> None:
+        waiting: object = self._manager
+        if not isinstance(waiting, _AfterCommit):
+            return
+        found = waiting.manager._do(id_in_queue, self._row[0])
+        if found is None:
+            raise JobStateError(
+                f"job {self._id} was added in a transaction and is not in the queue: this call is "
+                "possible only after the commit. If the transaction has ended, it was rolled "
+                "back, or health() reports why the job cannot be enqueued",
+                job_id=self._id,
+            )
+        self._id, self._duplicate, self._manager = found, found != self._row[0], waiting.manager
+
+
+class _AfterCommit:
+    """Stands for the manager of an `UncommittedJob` until that is in the queue.
+
+    In `self._manager.remove(self._id)`, Python looks the method up before it reads the argument. So
+    the call gets the id that the job has in the queue.
+    """
+
+    def __init__(self, job: UncommittedJob[Any], manager: ManagerCalls) -> None:
+        self._job, self.manager, self.decode = job, manager, manager.decode
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        self._job._find_in_queue()
+        return getattr(self.manager, name)

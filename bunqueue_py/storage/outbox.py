@@ -1,0 +1,258 @@
+"""The outbox table in an application's SQLite database: written through the application's own
+connection, read and emptied through connections of the relay."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import closing, contextmanager, nullcontext
+from typing import Any, NamedTuple
+
+from bunqueue_py._util import forks
+from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
+from bunqueue_py.storage.sqlite.paths import sync_file, sync_folder
+
+# Without "main.", SQLite would also look for the table in attached and temporary databases.
+# Without a rowid, an add leaves the application's last_insert_rowid() as it is.
+_CREATE = """CREATE TABLE IF NOT EXISTS main.bunqueue_outbox (
+    number INTEGER PRIMARY KEY,
+    id TEXT NOT NULL UNIQUE,
+    target TEXT NOT NULL,
+    body TEXT NOT NULL
+) WITHOUT ROWID"""
+# The time in microseconds keeps the numbers rising after the table was emptied.
+_INSERT = """INSERT INTO main.bunqueue_outbox (number, id, target, body) VALUES (
+    max(
+        coalesce((SELECT max(number) FROM main.bunqueue_outbox), 0) + 1,
+        CAST(julianday('now') * 86400e6 AS INTEGER)
+    ), ?, ?, ?
+)"""
+_DELETE = "DELETE FROM main.bunqueue_outbox WHERE id = ?"
+_PAGE_BYTES = 2**20
+
+
+class Row(NamedTuple):
+    """A row of the table. SQLite has one writer at a time, so `number` rises with the commits."""
+
+    number: int
+    id: str
+    target: str
+    body: str
+
+
+class DatabaseLocked(Exception):
+    """Another connection has a lock that the relay needs."""
+
+
+# -- through the application's connection ----------------------------------------------------------
+
+
+def database_of(given: Any) -> str:
+    """The path of the connection's database. Raises `ValidationError` unless jobs can be written
+    in a transaction of it."""
+    with _cursor_of(_outside_savepoints(given)) as cursor:
+        path = cursor.execute("PRAGMA database_list").fetchall()[0][2]
+    if not path:
+        raise ValidationError(
+            "the connection's database is in memory, where the queue cannot read it: use a file "
+            '(for Django\'s tests, set DATABASES["default"]["TEST"]["NAME"])'
+        )
+    return os.path.realpath(os.fsdecode(path))
+
+
+def keeps_snapshots(given: Any) -> bool:
+    """Whether the connection has sqlite3's `autocommit=False`. It is then always in a deferred
+    transaction, and after a read it cannot write if another connection has committed since."""
+    return getattr(_sqlite_connection(_outside_savepoints(given)), "autocommit", None) is False
+
+
+def begin_for_sqlalchemy(given: Any) -> None:
+    """SQLAlchemy leaves BEGIN to the driver, which sends none before a SAVEPOINT. The end of a
+    `begin_nested()` would then commit its jobs, whatever becomes of the outer transaction."""
+    if hasattr(given, "begin_nested"):
+        with _cursor_of(_outside_savepoints(given)) as cursor:
+            _begin(cursor)
+
+
+def _outside_savepoints(given: Any) -> Any:
+    """A session sends its SAVEPOINT when it is first asked for its connection. Its outermost
+    transaction has the same connection, and sends none."""
+    with _refusing_errors():
+        session = given() if _is_instance(given, "sqlalchemy.orm", "scoped_session") else given
+        if _is_instance(session, "sqlalchemy.orm", "Session") and session.in_nested_transaction():
+            return session.get_transaction().connection(None)
+    return given
+
+
+def _begin(cursor: sqlite3.Cursor) -> None:
+    if not cursor.connection.in_transaction:
+        cursor.execute("BEGIN IMMEDIATE")
+
+
+def insert_rows(given: Any, rows: Sequence[tuple[str, str, str]]) -> None:
+    """Writes all rows of (id, target, body) or none, in the connection's transaction."""
+    begin_for_sqlalchemy(given)
+    with _cursor_of(given) as cursor:
+        _begin(cursor)
+        # no savepoint can begin while the application reads from an UPDATE ... RETURNING
+        with _savepoint(cursor) if len(rows) > 1 else nullcontext():
+            # no look for the table first: a transaction that has read does not wait for the lock
+            try:
+                cursor.executemany(_INSERT, rows)
+            except sqlite3.OperationalError as error:
+                if not str(error).startswith("no such table"):
+                    raise
+                cursor.execute(_CREATE)
+                cursor.executemany(_INSERT, rows)
+
+
+def delete_rows(given: Any, row_ids: Collection[str]) -> None:
+    """Deletes rows that were taken, in the connection's transaction. An error is only raised if it
+    has ended the transaction; otherwise the rows are left for a later add."""
+    with _cursor_of(given) as cursor:
+        try:
+            cursor.executemany(_DELETE, zip(row_ids))
+        except sqlite3.Error:
+            if not cursor.connection.in_transaction:
+                raise
+
+
+@contextmanager
+def _savepoint(cursor: sqlite3.Cursor) -> Iterator[None]:
+    cursor.execute("SAVEPOINT bunqueue_outbox")
+    try:
+        yield
+    except BaseException:
+        if cursor.connection.in_transaction:  # a full disk may have ended it
+            cursor.execute("ROLLBACK TO bunqueue_outbox")
+            cursor.execute("RELEASE bunqueue_outbox")
+        raise
+    cursor.execute("RELEASE bunqueue_outbox")
+
+
+@contextmanager
+def _cursor_of(given: Any) -> Iterator[sqlite3.Cursor]:
+    connection = _sqlite_connection(given)
+    try:
+        with closing(connection.cursor()) as cursor:
+            cursor.row_factory = None
+            autocommit = getattr(connection, "autocommit", None) is True  # since Python 3.12
+            if not connection.in_transaction and (autocommit or connection.isolation_level is None):
+                raise ValidationError(
+                    "the connection is in autocommit mode, so there is no transaction to join: "
+                    "begin one first (BEGIN, or transaction.atomic() in Django)"
+                )
+            yield cursor
+    except sqlite3.ProgrammingError as error:
+        raise ValidationError(f"the connection cannot be used: {error}") from error
+    except sqlite3.Error as error:
+        raise StorageError(f"jobs cannot be written through the connection: {error}") from error
+
+
+def driver_connection(given: Any) -> Any:
+    """The connection behind that of SQLAlchemy or Django. Asked anew for each write, since a
+    session takes another one after a commit."""
+    found = given
+    with _refusing_errors():
+        if _is_instance(found, "sqlalchemy.orm", "Session", "scoped_session"):
+            found = found.connection()
+        if _is_instance(found, "sqlalchemy.engine", "Connection"):
+            if not found.in_transaction():
+                found.begin()  # or its commit() would do nothing
+            found = found.connection.dbapi_connection
+        elif hasattr(found, "validate_thread_sharing"):  # Django's, or its proxy
+            found.validate_thread_sharing()
+            found.ensure_connection()
+            found = found.connection
+    return found
+
+
+@contextmanager
+def _refusing_errors() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # each library has error classes of its own
+        raise ValidationError(f"the connection cannot be used: {error}") from error
+
+
+def _sqlite_connection(given: Any) -> sqlite3.Connection:
+    found = driver_connection(given)
+    if not isinstance(found, sqlite3.Connection):
+        raise ValidationError(
+            "connection must be an sqlite3.Connection, an SQLAlchemy Session or Connection, or "
+            f"Django's connection, on SQLite; not {type(found).__module__}.{type(found).__name__}"
+        )
+    return found
+
+
+def _is_instance(value: Any, module: str, *classes: str) -> bool:
+    loaded = sys.modules.get(module)
+    return any(isinstance(value, getattr(loaded, name, ())) for name in classes)
+
+
+# -- through connections of the relay --------------------------------------------------------------
+
+
+@contextmanager
+def _connect(database: str, patience_s: float) -> Iterator[sqlite3.Connection]:
+    # A child that inherits an open connection would find the database locked for ever. So the
+    # relay's connections live for a few statements, and a fork waits for them.
+    try:
+        with forks.barrier, closing(open_connection(database, "mode=rw", patience_s)) as connection:
+            yield connection
+    except sqlite3.Error as error:
+        if code_of(error) == BUSY:
+            raise DatabaseLocked(str(error)) from error
+        raise StorageError(str(error)) from error
+
+
+def _has_table(connection: sqlite3.Connection) -> bool:
+    query = "SELECT 1 FROM sqlite_master WHERE name = 'bunqueue_outbox'"
+    return bool(connection.execute(query).fetchall())
+
+
+def read_rows(database: str, after: int, patience_s: float) -> list[Row]:
+    """About a megabyte of the committed rows whose number is above `after`."""
+    query = "SELECT number, id, target, body FROM bunqueue_outbox WHERE number > ? ORDER BY number"
+    rows: list[Row] = []
+    size = 0
+    with _connect(database, patience_s) as connection, closing(connection.cursor()) as cursor:
+        for row in cursor.execute(query, [after]) if _has_table(connection) else ():
+            rows.append(Row(*row))
+            size += len(rows[-1].body)
+            if size > _PAGE_BYTES:
+                break
+    return rows
+
+
+def deleted_rows(database: str, row_ids: set[str]) -> set[str]:
+    """Those of the rows that the application has deleted, and that no power cut can bring back."""
+    with _connect(database, 0) as connection:
+        rows = (
+            connection.execute("SELECT id FROM bunqueue_outbox") if _has_table(connection) else ()
+        )
+        deleted = row_ids.difference(row_id for (row_id,) in rows)
+    if deleted:  # the application may not sync its commits
+        try:
+            sync_file(f"{database}-wal")
+        except FileNotFoundError:
+            sync_folder(os.path.dirname(database))  # the commit was the removal of a journal
+    return deleted
+
+
+def lock_and_delete(database: str, row_ids: Collection[str], *, alone: bool = False) -> None:
+    """Deletes those rows. Takes the write lock even for none: getting it shows that every
+    transaction that had written before has ended. `alone`: raises `DatabaseLocked` if another
+    connection may be reading."""
+    with _connect(database, 0) as connection:
+        if alone:
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+        # a row that came back after a power cut would have no receipt any more
+        connection.execute("PRAGMA synchronous = EXTRA")
+        connection.execute("PRAGMA fullfsync = ON")
+        connection.execute("BEGIN EXCLUSIVE" if alone else "BEGIN IMMEDIATE")
+        if row_ids and _has_table(connection):
+            connection.executemany(_DELETE, zip(row_ids))
+            connection.execute("COMMIT")

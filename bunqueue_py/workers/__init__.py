@@ -1,0 +1,1 @@
+"""`Worker`, and the executors that run its handlers on threads, as coroutines or in processes."""

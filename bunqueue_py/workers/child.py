@@ -1,0 +1,661 @@
+"""A process of a worker: the messages between it and its parent, and what it does.
+
+The main thread of the process runs the handler, while another thread reads messages. The process
+ends when its parent has ended. `process_crew.py` is the parent's side.
+
+A message has a kind, some values as JSON, and a blob of bytes, such as the data of a job. Nothing
+but the serializer decodes the blob.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import builtins
+import json
+import multiprocessing
+import multiprocessing.util
+import os
+import select
+import signal
+import sys
+from collections.abc import Callable, Coroutine, Sequence
+from contextvars import Context
+from datetime import datetime
+from inspect import iscoroutine
+from queue import SimpleQueue
+from typing import Any, NamedTuple, NoReturn
+
+from bunqueue_py import errors
+from bunqueue_py._util import windows
+from bunqueue_py._util.durations import ms_to_moment, shown, to_ms
+from bunqueue_py._util.sync import (
+    CONNECTION,
+    MANAGER,
+    ExitForkedChild,
+    child_is_ready,
+    make_lock,
+    spawn,
+)
+from bunqueue_py.client.default_manager import files_of_parent
+from bunqueue_py.clock import Clock, SystemClock
+from bunqueue_py.errors import (
+    BunqueueError,
+    DelayJob,
+    ForkedManagerError,
+    JobInterrupted,
+    LockError,
+    RateLimited,
+    SerializationError,
+    UnrecoverableError,
+    ValidationError,
+    WaitForChildren,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
+from bunqueue_py.model.checks import checked_log_line
+from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.failure import (
+    HandlerError,
+    RemoteError,
+    describe,
+    plain_attribute,
+    remote_of,
+    undecodable_of,
+)
+from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
+from bunqueue_py.model.job import ExtrasRow
+from bunqueue_py.model.rows import CURRENT_JOB, DATA, EXTRAS
+from bunqueue_py.serializers import (
+    JsonSerializer,
+    PickleSerializer,
+    Serializer,
+    bounded_dumps,
+    too_large_error,
+)
+from bunqueue_py.types import Duration, JobState
+from bunqueue_py.workers.options import (
+    check_no_generator,
+    checked_handler,
+    coroutine_error,
+    results_of,
+)
+
+if sys.platform == "win32":
+    from multiprocessing.connection import PipeConnection as Connection
+else:
+    from multiprocessing.connection import Connection
+
+NO_BLOB = b""
+
+
+class Message(NamedTuple):
+    kind: str
+    values: list[Any]
+    blob: bytes
+
+
+def send(pipe: Connection, kind: str, values: list[Any], blob: bytes = NO_BLOB) -> None:
+    """Raises `OSError` if the other process has ended."""
+    pipe.send_bytes(json.dumps([kind, *values]).encode() + b"\n" + blob)
+
+
+def receive(pipe: Connection) -> Message:
+    """Waits for the next message. Raises `EOFError` or `OSError` if the other process has ended."""
+    data = pipe.recv_bytes()
+    end = data.index(b"\n")
+    kind, *values = json.loads(data[:end])
+    return Message(kind, values, data[end + 1 :])
+
+
+def await_end(pid: int) -> None:
+    """Waits until that process has ended. Returns at once if the system has no such call."""
+    pidfd_open = getattr(os, "pidfd_open", None)
+    if sys.platform != "linux" or pidfd_open is None:
+        return  # the end of the pipe is noticed instead
+    poll = select.poll()
+    try:
+        poll.register(pidfd_open(pid), select.POLLIN)
+    except OSError:  # the process has ended, or an old kernel or a sandbox refuses the call
+        return
+    poll.poll()
+
+
+def has_room(pipe: Connection) -> bool:
+    """Whether a short message can be sent without waiting for the other process to read."""
+    if sys.platform == "win32" or not hasattr(select, "poll"):
+        return True
+    poll = select.poll()
+    poll.register(pipe.fileno(), select.POLLOUT)
+    return bool(poll.poll(0))
+
+
+# -- jobs ------------------------------------------------------------------------------------------
+
+
+def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]:
+    """Packs jobs into the values and the blob of a message. `trace`: the trace context in which
+    they run."""
+    datas = [job._row[DATA] or NO_BLOB for job in jobs]
+    values = []
+    for job, data in zip(jobs, datas, strict=True):
+        values.append([len(data), job.token, trace, row_parts(job._row)])
+    return values, datas[0] if len(datas) == 1 else NO_BLOB.join(datas)
+
+
+def unpack_jobs(manager: Any, message: Message) -> list[Job]:
+    """Unpacks the jobs of `pack_jobs`. Their methods will call `manager`."""
+    jobs, at = [], 0
+    for size, token, trace, parts in message.values:
+        row = row_from_parts(parts, message.blob[at : at + size])
+        extras = row[EXTRAS]
+        if extras is not None or trace is not None:
+            extras = (extras or ExtrasRow())._replace(trace=trace)
+        jobs.append(Job.of(manager, (*row[:EXTRAS], extras, *row[DATA:]), JobState.ACTIVE, token))
+        at += size
+    return jobs
+
+
+def tokens_of(message: Message) -> list[str]:
+    """The tokens of the jobs of `pack_jobs`."""
+    return [token for _, token, *_ in message.values]
+
+
+# -- errors ----------------------------------------------------------------------------------------
+
+
+def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any], bytes]:
+    """Packs an exception: its text and traceback, the names of its classes, the attribute of an
+    error class of this library, the arguments of a builtin one, and the job whose data could not be
+    decoded. The blob has the whole exception, if the serializer can encode it."""
+    text, stack = describe(error)
+    classes = [
+        _class_path(cls) for cls in type(error).__mro__ if cls not in (BaseException, object)
+    ]
+    attribute: float | str | None = None
+    if issubclass(type(error), (DelayJob, RateLimited)):
+        delay_ms = plain_attribute(error, "delay_ms")
+        attribute = None if delay_ms is None else delay_ms / 1000
+    elif issubclass(type(error), JobInterrupted):
+        attribute = plain_attribute(error, "reason")
+    arguments = None
+    if type(error) is getattr(builtins, type(error).__name__, None):
+        plain = all(isinstance(a, (str, int, float, type(None))) for a in error.args)
+        arguments = [a if not isinstance(a, str) else a[:8_000] for a in error.args]
+        arguments = arguments if plain and len(arguments) < 10 else None
+    blob = NO_BLOB
+    if not isinstance(serializer, JsonSerializer):
+        try:
+            blob = serializer.dumps(error)
+        except BaseException:  # the class names, text and traceback have to do
+            blob = NO_BLOB
+    return [
+        _valid_unicode(text),
+        [_valid_unicode(line) for line in stack],
+        classes,
+        attribute,
+        arguments,
+        undecodable_of(error),
+    ], blob
+
+
+def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> BaseException:
+    """Unpacks the exception of `pack_error`: of the same class if possible, otherwise a
+    `HandlerError` with its text."""
+    text, stack, classes, attribute, arguments, undecodable = values
+    error = _decoded_error(blob, serializer)
+    if error is None:
+        error = _library_error(classes, attribute, text)
+    if error is None and arguments is not None:
+        cls = getattr(builtins, classes[0].rpartition(":")[2], None)
+        if isinstance(cls, type) and issubclass(cls, BaseException):
+            try:
+                error = cls(*arguments)
+            except Exception:
+                error = None
+    if error is None:
+        error = HandlerError(text)
+    remote_of(error, RemoteError(text, tuple(stack), tuple(classes)))
+    if undecodable is not None:
+        undecodable_of(error, undecodable)
+    return error
+
+
+def _decoded_error(blob: bytes, serializer: Serializer) -> BaseException | None:
+    if not blob:
+        return None
+    try:
+        error = serializer.loads(blob)
+    except Exception:  # its class may raise anything
+        return None
+    return error if issubclass(type(error), BaseException) else None
+
+
+def _library_error(classes: list[str], attribute: Any, text: str) -> BaseException | None:
+    for cls in (DelayJob, RateLimited, JobInterrupted):
+        if attribute is not None and _class_path(cls) in classes:
+            return cls(attribute)
+    if _class_path(WaitForChildren) in classes:
+        return WaitForChildren(text)
+    if _class_path(UnrecoverableError) in classes:
+        return UnrecoverableError(text)
+    return None
+
+
+def _class_path(cls: type) -> str:
+    return f"{cls.__module__}:{cls.__qualname__}"
+
+
+def _valid_unicode(text: str) -> str:
+    return text.encode("utf-8", "backslashreplace").decode()
+
+
+# -- how runs end ----------------------------------------------------------------------------------
+
+
+class End(NamedTuple):
+    """How a run ended: with an encoded result, or with an error. `work_done`: the handler has
+    returned, but its result cannot be stored, so the job must not run again."""
+
+    data: bytes | None
+    error: BaseException | None = None
+    work_done: bool = False
+
+
+def pack_ends(ends: Sequence[End], serializer: Serializer) -> tuple[list[Any], bytes]:
+    """Packs the ends of runs into the values and the blob of a message."""
+    values: list[Any] = []
+    blobs = []
+    for end in ends:
+        if end.error is None:
+            blob = end.data or NO_BLOB
+            values.append([end.data is not None, len(blob)])
+        else:
+            packed, blob = pack_error(end.error, serializer)
+            values.append([end.work_done, len(blob), packed])
+        blobs.append(blob)
+    return values, NO_BLOB.join(blobs)
+
+
+def unpack_ends(values: Sequence[Any], blob: bytes, serializer: Serializer) -> list[End]:
+    """Unpacks the ends of `pack_ends`."""
+    ends, at = [], 0
+    for flag, size, *error in values:
+        part = blob[at : at + size]
+        at += size
+        if error:
+            ends.append(End(None, unpack_error(error[0], part, serializer), flag))
+        else:
+            ends.append(End(part if flag else None))
+    return ends
+
+
+# -- serializers -----------------------------------------------------------------------------------
+
+
+def pack_serializer(serializer: Serializer) -> list[Any]:
+    """Describes a serializer, so that a process can create the same one. Raises `ValidationError`
+    if it cannot."""
+    if type(serializer) is JsonSerializer:
+        paths = serializer.registered()
+        lost = [path.partition(":")[2] for path in paths if is_out_of_reach(path)]
+        if lost:
+            raise ValidationError(
+                'executor="process": a worker process imports the classes that are registered '
+                f"with the serializer, and cannot do so with {', '.join(lost)}: put it into a "
+                "module"
+            )
+        return ["json", paths]
+    if type(serializer) is PickleSerializer:
+        return ["pickle", None]
+    cls = type(serializer)
+    path = import_path(cls)
+    try:
+        name = None if path is None else cls().name
+    except Exception:  # the application's own class may raise anything
+        name = None
+    if path is None or is_out_of_reach(path) or name != serializer.name:
+        raise ValidationError(
+            'executor="process" needs a serializer that a worker process can create: '
+            f"{cls.__name__} must be a class at module level that takes no arguments"
+        )
+    return ["class", path]
+
+
+def unpack_serializer(packed: list[Any]) -> Serializer:
+    """Creates the serializer that `pack_serializer` has described."""
+    kind, details = packed
+    if kind == "pickle":
+        return PickleSerializer(allow_unsafe=True)
+    if kind == "class":
+        made: Serializer = import_object(details)()
+        return made
+    serializer = JsonSerializer()
+    for path in details:
+        serializer.register(import_object(path))
+    return serializer
+
+
+def encode_within(serializer: Serializer, value: Any, bound: int) -> bytes:
+    """Encodes data or a result, if it is not larger than `max_data_bytes`."""
+    data = bounded_dumps(serializer, bound)(value)
+    if data.__class__ is not bytes:
+        raise SerializationError("the serializer returned no bytes")
+    if len(data) > bound:
+        raise too_large_error("the result", len(data), bound)
+    return data
+
+
+# -- the process ---------------------------------------------------------------------------------
+
+PROGRESS_MS = 100
+"""Progress is sent to the parent at most this often. The last value is always sent."""
+
+
+class ProcessSettings(NamedTuple):
+    """The arguments of a new process. `handler`: an import path, or a list of (job name, path).
+    `instrument`: the path of a function that wraps the handler, for tracing; or `None`."""
+
+    handler: Any
+    serializer: list[Any]
+    max_bytes: int
+    takes_batches: bool
+    instrument: str | None
+    declared_files: dict[str, str]
+
+
+def run_process(pipe: Connection, settings: ProcessSettings) -> None:
+    """The main function of a worker's process."""
+    # Ctrl-C in a terminal reaches all its processes. The parent decides when this one ends
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    if sys.platform == "win32":
+        signal.signal(signal.SIGBREAK, signal.SIG_IGN)
+    files_of_parent.update(settings.declared_files)
+    try:
+        serializer = unpack_serializer(settings.serializer)
+        paths = settings.handler
+        handler = (
+            import_object(paths)
+            if isinstance(paths, str)
+            else {name: import_object(path) for name, path in paths}
+        )
+        call = checked_handler(handler).call
+        check_no_generator(handler, serializer)
+        if settings.instrument is not None:
+            call = import_object(settings.instrument)(call)
+    except BaseException as error:  # the imported modules may raise anything
+        text, stack = describe(error)
+        send(pipe, "unusable", [text, list(stack)])
+        return
+    child_is_ready.set()
+    HandlerProcess(pipe, call, serializer, settings).serve()
+
+
+class ChildRun:
+    """A run in this process. `progress` was reported by the handler, but not sent yet."""
+
+    __slots__ = ("cancellation", "progress", "sent_ms", "token")
+
+    def __init__(self, token: str, clock: Clock) -> None:
+        self.token = token
+        self.cancellation = Cancellation(clock)
+        self.progress: list[Any] | None = None
+        self.sent_ms = 0
+
+
+class HandlerProcess:
+    """This process: runs the handler and sends messages to the parent."""
+
+    def __init__(
+        self,
+        pipe: Connection,
+        call: Callable[[Any], Any],
+        serializer: Serializer,
+        settings: ProcessSettings,
+    ) -> None:
+        self._pipe = pipe
+        self._pid = os.getpid()
+        self._call = call
+        self._serializer = serializer
+        self._max_bytes = settings.max_bytes
+        self._takes_batches = settings.takes_batches
+        self._lock = make_lock("pipe to the parent", CONNECTION)
+        self._asking = make_lock("questions to the parent", MANAGER)
+        self._jobs: SimpleQueue[Message] = SimpleQueue()
+        self._replies: SimpleQueue[Message] = SimpleQueue()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self.clock: Clock = SystemClock()
+        #: by token; the reading thread adds them, the main thread removes them
+        self.runs: dict[str, ChildRun] = {}
+
+    def serve(self) -> None:
+        """Runs jobs until the parent ends this process."""
+        spawn("child-reader", self._read)
+        spawn("child-watch", self._watch)
+        self.send("ready", [])
+        while (message := self._jobs.get()).kind == "jobs":
+            self._run(message)
+
+    def send(self, kind: str, values: list[Any], blob: bytes = NO_BLOB) -> None:
+        """Sends a message to the parent. Ends this process if the parent has ended."""
+        try:
+            with self._lock:
+                send(self._pipe, kind, values, blob)
+        except OSError:
+            os._exit(1)
+
+    def ask(self, request: str, values: list[Any], blob: bytes = NO_BLOB) -> Any:
+        """Has the parent make a call, and returns its result or raises its error."""
+        if os.getpid() != self._pid:
+            # in a process that the handler has forked: this process would get the answer
+            raise ForkedManagerError(
+                f"{request} is unavailable in a process that the handler has forked: call it in "
+                "the handler itself"
+            )
+        # one at a time, so that each thread of a handler gets its own answer
+        with self._asking:
+            self.send(request, values, blob)
+            reply = self._replies.get()
+        ok, *answer = reply.values
+        if ok:
+            return self._serializer.loads(reply.blob) if reply.blob else answer[0]
+        name, text = answer
+        raise getattr(errors, name, BunqueueError)(text)
+
+    def update_progress(self, run: ChildRun, percent: float, message: str | None) -> None:
+        """Sends the progress to the parent, now or later; see `PROGRESS_MS`."""
+        now = self.clock.timeline_ms()
+        run.progress = [percent, message]
+        if now - run.sent_ms >= PROGRESS_MS or percent >= 100:
+            run.sent_ms = now
+            self._send_progress(run)
+
+    def _send_progress(self, run: ChildRun) -> None:
+        progress, run.progress = run.progress, None
+        if progress is not None:
+            self.send("progress", [run.token, *progress])
+
+    def _watch(self) -> None:
+        """Ends this process when the parent has ended. The end of the pipe does not always tell:
+        another process that the parent has forked may still have it open."""
+        parent = multiprocessing.parent_process()
+        if parent is not None and parent.pid is not None:
+            await_end(parent.pid)
+            if not parent.is_alive():
+                os._exit(0)
+
+    def _read(self) -> None:
+        while True:
+            try:
+                message = receive(self._pipe)
+            except (EOFError, OSError):
+                # the parent has ended, or has closed the pipe, so results are not wanted any more
+                os._exit(0)
+            if message.kind == "cancel":
+                token, reason = message.values
+                run = self.runs.get(token)
+                if run is not None:
+                    run.cancellation.set(reason)
+            elif message.kind == "reply":
+                self._replies.put(message)
+            else:
+                if message.kind == "jobs":
+                    # at once, since the next message may cancel one of them
+                    self.runs.update((t, ChildRun(t, self.clock)) for t in tokens_of(message))
+                self._jobs.put(message)
+
+    def _run(self, message: Message) -> None:
+        jobs = unpack_jobs(ChildManager(self), message)
+        argument = jobs if self._takes_batches else jobs[0]
+        # a new context, so that handlers do not see each other's context variables
+        context = Context()
+        context.run(CURRENT_JOB.set, jobs[0])
+        try:
+            result = context.run(self._result, argument)
+            ends = self._ends(result, len(jobs))
+        except BaseException as error:  # also SystemExit: it fails the job, not the process
+            ends = [End(None, error)]
+        for job in jobs:
+            run = self.runs.pop(str(job.token), None)
+            if run is not None:
+                self._send_progress(run)
+        values, blob = pack_ends(ends, self._serializer)
+        self.send("ends", [resident_mib(), *values], blob)
+
+    def _result(self, argument: Any) -> Any:
+        with ExitForkedChild():
+            result = self._call(argument)
+        if iscoroutine(result):
+            if self._loop is None:
+                self._loop = asyncio.new_event_loop()
+            result = self._loop.run_until_complete(_awaited(result))
+        return result
+
+    def _ends(self, result: Any, jobs: int) -> list[End]:
+        """How each run of a batch ended. A single `End` may stand for all of them."""
+        if not self._takes_batches:
+            return [self._end(result)]
+        try:
+            results = results_of(result, jobs)
+        except ValidationError as error:
+            # the work is done: running it again would repeat its side effects
+            return [End(None, error, work_done=True)]
+        return [
+            End(None, value) if issubclass(type(value), BaseException) else self._end(value)
+            for value in results
+        ]
+
+    def _end(self, result: Any) -> End:
+        if result is None:
+            return End(None)
+        try:
+            return End(encode_within(self._serializer, result, self._max_bytes))
+        except BaseException as error:  # a serializer may raise anything
+            return End(None, coroutine_error(result) or error, work_done=True)
+
+
+async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
+    # around the coroutine only: a forked child must not go on with the event loop, whose selector
+    # it shares with its parent
+    with ExitForkedChild():
+        return await handler
+
+
+class ChildManager:
+    """The manager behind the jobs in a worker's process. It has the parent make those calls that
+    concern the current run; all others raise `BunqueueError`."""
+
+    def __init__(self, process: HandlerProcess) -> None:
+        self._process = process
+        self.decode = process._serializer.loads
+        self.backend = self
+
+    @property
+    def now(self) -> datetime:
+        """The current time."""
+        return ms_to_moment(self._process.clock.timeline_ms())
+
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        """See `Engine.cancellation`."""
+        run = self._process.runs.get(str(token))
+        return Cancellation(self._process.clock, LOCK_LOST) if run is None else run.cancellation
+
+    def update_progress(
+        self, job: Job, percent: float, message: str | None = None, *, token: str | None = None
+    ) -> None:
+        """See `QueueManager.update_progress`. Does not wait for the parent, so a lost lock is only
+        reported if this process knows of it."""
+        if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
+            raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
+        if message is not None and not isinstance(message, str):
+            raise ValidationError(f"message must be text, not {shown(message)}")
+        run = self._locked_run(job, "its progress was not kept")
+        self._process.update_progress(run, percent, message)
+
+    def add_log(
+        self, job: Job, text: str, level: str = "info", *, token: str | None = None
+    ) -> None:
+        """See `QueueManager.add_log`. Does not wait for the parent, so a lost lock is only reported
+        if this process knows of it."""
+        line = checked_log_line(text, level)
+        run = self._locked_run(job, "its log was not kept")
+        self._process.send("log", [run.token, *line])
+
+    def _locked_run(self, job: Job, consequence: str) -> ChildRun:
+        run = self._process.runs.get(str(job.token))
+        if run is None or run.cancellation.reason in (CANCELLED, LOCK_LOST, TIMEOUT):
+            raise LockError(
+                f"this run of job {job.id} has lost its lock; {consequence}", job_id=job.id
+            )
+        return run
+
+    def extend_lock(self, job: Job, duration: Duration, *, token: str | None = None) -> bool:
+        """See `QueueManager.extend_lock`."""
+        duration_ms = to_ms(duration, "duration", zero=False)
+        return bool(self._process.ask("extend_lock", [job.token, duration_ms]))
+
+    def update_data(self, job: Job, data: Any) -> bool:
+        """See `QueueManager.update_data`."""
+        blob = encode_within(self._process._serializer, data, self._process._max_bytes)
+        return bool(self._process.ask("update_data", [job.token], blob))
+
+    def children_values(
+        self, job_id: str, offset: int = 0, limit: int | None = None
+    ) -> dict[str, Any]:
+        """See `Job.children_values`."""
+        return self._ask_of("children_values", job_id, offset, limit)  # type: ignore[no-any-return]
+
+    def failed_children(self, job_id: str) -> dict[str, str]:
+        """See `Job.failed_children`."""
+        return self._ask_of("failed_children", job_id)  # type: ignore[no-any-return]
+
+    def ignored_failures(self, job_id: str) -> dict[str, str]:
+        """See `Job.ignored_failures`."""
+        return self._ask_of("ignored_failures", job_id)  # type: ignore[no-any-return]
+
+    def unprocessed_children(self, job_id: str) -> list[str]:
+        """See `Job.unprocessed_children`."""
+        return self._ask_of("unprocessed_children", job_id)  # type: ignore[no-any-return]
+
+    def _ask_of(self, method: str, job_id: str, *values: Any) -> Any:
+        return self._process.ask("children", [None, method, job_id, *values])
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise BunqueueError(
+            f"{name}() is unavailable in a worker process: only the parent process can access the "
+            "queue. Return what is needed as the result, or run this handler on threads"
+        )
+
+
+def resident_mib() -> int | None:
+    """The memory of this process in MiB; `None` if the system does not tell."""
+    if sys.platform == "win32":
+        size = windows.working_set_bytes()
+        return None if size is None else size >> 20
+    try:
+        with open("/proc/self/statm", encoding="ascii") as statm:
+            return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
+    except (OSError, ValueError):
+        import resource
+
+        # the peak. The unit is bytes on macOS, the only system here: others have /proc
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 20

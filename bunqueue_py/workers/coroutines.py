@@ -1,0 +1,705 @@
+"""Runs coroutine handlers of a worker as tasks of one event loop: the worker's own, on a thread, or
+the caller's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextvars import Context, copy_context
+from typing import Any
+
+from bunqueue_py._util.sync import ExitForkedChild, ThreadPool, join_thread, spawn
+from bunqueue_py.clock import new_event_loop
+from bunqueue_py.engines.interface import Engine, WaitHandle
+from bunqueue_py.engines.memory.ops import workers
+from bunqueue_py.errors import (
+    BunqueueError,
+    ManagerClosedError,
+    RateLimited,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CLOSING
+from bunqueue_py.model.events import LogThrottle
+from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.workers.executor import AsyncCrewStatus, CrewBase, CrewSetup, Finished, next_pause
+from bunqueue_py.workers.options import BatchSettings, coroutine_error, results_of
+
+GRACE_MS = 250
+"""How long a cancelled task may take to end."""
+MAX_CLAIM = 256
+"""Maximum number of jobs claimed at once."""
+CHECK_S = 0.25
+"""How often a waiting `close()` checks whether the event loop is closed."""
+
+
+class HandlerCall:
+    """One call of the handler, for one job or a batch.
+
+    `left`: the jobs whose runs have not ended, by token. `reason`: why the task was cancelled.
+    `begun`: whether the task has taken its first step. `returned`: whether the handler has ended,
+    though its outcome may not be reported yet.
+    """
+
+    __slots__ = ("begun", "jobs", "left", "reason", "returned", "task")
+
+    def __init__(self, jobs: Sequence[Job]) -> None:
+        self.jobs = jobs
+        self.left: dict[str, Job] = {str(job.token): job for job in jobs}
+        self.reason: str | None = None
+        self.task: asyncio.Task[None] | None = None
+        self.begun = self.returned = False
+
+
+class AsyncCrew(CrewBase):
+    """Runs the jobs of one worker on an event loop.
+
+    `beat`, `stop`, `wind_up`, `pause` and `resume` are called on any thread, everything else on the
+    loop. Calls that may wait for a disk are made on other threads.
+    """
+
+    def __init__(
+        self, setup: CrewSetup, handler: Callable[[Any], Any], threads: ThreadPool | None = None
+    ) -> None:
+        super().__init__(setup)
+        options = setup.options
+        self._handler = handler
+        self._batch = setup.options.batch
+        self._loop: asyncio.AbstractEventLoop | None = None
+        #: the engine that it claims jobs from, and the handle that ends a waiting claim
+        self._source: tuple[Engine, WaitHandle]
+        #: set when a call has ended, and at a pause or stop
+        self._changed: asyncio.Event
+        #: calls by token, a batch under each of its tokens; changed on the loop only
+        self._calls: dict[str, HandlerCall] = {}
+        #: how many calls of the handler are running
+        self._running = 0
+        self._open: set[HandlerCall] = set()
+        #: completed jobs, to be acked together at the end of this turn of the loop
+        self._held: list[Finished] = []
+        #: the ids of unfinished jobs that went back to the queue when the worker closed
+        self._given_back: list[str] = []
+        self._interrupts: deque[tuple[str, str]] = deque()
+        self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
+        self._paused = False
+        self.status = AsyncCrewStatus(
+            *(setup.name, options.concurrency, options.lease_ms, options.beat_ms),
+            *(self._count_jobs, self._running_jobs, self._is_alive),
+        )
+        self.status.window = self._window
+        #: when the heartbeat has called the loop, until that answers
+        self._asked_ms: int | None = None
+        self._ident: int | None = None
+        self._thread: threading.Thread | None = None
+        self._context: Context = Context()
+        self._server: asyncio.Task[None] | None = None
+        self._winding: asyncio.Task[Any] | None = None
+        self._over = threading.Event()
+        #: for plain functions among the handlers
+        self._threads = threads
+
+    def switch_engine(self, engine: Engine) -> None:
+        """See `CrewBase.use`."""
+        super().switch_engine(engine)
+        self._call_soon(self._leave_engine)
+
+    def _leave_engine(self) -> None:
+        engine, handle = self._source
+        if engine is not self._engine:
+            with contextlib.suppress(BunqueueError):  # the old engine may be closed
+                engine.cancel_wait(self._queue, handle)
+            self._changed.set()
+
+    # -- life --------------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Starts it on its own event loop, on a new thread."""
+        ready = threading.Event()
+        self._thread = spawn(f"{self._name}-loop", lambda: self._run_loop(ready))
+        # other methods need `self._loop`
+        ready.wait()
+
+    def start_here(self) -> None:
+        """Starts it on the running event loop, with the caller's context variables."""
+        self._context = copy_context()
+        self._begin(asyncio.get_running_loop())
+
+    def _begin(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._ident = threading.get_ident()
+        self._source = self._engine, self._engine.async_handle()
+        self._changed = asyncio.Event()
+        self._server = self._context.copy().run(loop.create_task, self._serve())
+        self._loop = self.status.loop = loop
+
+    def _run_loop(self, ready: threading.Event) -> None:
+        loop = new_event_loop()
+        try:
+            try:
+                loop.run_until_complete(self._begin_here())
+            finally:
+                ready.set()
+            server = self._server
+            while server is not None and not server.done():
+                try:
+                    loop.run_until_complete(server)
+                except BaseException as error:  # SystemExit in a task that a handler has started
+                    self._report(error)
+            _cancel_remaining_tasks(loop)
+            loop.run_until_complete(loop.shutdown_asyncgens())
+            loop.run_until_complete(loop.shutdown_default_executor())
+        except BaseException as error:  # a handler may have stopped or closed the loop
+            self._report(error)
+        finally:
+            loop.close()
+            self._give_up()
+
+    async def _begin_here(self) -> None:
+        self._begin(asyncio.get_running_loop())
+
+    def pause(self) -> None:
+        """Takes no more jobs until `resume`."""
+        self._paused = self.status.paused = True
+        self._call_soon(self._state_changed)
+
+    def resume(self) -> None:
+        """Ends a pause."""
+        self._paused = self.status.paused = False
+        self._call_soon(self._state_changed)
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether it is paused."""
+        return self._paused
+
+    def stop(self) -> None:
+        """Takes no more jobs, and notifies running handlers."""
+        first = not self.stopping
+        self.stopping = True
+        self._call_soon(self._state_changed)
+        if first:
+            self._announce_closing(self._open_jobs())
+
+    def wind_up(self, deadline: int | None) -> tuple[list[str], bool]:
+        """Called after `stop`. Waits for the handlers until the deadline (timeline ms), then
+        cancels them and gives back their jobs. Returns the ids of these jobs, and whether all
+        handlers have returned in time.
+
+        If this is called on the event loop, it cannot wait. It returns at once, and the same
+        happens in the background.
+        """
+        if self._loop is None:
+            return [], True
+        if self.runs_caller:
+            self._call_soon(lambda: self._wind_up_in_background(deadline))
+            return [], all(call.returned for call in self._open.copy())
+        if self._loop_is_stuck:
+            self._give_up()
+            return self._given_back, not self._given_back
+        if self._wait(deadline):
+            self._close_threads(GRACE_MS / 1000)
+            return self._given_back, not self._given_back
+        self._call_soon(self._cancel_all)
+        now = self._engine.clock.timeline_ms
+        if not self._wait(now() + GRACE_MS):
+            self._give_up()
+        return self._given_back, False
+
+    def _wind_up_in_background(self, deadline: int | None) -> None:
+        assert self._loop is not None
+        if not self._over.is_set():
+            self._winding = self._loop.create_task(self.wind_up_here(deadline))
+
+    def _wait(self, deadline: int | None) -> bool:
+        now = self._engine.clock.timeline_ms
+        seconds = None if deadline is None else max(0, deadline - now()) / 1000
+        if self._thread is not None:
+            return join_thread(self._thread, seconds)
+        while not self._over.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
+            # a closed loop does not report its end
+            if self._loop_is_stuck:
+                self._give_up()
+            if seconds is not None:
+                seconds -= CHECK_S
+                if seconds <= 0:
+                    return self._over.is_set()
+        return True
+
+    @property
+    def _loop_is_stuck(self) -> bool:
+        """Whether the application's loop is closed, or cannot run while this thread waits."""
+        loop = self._loop
+        if loop is None or self._thread is not None or self._over.is_set():
+            return False
+        unfinished = self._ident == threading.get_ident()
+        return loop.is_closed() or (unfinished and not loop.is_running())
+
+    async def wind_up_here(self, deadline: int | None) -> tuple[list[str], bool]:
+        """`wind_up` as a coroutine on the same loop."""
+        server = self._server
+        if server is None:
+            return [], True
+        now = self._engine.clock.timeline_ms
+        seconds = None if deadline is None else max(0, deadline - now()) / 1000
+        try:
+            done, _ = await asyncio.wait([server], timeout=seconds)
+            if done:
+                return [], True
+        finally:
+            # also if the caller is cancelled
+            if not server.done():
+                self._cancel_all()
+                done, _ = await asyncio.wait([server], timeout=GRACE_MS / 1000)
+                if not done:
+                    self._give_up()
+        return self._given_back, False
+
+    @property
+    def runs_caller(self) -> bool:
+        """Whether this is called on its event loop, or by a handler on one of its threads."""
+        if self._threads is not None and self._threads.runs_caller:
+            return not self._over.is_set()
+        try:
+            return asyncio.get_running_loop() is self._loop and not self._over.is_set()
+        except RuntimeError:  # no loop runs on this thread
+            return False
+
+    def _state_changed(self) -> None:
+        if self.stopping or self._paused:
+            engine, handle = self._source
+            engine.cancel_wait(self._queue, handle)
+        self._changed.set()
+
+    def _cancel_all(self) -> None:
+        for call in set(self._calls.copy().values()):
+            self._cancel(call, CLOSING)
+
+    def _give_up(self) -> None:
+        """Gives back all unfinished jobs and ends. Called if the loop does not run any more, or a
+        handler does not end."""
+        self.stopping = True
+        for call in set(self._calls.copy().values()):
+            call.reason = call.reason or CLOSING
+            for token, job in call.left.copy().items():
+                self._release(call, job, token)
+        with hurried():
+            self._resend_at_close()
+        self._close_threads()
+        if not self._over.is_set():
+            self._over.set()
+            self._ended()
+
+    def _close_threads(self, timeout: float = 0) -> None:
+        if self._threads is not None:
+            self._threads.close(timeout)
+
+    # -- on the event loop -------------------------------------------------------------------
+
+    async def _serve(self) -> None:
+        pause_ms, collected = 0, False
+        try:
+            # lets `start` return first, if the loop starts tasks eagerly
+            await asyncio.sleep(0)
+            while not self.stopping:
+                try:
+                    await self._round()
+                    pause_ms = 0
+                except ManagerClosedError:
+                    if self._is_open:
+                        continue
+                    self._cancel_all()
+                    break
+                except Exception as error:  # the worker goes on after a pause
+                    self._report(error)
+                    pause_ms = next_pause(pause_ms)
+                    await self._rest(pause_ms / 1000)
+            while self._running or self._held:
+                await self._until_changed()
+            if self._unsent and self._is_open:
+                await self._off_loop(self._resend_at_close)
+        except asyncio.CancelledError:
+            # the whole loop is being shut down: the jobs of its tasks go back to the queue
+            self.stopping = True
+            self._cancel_all()
+            while self._running:
+                await self._until_changed()
+            raise
+        except GeneratorExit:
+            # garbage-collected with a closed loop; see `_run`
+            collected = True
+            raise
+        finally:
+            if not collected:
+                self._flush()
+                if self._running or self._unsent:
+                    self._give_up()
+                self._close_threads()
+                self._over.set()
+                self._ended()
+
+    async def _rest(self, seconds: float) -> None:
+        assert self._loop is not None
+        alarm = self._loop.call_later(seconds, self._changed.set)
+        try:
+            await self._until_changed()
+        finally:
+            alarm.cancel()
+
+    async def _until_changed(self) -> None:
+        self._changed.clear()
+        await self._changed.wait()
+
+    async def _round(self) -> None:
+        """Claims as many jobs as can run now, and starts them."""
+        room = self._options.concurrency - self._running
+        if self._paused or room <= 0:
+            await self._until_changed()
+            return
+        window = self._window
+        if window is not None:
+            now = self._engine.clock.timeline_ms()
+            if window.room(now) <= 0:
+                await self._rest(max(1, window.next_ms() - now) / 1000)
+                return
+            room = min(room, window.room(now))
+        batch = self._batch
+        if batch is None:
+            jobs = await self._claim(min(room, MAX_CLAIM))
+            calls = [HandlerCall([job]) for job in jobs]
+        else:
+            jobs = await self._gather(batch)
+            calls = [HandlerCall(jobs)] if jobs else []
+        self._count_starts(jobs)
+        for call in calls:
+            self._launch(call)
+        if calls:
+            # called after the first steps of the new tasks
+            assert self._loop is not None
+            self._loop.call_soon(self._check_begun, calls)
+
+    async def _claim(self, limit: int, timeout_ms: int | None = None) -> list[Job]:
+        engine, handle = self._source
+        if handle.cancelled or engine is not self._engine:
+            # the worker was paused and resumed, or has another engine
+            engine = self._engine
+            handle = engine.async_handle()
+            self._source = engine, handle
+            if self.stopping or self._paused:
+                return []
+        return await engine.claim_async(
+            self._queue, limit, self._options.lease_ms, self._holder, handle, timeout_ms
+        )
+
+    async def _gather(self, batch: BatchSettings) -> list[Job]:
+        """Claims the jobs of one batch. The heartbeat renews their locks while the batch fills."""
+        window, now = self._window, self._engine.clock.timeline_ms
+        size = batch.size if window is None else min(batch.size, window.room(now()))
+        first = await self._claim(size)
+        if not first:
+            return []
+        waiting = HandlerCall(first)
+        for token in waiting.left:
+            self._calls[token] = waiting
+        self._expect_beat(now())
+        until = now() + batch.max_wait_ms
+        jobs = list(first)
+        try:
+            while len(jobs) < size and now() < until and not self.stopping:
+                more = await self._claim(size - len(jobs), until - now())
+                for job in more:
+                    token = str(job.token)
+                    waiting.left[token] = job
+                    self._calls[token] = waiting
+                jobs += more
+                if self._paused:
+                    break
+        except ManagerClosedError:
+            pass  # the jobs run all the same; their outcomes will be refused
+        except StorageError as error:  # the jobs that it has claimed must still run
+            self._report(error)
+        except GeneratorExit:
+            raise  # as in `_serve`
+        except BaseException:
+            for token in list(waiting.left):
+                self._calls.pop(token, None)
+            self._engine.do(workers.release_unstarted, [(job.id, job.token) for job in jobs])
+            raise
+        return [job for job in jobs if str(job.token) in waiting.left]
+
+    def _launch(self, call: HandlerCall) -> None:
+        assert self._loop is not None
+        for token in call.left:
+            self._calls[token] = call
+        self._running += 1
+        self._open.add(call)
+        self._expect_beat(self._engine.clock.timeline_ms())
+        self._emit_active(call.jobs)
+        if self.stopping:
+            self._announce_closing(list(call.left.values()))
+        context = self._context.copy()
+        context.run(CURRENT_JOB.set, call.jobs[0])
+        call.task = context.run(self._loop.create_task, self._run(call))
+
+    # -- calls of the handler ----------------------------------------------------------------
+
+    async def _run(self, call: HandlerCall) -> None:
+        assert self._loop is not None
+        call.begun, collected = True, False
+        # set here too: a loop may start tasks eagerly, before `create_task` returns
+        call.task = asyncio.current_task()
+        try:
+            with ExitForkedChild():
+                if self._batch is None:
+                    result = await self._handler(call.jobs[0])
+                else:
+                    result = await self._handler(list(call.jobs))
+        except BaseException as error:  # also SystemExit: it fails the job, not the loop
+            call.returned = True
+            collected = issubclass(type(error), GeneratorExit) and not _is_current(call.task)
+            if not collected:
+                await self._raised(call, error)
+        else:
+            call.returned = True
+            collected = self._loop.is_closed()
+            if not collected:
+                await self._returned(call, result)
+        finally:
+            # A task that is garbage-collected with its loop may do nothing here: that can happen at
+            # any moment, on any thread, also while a lock is held. Its jobs go back to the queue
+            # when the heartbeat or a close finds the loop closed.
+            if not collected:
+                for token in list(call.left):
+                    self._take_over(call, token)
+                self._running -= 1
+                self._open.discard(call)
+                self._changed.set()
+
+    def _check_begun(self, calls: Sequence[HandlerCall]) -> None:
+        """Gives back the jobs of tasks that were cancelled before their first step: no line of
+        their coroutine has run."""
+        for call in calls:
+            if not call.begun:
+                for token, job in call.left.copy().items():
+                    self._release(call, job, token)
+                self._running -= 1
+                self._open.discard(call)
+                self._changed.set()
+
+    async def _raised(self, call: HandlerCall, error: BaseException) -> None:
+        loop_ends = False
+        if issubclass(type(error), asyncio.CancelledError) and call.reason is None:
+            # the worker did not cancel it: either the handler has raised this itself, or the whole
+            # loop is being shut down, which shows one turn later
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(0)
+            loop_ends = self.stopping
+        if loop_ends or (
+            call.reason == CLOSING and issubclass(type(error), asyncio.CancelledError)
+        ):
+            for token, job in call.left.copy().items():
+                self._release(call, job, token)
+            return
+        for job in call.left.copy().values():
+            await self._fail(call, job, error)
+
+    async def _returned(self, call: HandlerCall, result: Any) -> None:
+        if self._batch is None:
+            await self._complete(call, call.jobs[0], result)
+            return
+        try:
+            results = results_of(result, len(call.jobs))
+        except ValidationError as error:
+            for job in call.left.copy().values():
+                await self._fail(call, job, error, work_done=True)
+            return
+        for job, value in zip(call.jobs, results, strict=True):
+            if issubclass(type(value), BaseException):
+                await self._fail(call, job, value)
+            else:
+                await self._complete(call, job, value)
+
+    async def _complete(self, call: HandlerCall, job: Job, result: Any) -> None:
+        token = str(job.token)
+        data = None
+        if result is not None:
+            try:
+                data = self._engine.encode(result)
+            except BaseException as error:  # a serializer may raise anything
+                await self._fail(call, job, coroutine_error(result) or error, work_done=True)
+                return
+        if not self._take_over(call, token):
+            return
+        if self._end_may_block(job):
+            await self._off_loop(lambda: self._ack([(job, data)]))
+            return
+        self._held.append((job, data))
+        if len(self._held) == 1:
+            assert self._loop is not None
+            self._loop.call_soon(self._flush)
+
+    async def _fail(
+        self, call: HandlerCall, job: Job, error: BaseException, *, work_done: bool = False
+    ) -> None:
+        if not self._take_over(call, str(job.token)):
+            return
+        if issubclass(type(error), RateLimited):
+            self._flush()
+
+        def end() -> None:
+            try:
+                self._end_failed(job, error, work_done=work_done)
+            except ManagerClosedError:
+                pass
+            except BaseException as problem:  # the worker goes on
+                self._report(problem)
+
+        if self._end_may_block(job):
+            await self._off_loop(end)
+        else:
+            end()
+
+    def _end_may_block(self, job: Job) -> bool:
+        return self._engine.may_block and (job._options.durable or self._engine.is_remote)
+
+    def _take_over(self, call: HandlerCall, token: str) -> bool:
+        """Returns whether the caller must report how the job with that token ended: True exactly
+        once for each token."""
+        self._calls.pop(token, None)
+        return call.left.pop(token, None) is not None
+
+    @hurried()
+    def _release(self, call: HandlerCall, job: Job, token: str) -> None:
+        if self._take_over(call, token):
+            # first, for a close on another thread
+            self._given_back.append(job.id)
+            try:
+                if self._engine.do(workers.release, job.id, token, 0):
+                    return
+            except ManagerClosedError:
+                return  # the manager gives back all active jobs when it closes
+            except BunqueueError as error:
+                self._report(error)
+            self._given_back.remove(job.id)
+
+    async def _off_loop(self, fn: Callable[[], None]) -> None:
+        # also if the task is cancelled, the outcome of its job is reported
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.shield(self._engine.off_loop(fn))
+
+    def _flush(self) -> None:
+        held, self._held = self._held, []
+        if held:
+            self._ack(held)
+            self._changed.set()
+
+    def _ack(self, batch: list[Finished]) -> None:
+        try:
+            self._deliver(
+                [job for job, _ in batch], lambda: self._after_ack(batch, *self._send_acks(batch))
+            )
+        except ManagerClosedError:
+            pass
+        except BaseException as error:  # the jobs run again when their locks expire
+            self._report(error)
+
+    def _cancel(self, call: HandlerCall, reason: str) -> None:
+        if call.reason is None and call.task is not None:
+            call.reason = reason
+            call.task.cancel()
+
+    # -- runs that others end, such as `Worker.cancel` ---------------------------------------
+
+    def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
+        call = self._calls.get(token)
+        if call is None:
+            return None
+        super()._run_ended(job_id, token, reason)
+        self._interrupts.append((token, reason))
+        return lambda: self._call_soon(self._handle_interrupts)
+
+    def _handle_interrupts(self) -> None:
+        while self._interrupts:
+            token, reason = self._interrupts.popleft()
+            call = self._calls.get(token)
+            # the call of a batch goes on while other jobs of it are left
+            if call is not None and self._take_over(call, token) and not call.left:
+                self._cancel(call, reason)
+
+    def _job_of(self, token: str) -> Job | None:
+        call = self._calls.get(token)
+        return None if call is None else call.left.get(token)
+
+    def _call_soon(self, fn: Callable[[], None]) -> None:
+        loop = self._loop
+        if loop is not None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(fn)
+
+    # -- figures and heartbeats --------------------------------------------------------------
+
+    def _count_jobs(self) -> int:
+        return len(self._calls.copy())
+
+    def _running_jobs(self) -> list[Sequence[Job]]:
+        return [call.jobs for call in self._open.copy()]
+
+    def _is_alive(self) -> bool:
+        return not self._over.is_set() and (self._loop is None or not self._loop.is_closed())
+
+    def _open_jobs(self) -> list[Job]:
+        """The jobs whose runs have not ended."""
+        calls = self._calls.copy().items()
+        return [job for token, call in calls if (job := call.left.get(token)) is not None]
+
+    def _held_jobs(self) -> list[tuple[str, str | None]]:
+        held = self._open_jobs() + [job for job, _ in tuple(self._held)]
+        return [(job.id, job.token) for job in held]
+
+    def beat(self) -> tuple[int, int | None]:
+        """See `CrewBase.beat`. Does not need the event loop, so jobs keep their locks while a
+        handler blocks it."""
+        loop = self._loop
+        if loop is not None and loop.is_closed():
+            if self._held_jobs() or self._unsent:
+                self._give_up()
+            return 0, None
+        renewed, due = super().beat()
+        if renewed:
+            self._check_loop(self._engine.clock.timeline_ms())
+        return renewed, due
+
+    def _check_loop(self, now: int) -> None:
+        """Warns if the event loop has run nothing since the last heartbeat."""
+        if self._asked_ms is not None:
+            self._throttle.warning(
+                f"worker {self._name!r}: a handler has blocked its event loop for "
+                f"{(now - self._asked_ms) / 1000:g} s; the other handlers are waiting. Await the "
+                "blocking operation, or run it with asyncio.to_thread()"
+            )
+            return
+        self._asked_ms = now
+        self._call_soon(self._answer_check)
+
+    def _answer_check(self) -> None:
+        self._asked_ms = None
+
+
+def _is_current(task: asyncio.Task[None] | None) -> bool:
+    try:
+        return asyncio.current_task() is task
+    except RuntimeError:  # no loop runs here
+        return False
+
+
+def _cancel_remaining_tasks(loop: asyncio.AbstractEventLoop) -> None:
+    """Cancels tasks that handlers have started and not awaited."""
+    tasks = asyncio.all_tasks(loop)
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        loop.run_until_complete(asyncio.wait(tasks, timeout=GRACE_MS / 1000))

@@ -1,0 +1,566 @@
+"""A crew runs the handlers of one worker. This is what all kinds of crews have in common: the
+status that the manager sees, events, runs that fail, and heartbeats.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from contextvars import Context
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.engines.interface import Engine, WaitHandle
+from bunqueue_py.engines.memory.ops import ack, control, workers
+from bunqueue_py.errors import (
+    BunqueueError,
+    DelayJob,
+    JobInterrupted,
+    LockError,
+    ManagerClosedError,
+    RateLimited,
+    StorageError,
+    UnrecoverableError,
+    WaitForChildren,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.failure import (
+    describe,
+    plain_attribute,
+    remote_of,
+    type_of_error,
+    undecodable_of,
+)
+from bunqueue_py.model.import_path import Tracing
+from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.types import FailureReason, Outcome
+from bunqueue_py.workers.options import Errors, WorkerOptions
+
+if TYPE_CHECKING:
+    import asyncio
+
+FIRST_PAUSE_MS, LAST_PAUSE_MS = 100, 30_000
+"""The wait after an error of the worker itself; it doubles with each further one."""
+NO_THREADS_MS = 1_000
+"""When a job runs again that has failed because Python starts no more threads."""
+RESEND_MS = 500
+"""How soon an outcome is sent again that has not reached the storage."""
+
+_EVENTS = {STALLED: "stalled", CANCELLED: "cancelled"}
+"""The worker's events for runs that were ended by something else."""
+
+Finished = tuple[Job, "bytes | None"]
+"""A job whose handler has returned, and its encoded result."""
+
+
+class Slot:
+    """One thread of a worker.
+
+    `current` is the job that it runs. `queued` are claimed jobs that it has not started. `held` are
+    completed jobs that are not acked yet. The heartbeat thread also takes jobs from these two
+    deques. Each pop is atomic, so every job is taken exactly once.
+    """
+
+    __slots__ = (
+        "began_ms",
+        "begun",
+        "context",
+        "current",
+        "has_turn",
+        "held",
+        "reported",
+        "queued",
+        "source",
+        "thread",
+    )
+
+    def __init__(self, engine: Engine) -> None:
+        #: the engine that it claims jobs from, and the handle that ends a waiting claim
+        self.source: tuple[Engine, WaitHandle] = engine, engine.wait_handle()
+        self.queued: deque[Job] = deque()
+        self.held: deque[tuple[Job, bytes | None]] = deque()
+        self.current: Job | None = None
+        #: the last of several claimed jobs that it has started; set by its own thread only
+        self.begun: Job | None = None
+        #: the last job that was checked for `Engine.mark_begun`; set by the heartbeat thread only
+        self.reported: Job | None = None
+        #: when it claimed its jobs
+        self.began_ms = 0
+        self.has_turn = False
+        self.thread: threading.Thread | None = None
+        #: the context variables of its handlers
+        self.context = Context()
+
+    def call(self, handler: Callable[[Any], Any], argument: Any) -> Any:
+        """Calls the handler with an empty context, so it does not see variables of other jobs."""
+        context = self.context
+        try:
+            return context.run(handler, argument)
+        finally:
+            if context:
+                self.context = Context()
+
+
+MAX_SILENCE_MS = 10_000
+
+
+class RunningHandler(NamedTuple):
+    """See `HandlerStatus` in `engines/runtime/worker_registry.py`."""
+
+    job_id: str
+    token: str | None
+    started_ms: int | None
+    timeout_ms: int | None
+    lease_ms: int
+
+
+class CrewStatus:
+    """The figures of one worker; see `WorkerStatus`. Other threads read them
+    without a lock, so they may be of slightly different times."""
+
+    def __init__(self, name: str, slots: Sequence[Slot], lease_ms: int, beat_ms: int) -> None:
+        self.name = name
+        self._lease_ms = lease_ms
+        self._slots = slots
+        self._beat_ms = min(beat_ms, MAX_SILENCE_MS)
+        self._lock = make_lock(f"status of {name}", LEAF)
+        #: when the crew will send the next heartbeats, timeline ms
+        self.next_beat_ms = 0
+        self.processed = 0
+        self.failed = 0
+        #: returns how many jobs it holds, for crews whose slots do not show that
+        self.held: Callable[[], int] | None = None
+        self.paused = False
+        #: the event loop that its handlers run on; `None` for threads and processes
+        self.loop: asyncio.AbstractEventLoop | None = None
+        #: set by the testing kit to simulate that the worker has died
+        self.lost = False
+        #: the worker's own rate limit
+        self.window: RateWindow | None = None
+
+    @property
+    def concurrency(self) -> int:
+        return len(self._slots)
+
+    @property
+    def active(self) -> int:
+        if self.held is not None:
+            return self.held()
+        held = 0
+        for slot in self._slots:
+            held += len(slot.queued)
+            if slot.current is not None:
+                held += 1
+        return held
+
+    @property
+    def busy(self) -> int:
+        return sum(slot.current is not None for slot in self._slots)
+
+    def opens_ms(self, now: int) -> int | None:
+        return None if self.window is None else self.window.opens_ms(now)
+
+    @property
+    def alive(self) -> bool:
+        if self.lost:
+            return False
+        # in the testing kit, slots have no threads
+        return any(slot.thread is None or slot.thread.is_alive() for slot in self._slots)
+
+    @property
+    def last_seen_ms(self) -> int:
+        # the time of the last heartbeat. If they are rarer than every 10 s: 10 s before the next
+        # one
+        return self.next_beat_ms - self._beat_ms
+
+    def running(self) -> list[RunningHandler]:
+        found = []
+        for slot in self._slots:
+            job = slot.current
+            if job is not None:
+                # only the first of several claimed jobs has a start time
+                found.append(self._handler_of(job, job._started_ms or slot.began_ms))
+        return found
+
+    def _handler_of(self, job: Job, started_ms: int | None) -> RunningHandler:
+        timeout_ms = job._options.timeout_ms
+        return RunningHandler(job.id, job.token, started_ms, timeout_ms, self._lease_ms)
+
+    def count(self, processed: int, failed: int = 0) -> None:
+        """Adds to the numbers of completed jobs and failed runs."""
+        with self._lock:
+            self.processed += processed
+            self.failed += failed
+
+
+class AsyncCrewStatus(CrewStatus):
+    """The status of an `AsyncCrew`, which has no slots.
+
+    `held` returns the number of jobs whose runs have not ended, `running_jobs` the jobs of each
+    call of the handler, and `is_alive` whether the event loop may still run.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        concurrency: int,
+        lease_ms: int,
+        beat_ms: int,
+        held: Callable[[], int],
+        running_jobs: Callable[[], Sequence[Sequence[Job]]],
+        is_alive: Callable[[], bool],
+    ) -> None:
+        super().__init__(name, (), lease_ms, beat_ms)
+        self._concurrency = concurrency
+        self.held = held
+        self._running_jobs = running_jobs
+        self._is_alive = is_alive
+
+    @property
+    def concurrency(self) -> int:
+        return self._concurrency
+
+    @property
+    def busy(self) -> int:
+        return len(self._running_jobs())
+
+    @property
+    def alive(self) -> bool:
+        return not self.lost and self._is_alive()
+
+    def running(self) -> list[RunningHandler]:
+        return [
+            self._handler_of(job, job._started_ms) for jobs in self._running_jobs() for job in jobs
+        ]
+
+
+@dataclass(frozen=True)
+class CrewSetup:
+    """What a worker passes to its crew.
+
+    `emit` calls the listeners of an event. `report` logs an error of the worker itself. `ended` is
+    called when the crew has ended. `close_for_error` closes the worker because of an error that it
+    cannot recover from.
+    """
+
+    engine: Engine
+    queue: str
+    name: str
+    options: WorkerOptions
+    tracing: Tracing
+    emit: Callable[..., None]
+    report: Callable[[BaseException], None]
+    ended: Callable[[], None]
+    close_for_error: Callable[[BaseException], None]
+
+
+class CrewBase:
+    """Base class of crews. Subclasses decide how handlers run."""
+
+    def __init__(self, setup: CrewSetup) -> None:
+        self._engine = setup.engine
+        self._queue = setup.queue
+        self._name = setup.name
+        self._options = setup.options
+        self._window = setup.options.rate_window()
+        self._emit = setup.emit
+        self._report = setup.report
+        self._ended = setup.ended
+        #: the owner of its deliveries
+        self._holder = DeliveryOwner(setup.name)
+        self._holder.on_end = self._run_ended
+        self._holder.on_progress = None
+        #: set by the subclass
+        self.status: CrewStatus
+        #: the events that have listeners
+        self.wanted_events: frozenset[str] = frozenset()
+        self.stopping = False
+        #: calls that end runs and have not reached the storage, each with its jobs; see `_deliver`
+        self._unsent: dict[Callable[[], object], Sequence[Job]] = {}
+
+    def switch_engine(self, engine: Engine) -> None:
+        """Takes jobs from another engine from now on. Current runs report their outcomes to it;
+        jobs that have not started go back to the old one."""
+        self._engine = engine
+
+    @property
+    def _is_open(self) -> bool:
+        """Whether its engine is open. After a `ManagerClosedError`, this tells whether the error
+        came from an engine that it no longer uses."""
+        try:
+            self._engine.check_open()
+        except ManagerClosedError:
+            return False
+        return True
+
+    def set_wanted_events(self, events: frozenset[str]) -> None:
+        """Called when other events have listeners than before."""
+        self.wanted_events = events
+        self._holder.on_progress = self._progress_reported if "progress" in events else None
+
+    def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
+        """See `DeliveryOwner.on_end`."""
+        if reason in (STALLED, TIMEOUT):
+            # the run has failed. The handler's own outcome will be refused
+            self.status.count(0, 1)
+        event = _EVENTS.get(reason)
+        if event in self.wanted_events:
+            job = self._job_of(token)
+            if job is not None:
+                self._emit(event, job)
+        return None
+
+    def _progress_reported(self, job_id: str, token: str) -> None:
+        job = self._job_of(token)
+        if job is not None:
+            self._emit("progress", job)
+
+    def _job_of(self, token: str) -> Job | None:
+        """The running job with that token. Called under the shard's lock."""
+        raise NotImplementedError
+
+    # -- the start and end of runs -----------------------------------------------------------
+
+    def _count_starts(self, jobs: Sequence[Job]) -> None:
+        """Counts claimed jobs in the worker's own rate limit."""
+        if self._window is not None:
+            for job in jobs:
+                self._window.take(job._started_ms or self._engine.clock.timeline_ms())
+
+    def _emit_active(self, jobs: Sequence[Job]) -> None:
+        if "active" in self.wanted_events:
+            for job in jobs:
+                self._emit("active", job)
+
+    def _announce_closing(self, jobs: Sequence[Job]) -> None:
+        """Sets `job.cancelled` for the handlers of those jobs, with the reason `closing`."""
+        with suppress(ManagerClosedError):
+            for job in jobs:
+                self._engine.do(workers.announce_closing, job.id, job.token)
+
+    def _send_acks(self, batch: Sequence[Finished]) -> tuple[list[Outcome], StorageError | None]:
+        """Completes the jobs. Returns the arguments for `_after_ack`."""
+        items = [(job._id, job.token, data) for job, data in batch]
+        try:
+            return self._engine.do(ack.ack_batch, items)
+        except StorageError as problem:
+            if not problem.accepted:
+                raise
+            return [ack.APPLIED] * len(batch), problem
+
+    def _after_ack(
+        self, batch: Sequence[Finished], outcomes: Sequence[Outcome], problem: StorageError | None
+    ) -> None:
+        """Counts the jobs that were acked, and emits their events."""
+        self.status.count(sum([outcome.applied for outcome in outcomes]))
+        if problem is not None:
+            self._report(problem)
+        if "completed" in self.wanted_events:
+            for (job, data), outcome in zip(batch, outcomes, strict=True):
+                if outcome.applied:
+                    self._emit("completed", job, data)
+
+    def _deliver(self, jobs: Sequence[Job], send: Callable[[], object]) -> None:
+        """Calls `send`, which ends the runs of those jobs. If the storage is unavailable, the jobs
+        keep their locks and `beat` calls it again. A second call does no harm, since the token of a
+        run that has ended is refused."""
+        try:
+            send()
+        except LockError:  # a crash of the database's server has lost the claim
+            pass
+        except StorageError as error:
+            if jobs and not error.accepted:
+                self._unsent[send] = jobs
+                self._engine.beat_at(self._engine.clock.timeline_ms() + RESEND_MS)
+            self._report(error)
+
+    def _resend(self) -> None:
+        """Sends the outcomes that `_deliver` has kept. Raises if the storage is still unavailable.
+        Each stays in `_unsent` during its call, so that a worker that closes meanwhile sees it."""
+        for send in self._unsent.copy():
+            try:
+                with suppress(LockError):
+                    send()
+            except StorageError as error:
+                # to the end, so that one that is always refused does not hold up the others
+                if (jobs := self._unsent.pop(send, None)) and not error.accepted:
+                    self._unsent[send] = jobs
+                raise
+            except BaseException:
+                self._unsent.pop(send, None)
+                raise
+            self._unsent.pop(send, None)
+
+    def _resend_at_close(self) -> None:
+        """The last try of a worker that closes. Reports the outcomes that are lost."""
+        try:
+            self._resend()
+        except BunqueueError as error:
+            unsent, self._unsent = self._unsent, {}
+            self._report_lost([job for jobs in unsent.copy().values() for job in jobs], error)
+
+    def _report_lost(self, jobs: Sequence[Job], error: BunqueueError) -> None:
+        if jobs and isinstance(error, StorageError):
+            self._report(
+                StorageError(
+                    f"the worker closed before the outcomes of {len(jobs):,} jobs were saved, so "
+                    f"these jobs may run again (the first is {jobs[0].id}): {error}"
+                )
+            )
+
+    def _requeue(self, jobs: Sequence[Job]) -> None:
+        """Requeues started jobs. That does not count as an attempt."""
+        for job in jobs:
+            self._deliver([job], partial(self._do, workers.release, job.id, job.token, 0))
+
+    def _do(self, verb: Callable[..., Any], *args: Any) -> None:
+        """Runs an operation on the current engine. One that is accepted for later is done."""
+        try:
+            self._engine.do(verb, *args)
+        except StorageError as problem:
+            if not problem.accepted:
+                raise
+            self._report(problem)
+
+    def _end_failed(
+        self,
+        job: Job,
+        error: BaseException,
+        *,
+        work_done: bool = False,
+        cause: FailureReason | None = None,
+    ) -> None:
+        """Ends a run with an error. `work_done`: the handler has returned, but its result cannot be
+        stored, so the job must not run again. `cause`: the reason, if it is not an error of the
+        handler. May wait for the disk if the job is durable."""
+        self._deliver([job], partial(self._send_failure, job, error, work_done, cause))
+
+    def _send_failure(
+        self, job: Job, error: BaseException, work_done: bool, cause: FailureReason | None
+    ) -> None:
+        if not work_done and self._postpones(job, error):
+            return
+        unrecoverable = work_done or not self._retries(error)
+        try:
+            outcome, will_retry = self._engine.do(
+                ack.fail,
+                job.id,
+                job.token,
+                *describe(error),
+                error,
+                unrecoverable=unrecoverable,
+                work_done=work_done,
+                error_type=type_of_error(error),
+                cause=cause or FailureReason.UNKNOWN,
+            )
+        except StorageError as problem:
+            if not problem.accepted:
+                raise
+            # it is not on disk yet, or waits for the owner of a shared file
+            is_final = unrecoverable or undecodable_of(error) == job.id
+            outcome = ack.APPLIED
+            will_retry = not is_final and job.attempts_made + 1 < job._options.attempts
+            self._report(problem)
+        if outcome.applied:
+            self.status.count(0, 1)
+            self._emit("failed", job, error, will_retry)
+
+    def _postpones(self, job: Job, error: BaseException) -> bool:
+        """Has the job run later, if that is what the error asks for. Returns whether it did."""
+        # not isinstance(), which may call user code: `__class__` can be a property
+        cls = type(error)
+        # missing in a subclass that does not call our `__init__`
+        delay_ms = plain_attribute(error, "delay_ms")
+        if issubclass(cls, DelayJob) and delay_ms is not None:
+            self._do(workers.release, job.id, job.token, delay_ms)
+        elif issubclass(cls, RateLimited) and delay_ms is not None:
+            # in this order, since otherwise the job itself could start again at once
+            self._do(control.cool_down, self._queue, job.group, delay_ms)
+            self._do(workers.release, job.id, job.token, 0)
+        elif (
+            issubclass(cls, JobInterrupted)
+            and plain_attribute(error, "reason") == CLOSING
+            and self.stopping
+        ):
+            self._do(workers.release, job.id, job.token, 0)
+        elif issubclass(cls, WaitForChildren):
+            self._do(ack.wait_for_children, job._id, job.token)
+        elif _lacks_threads(error):
+            self._report(error)
+            self._do(workers.release, job.id, job.token, NO_THREADS_MS)
+        else:
+            return False
+        return True
+
+    def _retries(self, error: BaseException) -> bool:
+        options = self._options
+        if issubclass(type(error), UnrecoverableError):
+            return False
+        if options.no_retry_on is not None and _is_instance_of(error, options.no_retry_on):
+            return False
+        return options.retry_on is None or _is_instance_of(error, options.retry_on)
+
+    # -- heartbeats --------------------------------------------------------------------------
+
+    def _held_jobs(self) -> list[tuple[str, str | None]]:
+        """Id and token of each job whose lock must be renewed."""
+        raise NotImplementedError
+
+    def _expect_beat(self, now: int) -> None:
+        """Called after a claim. Has the heartbeat thread call `beat` in time."""
+        if self.status.next_beat_ms <= now:
+            self.status.next_beat_ms = now + self._options.beat_ms
+        self._engine.beat_at(self.status.next_beat_ms)
+
+    def beat(self) -> tuple[int, int | None]:
+        """Sends heartbeats if they are due. Called on the manager's heartbeat thread. Returns how
+        many locks it has renewed, and when to call it again (`None`: after the next claim)."""
+        held = self._held_jobs()
+        return self._renew(held) if held or self._unsent else (0, None)
+
+    def _renew(self, held: Sequence[tuple[str, str | None]]) -> tuple[int, int]:
+        """Renews the locks if that is due, then sends the outcomes that `_deliver` has kept."""
+        now, renewed = self._engine.clock.timeline_ms(), 0
+        if now >= self.status.next_beat_ms:
+            unsent = [(job.id, job.token) for jobs in self._unsent.copy().values() for job in jobs]
+            self._engine.do(workers.renew_batch, [*held, *unsent])
+            self.status.next_beat_ms = now + self._options.beat_ms
+            renewed = len(held) + len(unsent)
+        if self._unsent:
+            self._resend()
+        return renewed, self.status.next_beat_ms
+
+
+def next_pause(pause_ms: int) -> int:
+    """The wait after one more error in a row. `pause_ms`: the previous wait."""
+    return min(max(FIRST_PAUSE_MS, pause_ms * 2), LAST_PAUSE_MS)
+
+
+def _lacks_threads(error: BaseException) -> bool:
+    """Whether the run has failed because the main thread has ended. Python then shuts down all
+    thread pools, although other threads go on. The job can run when the program is started
+    again."""
+    cls = type(error)
+    if not issubclass(cls, RuntimeError) or cls.__module__ != "builtins":
+        return False
+    text = str(error)
+    return text.endswith("interpreter shutdown") or (
+        text.startswith("cannot schedule new futures")
+        and getattr(sys.modules.get("concurrent.futures.thread"), "_shutdown", False)
+    )
+
+
+def _is_instance_of(error: BaseException, classes: Errors) -> bool:
+    if issubclass(type(error), classes):
+        return True
+    # an error from a worker's process may have lost its class, but not the class names
+    remote = remote_of(error)
+    return remote is not None and any(
+        f"{cls.__module__}:{cls.__qualname__}" in remote.classes for cls in classes
+    )

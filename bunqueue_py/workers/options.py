@@ -1,0 +1,339 @@
+"""Checks the arguments of `Worker`. One function is made of the handler, which may be a mapping
+from job names to functions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextvars import copy_context
+from dataclasses import dataclass
+from functools import partial
+from inspect import (
+    Signature,
+    getattr_static,
+    isasyncgenfunction,
+    iscoroutine,
+    iscoroutinefunction,
+    isgeneratorfunction,
+    isroutine,
+    signature,
+)
+from types import FunctionType, MethodType
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown, to_ms
+from bunqueue_py._util.sync import ExitForkedChild, ThreadPool
+from bunqueue_py.errors import UnrecoverableError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.import_path import ByPath
+from bunqueue_py.model.limits import MAX_PER_WINDOW, RateWindow
+from bunqueue_py.model.options import checked_int, checked_name
+from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
+from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
+
+MAX_BATCH_SIZE = 10_000
+
+
+class BatchSettings(NamedTuple):
+    """Checked `BatchOptions`."""
+
+    size: int
+    max_wait_ms: int
+
+
+def checked_batch(given: object) -> BatchSettings | None:
+    if given is None:
+        return None
+    if not isinstance(given, BatchOptions):
+        raise ValidationError(f"batch must be a BatchOptions, not {shown(given)}")
+    checked_int(given.size, "batch: size", 2, MAX_BATCH_SIZE)
+    return BatchSettings(given.size, to_ms(given.max_wait, "batch: max_wait"))
+
+
+def results_of(returned: Any, size: int) -> Sequence[Any]:
+    """Checks what a handler of batches has returned, and returns one result for each job. A result
+    that is an exception fails its job. Raises `ValidationError`."""
+    if returned is None:
+        return [None] * size
+    if not isinstance(returned, (list, tuple)) or len(returned) != size:
+        # without the results, which may be secret: the error is logged
+        kind = type(returned).__name__
+        found = f"a {kind} of {len(returned)}" if isinstance(returned, (list, tuple)) else kind
+        raise ValidationError(
+            f"a batch handler must return None or a list with one result for each of its {size} "
+            f"jobs (an exception fails that job), not {found}"
+        )
+    return returned
+
+
+Handler = Callable[[Any], Any]
+
+
+class CheckedHandler(NamedTuple):
+    """One function for all jobs of a worker. It takes the job, or with batches a list of jobs.
+    `is_async`: it returns a coroutine."""
+
+    call: Handler
+    is_async: bool
+
+
+def parse_paths(handler: Any) -> Any:
+    """Replaces each function that is given as text, `"package.module:function"`, by a `ByPath`."""
+    if isinstance(handler, Mapping):
+        return {name: parse_paths(fn) for name, fn in handler.items()}
+    if not isinstance(handler, str):
+        return handler
+    module, _, name = handler.partition(":")
+    if not name:
+        module, _, name = handler.rpartition(".")
+    if not module or not name:
+        raise ValidationError(
+            f'handler must be a function or the path of one, "package.module:function", not '
+            f"{shown(handler)}"
+        )
+    return ByPath(f"{module}:{name}")
+
+
+def checked_handler(handler: Any) -> CheckedHandler:
+    """Checks a function or a mapping of them. Raises `ValidationError`."""
+    if not isinstance(handler, Mapping):
+        return CheckedHandler(handler, _is_coroutine_function(_checked_function(handler)))
+    functions: dict[str, Handler] = {}
+    for name, fn in handler.items():
+        functions[checked_name(name, "handler name")] = _checked_function(fn)
+    if not functions:
+        raise ValidationError("handler must not be an empty mapping")
+    is_async = any(map(_is_coroutine_function, functions.values()))
+    return CheckedHandler(HandlersByName(functions), is_async)
+
+
+class HandlersByName:
+    """Calls the handler for the job's name, or that for `"*"`."""
+
+    def __init__(self, functions: dict[str, Handler]) -> None:
+        self._functions = functions
+        self._default = functions.get("*")
+
+    def __call__(self, job: Job) -> Any:
+        fn = self._functions.get(job.name, self._default)
+        if fn is None:
+            raise UnrecoverableError(
+                f"no handler for jobs named {job.name!r}; this worker has "
+                f"{', '.join(sorted(self._functions))}. Workers of one queue need the same names, "
+                'or "*"'
+            )
+        return fn(job)
+
+    @property
+    def are_mixed(self) -> bool:
+        """Whether some are plain functions and others coroutine functions."""
+        return len(set(map(_is_coroutine_function, self._functions.values()))) > 1
+
+    def on_threads(self, threads: ThreadPool) -> HandlersByName:
+        """Returns the same handlers as coroutine functions. Plain functions run on those
+        threads."""
+        return HandlersByName(
+            {
+                name: fn if _is_coroutine_function(fn) else _on_thread(fn, threads)
+                for name, fn in self._functions.items()
+            }
+        )
+
+
+def _on_thread(fn: Handler, threads: ThreadPool) -> Handler:
+    """Returns a coroutine function that calls `fn` on a thread, with the same context variables.
+    Cancelling it has no effect while `fn` runs, so the worker starts no other job meanwhile."""
+
+    import asyncio
+
+    def serve(job: Job) -> Any:
+        with ExitForkedChild():
+            return fn(job)
+
+    async def call(job: Job) -> Any:
+        running = asyncio.ensure_future(threads(partial(copy_context().run, serve, job)))
+        while True:
+            try:
+                return await asyncio.shield(running)
+            except asyncio.CancelledError:
+                # if `running` is done, `fn` has raised this itself, or the loop shuts down
+                if running.done():
+                    raise
+
+    return call
+
+
+def _checked_function(fn: Any) -> Handler:
+    if not callable(fn):
+        raise ValidationError(f"handler must be a function or a mapping of them, not {shown(fn)}")
+    try:
+        takes = _certain_signature(fn)
+    except Exception:  # many builtins have no signature, and a proxy may raise anything
+        takes = None
+    if takes is not None:
+        try:
+            takes.bind(None)
+        except TypeError as error:
+            raise ValidationError(
+                "handler is called with one argument, the job (with batch: the list of jobs), but "
+                f"{shown(fn)} takes {takes}: {error}. Let it take the job, and give it other "
+                "arguments with functools.partial"
+            ) from None
+    return fn  # type: ignore[no-any-return]
+
+
+def _certain_signature(fn: Any) -> Signature | None:
+    """The signature of `fn`; `None` if it may be wrong."""
+    inner = _called_function(fn)
+    # a decorator may have copied `__signature__` from the function that it wraps
+    if _is_proxy(inner) or getattr(inner, "__signature__", None) is not None:
+        return None
+    if isinstance(inner, type) or isroutine(inner):
+        return signature(fn, follow_wrapped=False)
+    # before Python 3.13, signature() treats every `__call__` as a method, static ones too
+    is_method = type(getattr_static(type(inner), "__call__")) is FunctionType
+    return signature(fn, follow_wrapped=False) if is_method else None
+
+
+def _called_function(fn: Any) -> Any:
+    """The function behind partials and bound methods."""
+    while not _is_proxy(fn) and isinstance(fn, (partial, MethodType)):
+        fn = fn.func if isinstance(fn, partial) else fn.__func__
+    return fn
+
+
+def _is_proxy(fn: Any) -> bool:
+    """Whether `fn` pretends to be the function that it wraps, as decorators of `wrapt` do. It may
+    take other arguments than that function, and return something else."""
+    return fn.__class__ is not type(fn)
+
+
+def check_no_generator(handler: Any, serializer: Serializer) -> None:
+    """Raises `ValidationError` for a handler that is a generator function."""
+    # the application's own serializer may be able to store generators
+    if type(serializer) not in (JsonSerializer, PickleSerializer):
+        return
+    for fn in handler.values() if isinstance(handler, Mapping) else [handler]:
+        if is_function(_is_generator_function, fn):
+            raise ValidationError(
+                f"handler must not be a generator function, and {shown(fn)} has a yield: calling "
+                "it runs none of its code. Return the result, as a list if there are several "
+                "values; for intermediate states there is job.update_progress()"
+            )
+
+
+def _is_generator_function(fn: Any) -> bool:
+    if _is_proxy(_called_function(fn)):
+        return False
+    return isgeneratorfunction(fn) or isasyncgenfunction(fn)
+
+
+def _is_coroutine_function(fn: Any) -> bool:
+    return is_function(iscoroutinefunction, fn)
+
+
+def coroutine_error(result: Any) -> TypeError | None:
+    """Returns an error if the result is a coroutine, which a plain handler should have awaited."""
+    if not iscoroutine(result):
+        return None
+    result.close()
+    return TypeError(
+        "the handler returned a coroutine and did not run it: make the handler a coroutine "
+        "function itself (async def)"
+    )
+
+
+# -- the other arguments ---------------------------------------------------------------------------
+
+MAX_CONCURRENCY = 10_000
+MAX_PREFETCH = 1_000
+ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
+Errors = tuple[type[BaseException], ...]
+
+
+@dataclass(frozen=True)
+class WorkerOptions:
+    """The checked arguments of a `Worker`, with durations in milliseconds. `prefetch` is `None` for
+    "auto", `rate` the number and the milliseconds of a `RateLimit`."""
+
+    concurrency: int
+    executor: str
+    lease_ms: int
+    beat_ms: int
+    prefetch: int | None
+    rate: tuple[int, int] | None
+    group_concurrency: int | None
+    batch: BatchSettings | None
+    retry_on: Errors | None
+    no_retry_on: Errors | None
+    recycle: Recycle | None
+    close_timeout_ms: int | None
+
+    def rate_window(self) -> RateWindow | None:
+        """Returns a new object that counts starts for `rate`; `None` if there is no limit."""
+        return None if self.rate is None else RateWindow(*self.rate)
+
+
+def checked_executor(executor: object) -> str:
+    if executor not in ("thread", "process"):
+        raise ValidationError(f'executor must be "thread" or "process", not {shown(executor)}')
+    return str(executor)
+
+
+def checked_prefetch(prefetch: Any) -> int | None:
+    if prefetch == "auto":
+        return None
+    return checked_int(prefetch, 'prefetch, unless it is "auto",', 1, MAX_PREFETCH)
+
+
+def checked_rate(limit: object) -> tuple[int, int] | None:
+    if limit is None:
+        return None
+    if not isinstance(limit, RateLimit):
+        raise ValidationError(f"rate_limit must be a RateLimit, not {shown(limit)}")
+    most = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
+    return most, to_ms(limit.per, "rate_limit: per", zero=False)
+
+
+def checked_beat(interval: Duration | None, lease_ms: int) -> int:
+    """Returns the time between two heartbeats, by default a third of `lock_duration`."""
+    if interval is None:
+        if lease_ms < 3:
+            raise ValidationError(
+                f"lock_duration must be at least 0.003 seconds, not {lease_ms / 1000:g}: a lock "
+                "must last long enough for a heartbeat"
+            )
+        return lease_ms // 3
+    beat_ms = to_ms(interval, "heartbeat_interval", zero=False)
+    if beat_ms * 2 >= lease_ms:
+        raise ValidationError(
+            f"heartbeat_interval must be under half of lock_duration ({lease_ms / 1000:g} s), "
+            f"not {shown(interval)}"
+        )
+    return beat_ms
+
+
+def checked_errors(given: object, option: str) -> Errors | None:
+    """Checks `retry_on` or `no_retry_on`, which may be one exception class or several."""
+    if given is None:
+        return None
+    classes = (given,) if isinstance(given, type) else given
+    if not isinstance(classes, Sequence) or isinstance(classes, str):
+        raise ValidationError(f"{option} must be exception classes, not {shown(given)}")
+    for cls in classes:
+        if not isinstance(cls, type) or not issubclass(cls, BaseException):
+            raise ValidationError(f"{option} must be exception classes, not {shown(cls)}")
+    return tuple(classes)
+
+
+def checked_recycle(recycle: object) -> Recycle | None:
+    if recycle is None:
+        return None
+    if not isinstance(recycle, Recycle):
+        raise ValidationError(f"recycle must be a Recycle, not {shown(recycle)}")
+    if recycle.jobs is not None:
+        checked_int(recycle.jobs, "recycle: jobs", 1, 10**9)
+    if recycle.memory_mib is not None:
+        checked_int(recycle.memory_mib, "recycle: memory_mib", 1, 10**6)
+    return recycle

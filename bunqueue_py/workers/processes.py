@@ -1,0 +1,671 @@
+"""The parent's side of a worker with `executor="process"`: starts the processes, sends them jobs,
+and answers their requests. `process_child.py` is the other side.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import multiprocessing
+import os
+import socket
+import sys
+import weakref
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import CHILD_NAME, CONNECTION, make_lock
+from bunqueue_py.client.default_manager import declared_files
+from bunqueue_py.engines.memory.ops import workers
+from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CANCELLED, CLOSING
+from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
+from bunqueue_py.model.import_path import import_path, is_out_of_reach
+from bunqueue_py.types import FailureReason, Recycle
+from bunqueue_py.workers.child import (
+    NO_BLOB,
+    End,
+    Message,
+    ProcessSettings,
+    has_room,
+    pack_jobs,
+    pack_serializer,
+    receive,
+    run_process,
+    send,
+    unpack_ends,
+)
+from bunqueue_py.workers.executor import CrewSetup, Finished, Slot
+from bunqueue_py.workers.options import Handler
+from bunqueue_py.workers.threads import BatchCrew, Crew, Pace
+
+KILL_S = 5.0
+"""How long to wait for the end of a process that was killed."""
+NOTIFY_S = 0.1
+"""How long `ChildProcess.notify` waits while another thread sends a message."""
+_STOP_S = 1.0
+"""How long a process may take to stop before it is killed."""
+_CHECK_S = 0.25
+"""How often a thread that waits for a message checks whether the process still runs."""
+_JOIN_STEP_S = 0.05
+
+
+class ChildProcess:
+    """A process, as seen by the parent. `killed_for`: why it was killed; `None` if it was not."""
+
+    def __init__(self, name: str, settings: ProcessSettings) -> None:
+        context = multiprocessing.get_context("spawn")
+        self._pipe, theirs = context.Pipe()
+        self._lock = make_lock("pipe to a child", CONNECTION)
+        self.killed_for: str | None = None
+        self.is_ready = False
+        self.runs = 0
+        #: to be replaced before the next run
+        self.needs_recycling = False
+        #: `End.work_done` of its last run
+        self.work_done = False
+        # not a daemon: multiprocessing forbids those to start processes, which handlers may do
+        self._process = context.Process(
+            target=run_process, args=(theirs, settings), name=name, daemon=False
+        )
+        try:
+            self._process.start()
+        except BaseException:
+            self._pipe.close()
+            raise
+        finally:
+            # the process has the only open copy then, so its death ends the pipe
+            theirs.close()
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether it runs."""
+        try:
+            return self._process.is_alive()
+        except ValueError:  # closed
+            return False
+
+    @property
+    def exit_code(self) -> int | None:
+        """Its exit code; `None` if it still runs."""
+        self._join(_STOP_S)
+        return self._process.exitcode
+
+    def send(self, kind: str, values: list[Any], blob: bytes = b"") -> bool:
+        """Sends a message. Returns False if the process has died; the next `receive` raises
+        then."""
+        try:
+            with self._lock:
+                send(self._pipe, kind, values, blob)
+        except (OSError, ValueError):
+            return False
+        return True
+
+    def notify(self, kind: str, values: list[Any]) -> None:
+        """Sends a message if that is possible without waiting. If the process hangs, or is just
+        receiving a lot of data, the message is dropped."""
+        if not self._lock.acquire(timeout=NOTIFY_S):
+            return
+        try:
+            if has_room(self._pipe):
+                send(self._pipe, kind, values)
+        except (OSError, ValueError):
+            pass
+        finally:
+            self._lock.release()
+
+    def receive(self) -> Message:
+        """Waits for the next message. Raises `EOFError` if the process has died."""
+        try:
+            # its death does not end the pipe if it has forked a process that still runs
+            while not self._pipe.poll(_CHECK_S):
+                if not self.is_alive and not self._pipe.poll():
+                    raise EOFError
+            return receive(self._pipe)
+        except OSError as error:
+            raise EOFError from error
+
+    def shut_pipe(self) -> None:
+        """Ends the pipe of a process that has died. Otherwise a thread could wait for the rest of a
+        message, if a process that it has forked keeps the other end open."""
+        if sys.platform == "win32":
+            return  # nothing forks there, and the pipe is no socket
+        try:
+            with socket.socket(fileno=os.dup(self._pipe.fileno())) as end:
+                end.shutdown(socket.SHUT_RDWR)
+        except (OSError, ValueError):
+            pass  # closed already
+
+    def kill(self, reason: str) -> None:
+        """Kills the process."""
+        if self.killed_for is None:
+            self.killed_for = reason
+        with contextlib.suppress(ValueError):  # another thread has closed it
+            self._process.kill()
+
+    def close(self) -> None:
+        """Kills the process if it still runs, and frees its resources."""
+        self._process.kill()
+        self._join(KILL_S)
+        with self._lock:
+            self._pipe.close()
+        if self._process.exitcode is not None:
+            self._process.close()
+
+    def stop(self) -> None:
+        """Has the process exit by itself, between two jobs."""
+        self.send("stop", [])
+        self._join(_STOP_S)
+        self.close()
+
+    def _join(self, seconds: float) -> None:
+        """Waits for its end. In short steps, since `Process.join` alone would also wait for
+        processes that it has forked."""
+        for _ in range(round(seconds / _JOIN_STEP_S)):
+            self._process.join(_JOIN_STEP_S)
+            if not self._process.is_alive():
+                return
+
+
+Answer = tuple[list[Any], bytes]
+"""The values and the blob of a reply: `[True, result]`, or `[False, class name, text]` of an error.
+Results that the application has created are in the blob."""
+
+
+def _update_progress(job: Job, values: Sequence[Any], blob: bytes) -> None:
+    percent, text = values
+    try:
+        job.update_progress(percent, text)
+    except BunqueueError:
+        pass  # the run is over; the process gets or got a message about that
+
+
+def _add_log(job: Job, values: Sequence[Any], blob: bytes) -> None:
+    text, level = values
+    try:
+        job.log(text, level)
+    except BunqueueError:
+        pass  # as above
+
+
+def _extend_lock(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
+    engine = job._manager.backend
+    return _answer_of(lambda: [True, engine.do(workers.renew, job.id, job.token, values[0])])
+
+
+def _update_data(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
+    return _answer_of(lambda: [True, job.update_data(job._manager.decode(blob))])
+
+
+def _read_children(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
+    name, job_id, *bounds = values
+    manager = job._manager
+    method = {
+        "children_values": manager.children_values,
+        "failed_children": manager.failed_children,
+        "ignored_failures": manager.ignored_failures,
+        "unprocessed_children": manager.unprocessed_children,
+    }[name]
+    try:
+        return [True], manager.backend.encode(method(job_id, *bounds))
+    except BunqueueError as error:
+        return _error_values(error), NO_BLOB
+
+
+def _answer_of(call: Callable[[], list[Any]]) -> Answer:
+    try:
+        return call(), NO_BLOB
+    except BunqueueError as error:
+        return _error_values(error), NO_BLOB
+
+
+def _error_values(error: BunqueueError) -> list[Any]:
+    return [False, type(error).__name__, str(error)]
+
+
+REQUESTS: Mapping[str, Callable[[Job, Sequence[Any], bytes], Answer | None]] = {
+    "progress": _update_progress,
+    "log": _add_log,
+    "extend_lock": _extend_lock,
+    "update_data": _update_data,
+    "children": _read_children,
+}
+"""What the parent does for each kind of request. Returns `None` if the process expects no reply."""
+
+
+def answer_request(kind: str, job: Job | None, values: Sequence[Any], blob: bytes) -> Answer | None:
+    """Handles a request of a process. `job`: the job whose run has sent it; `None` if that run has
+    ended. Returns `None` if the process expects no reply."""
+    if job is not None:
+        return REQUESTS[kind](job, values, blob)
+    if kind in ("progress", "log"):
+        return None
+    return _error_values(LockError("this run has ended, and its lock with it")), NO_BLOB
+
+
+CANCEL_GRACE_MS = 5_000
+"""How long a cancelled handler may take to return before its process is killed."""
+AT_EXIT_MS = 3_000
+"""How long the end of the program waits for handlers, if the worker was not closed."""
+MAX_DEATHS = 3
+"""The worker stops if that many processes in a row die before they are ready."""
+
+_PROMPTS = ("<stdin>", "<python-input", "<ipython-input", "<console>", "<input>", "<pyshell")
+"""The file names of code that was typed at a prompt begin with one of these."""
+
+
+_FREEZE_SUPPORT = (
+    'A frozen program that uses executor="process" must call multiprocessing.freeze_support() '
+    'first, under `if __name__ == "__main__":`'
+)
+
+
+def _is_stray_copy() -> bool:
+    """Whether multiprocessing has started this frozen program as a child or a helper, and its main
+    code runs instead. Starting processes here would go on without end."""
+    is_started_by_multiprocessing = any(
+        argument == "--multiprocessing-fork" or "from multiprocessing." in argument
+        for argument in sys.argv[1:]
+    )
+    return (
+        getattr(sys, "frozen", False)
+        and is_started_by_multiprocessing
+        and multiprocessing.parent_process() is None
+    )
+
+
+class _EvenPace(Pace):
+    """A pace at which no slot keeps the turn: processes do not compete for one GIL."""
+
+    __slots__ = ()
+
+    def keeps_turn(self, took: int) -> bool:
+        """Never."""
+        return False
+
+
+class ChildDied(Exception):
+    """The process of a slot has died. With an argument: before it received the jobs."""
+
+
+class ProcessCrew(Crew):
+    """A crew with a process for each slot. The thread of the slot sends it jobs and receives their
+    results; only the parent knows tokens and locks."""
+
+    def __init__(self, setup: CrewSetup, handler: Any, call: Handler) -> None:
+        super().__init__(setup, call)
+        engine, options = setup.engine, setup.options
+        if self._pace.learns:
+            self._pace = _EvenPace(None, engine.batch_ms)
+        self._settings = ProcessSettings(
+            _handler_paths(handler),
+            pack_serializer(engine.serializer),
+            engine.max_data_bytes,
+            options.batch is not None,
+            setup.tracing.in_process,
+            dict(declared_files),
+        )
+        #: `_run_in_child` for each slot
+        wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
+        self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
+        self._trace_context = setup.tracing.carried
+        self._recycle = options.recycle or Recycle()
+        self._close_for_error = setup.close_for_error
+        self._children: dict[Slot, ChildProcess] = {}
+        self._deaths = 0
+        #: by slot: when its process will be killed, unless the run with that token has ended
+        self._kill_at: dict[Slot, tuple[int, str]] = {}
+        self._at_exit = _KillAtExit(self)
+
+    def start(self) -> None:
+        """Starts a thread for each slot, which starts its process."""
+        if _is_stray_copy():
+            raise BunqueueError(f"this program has started a copy of itself. {_FREEZE_SUPPORT}")
+        atexit.register(self._at_exit)
+        super().start()
+
+    def stop(self) -> None:
+        """See `Crew.stop`. Also kills processes that are not ready yet."""
+        super().stop()
+        for child in list(self._children.values()):
+            if not child.is_ready:
+                child.kill(CLOSING)
+
+    def _announce_closing(self, jobs: Sequence[Job]) -> None:
+        super()._announce_closing(jobs)
+        for slot, child in list(self._children.items()):
+            for token in self._tokens(slot):
+                child.notify("cancel", [token, CLOSING])
+
+    def wind_up(self, deadline: int | None) -> tuple[list[str], bool]:
+        """See `Crew.wind_up`. Kills a process before its job goes back to the queue."""
+        wound_up = super().wind_up(deadline)
+        if not wound_up[1]:
+            self.join(self._engine.clock.timeline_ms() + round(KILL_S * 1000))
+        return wound_up
+
+    def abandon(self, slot: Slot) -> list[str]:
+        """Kills the process of a handler that did not return in time, and gives its job back."""
+        child = self._children.get(slot)
+        if child is not None:
+            child.kill(CLOSING)
+        return super().abandon(slot)
+
+    # -- a slot's thread ---------------------------------------------------------------------
+
+    def _round(self, slot: Slot) -> None:
+        if self._paused is None and not self._has_child(slot):
+            return
+        super()._round(slot)
+
+    def _leave(self, slot: Slot) -> None:
+        child = self._children.pop(slot, None)
+        if child is not None:
+            if child.killed_for is None:
+                child.stop()
+            else:
+                child.close()
+        super()._leave(slot)
+        if self._live_threads == 0:
+            atexit.unregister(self._at_exit)
+
+    def _has_child(self, slot: Slot) -> bool:
+        """Starts a process for the slot if it has none. Returns whether it has one that is
+        ready."""
+        child = self._children.get(slot)
+        if child is not None and child.killed_for is not None:
+            # killed because of a run that had just ended
+            self._remove_child(slot, child)
+        elif child is not None and child.needs_recycling:
+            del self._children[slot]
+            child.stop()
+        elif child is not None:
+            return True
+        number = self.slots.index(slot)
+        child = self._children[slot] = ChildProcess(
+            f"{CHILD_NAME}-{self._name}-{number}", self._settings
+        )
+        if self.stopping:
+            child.kill(CLOSING)
+        try:
+            message = child.receive()
+        except EOFError:
+            message = None
+        if message is not None and message.kind == "ready":
+            child.is_ready = True
+            self._deaths = 0
+            return True
+        self._remove_child(slot, child)
+        if message is not None:
+            text, stack = message.values
+            error = BunqueueError(
+                f"a process of worker {self._name!r} cannot import its handler: {text}\n"
+                + "\n".join(stack)
+            )
+            self._close_for_error(error)
+        elif child.killed_for is None:
+            self._deaths += 1
+            if self._deaths >= MAX_DEATHS:
+                self._close_for_error(
+                    BunqueueError(
+                        f"the processes of worker {self._name!r} die before they are ready "
+                        f"({MAX_DEATHS} in a row): check their standard error output"
+                        + (f". {_FREEZE_SUPPORT}" if getattr(sys, "frozen", False) else "")
+                    )
+                )
+            else:
+                raise BunqueueError(f"a process of worker {self._name!r} died while it started")
+        # the worker is about to be closed
+        self._rest(50)
+        return False
+
+    def _remove_child(self, slot: Slot, child: ChildProcess) -> None:
+        if self._children.get(slot) is child:
+            del self._children[slot]
+        child.close()
+
+    def _run(self, slot: Slot, job: Job) -> None:
+        slot.current = job
+        try:
+            if not self._has_child(slot):  # the process has died between two jobs
+                self._requeue([job])
+                return
+            child = self._children[slot]
+            if "active" in self.wanted_events:
+                self._emit("active", job)
+            try:
+                (end,) = self._calls[slot]((job,))
+            except ChildDied as death:
+                slot.current = None
+                self._child_died(slot, child, [job], death)
+            except BaseException as error:  # raised by the handler
+                self._handler_failed(job, error, work_done=child.work_done)
+            else:
+                self._completed(slot, job, end)
+        finally:
+            self._kill_at.pop(slot, None)
+            slot.current = None
+
+    def _run_in_child(self, slot: Slot, jobs: Sequence[Job]) -> list[End]:
+        """Has the slot's process run the jobs, and returns how each run ended. Raises the error of
+        the handler, or `ChildDied`."""
+        child = self._children[slot]
+        if not child.send("jobs", *pack_jobs(jobs, self._trace_context())):
+            # the process has died before, so these jobs are not the reason
+            raise ChildDied("before it began")
+        if self.stopping:
+            for job in jobs:
+                child.notify("cancel", [job.token, CLOSING])
+        message = self._await_ends(child, {str(job.token): job for job in jobs})
+        # from now on `_told` must not kill the process for these runs
+        slot.current = None
+        self._kill_at.pop(slot, None)
+        mib, *values = message.values
+        child.runs += len(jobs)
+        recycle = self._recycle
+        child.needs_recycling = (recycle.jobs is not None and child.runs >= recycle.jobs) or (
+            recycle.memory_mib is not None and mib is not None and mib > recycle.memory_mib
+        )
+        ends = unpack_ends(values, message.blob, self._engine.serializer)
+        child.work_done = ends[0].work_done
+        if ends[0].error is not None and (len(ends) < len(jobs) or len(jobs) == 1):
+            raise ends[0].error
+        return ends
+
+    def _await_ends(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
+        """Waits for the message that the runs have ended, and answers requests meanwhile. Raises
+        `ChildDied`."""
+        while True:
+            try:
+                message = child.receive()
+            except EOFError:
+                raise ChildDied from None
+            if message.kind == "ends":
+                return message
+            token, *values = message.values
+            # requests without a token do not depend on a run
+            job = next(iter(jobs.values())) if token is None else jobs.get(token)
+            answer = answer_request(message.kind, job, values, message.blob)
+            if answer is not None:
+                child.send("reply", *answer)
+
+    def _completed(self, slot: Slot, job: Job, end: End) -> None:
+        if job._options.durable:
+            self._flush(slot, (job, end.data))
+            return
+        slot.held.append((job, end.data))
+        if not slot.queued or job._id in self._watched:
+            self._flush(slot)
+
+    def _child_died(
+        self, slot: Slot, child: ChildProcess, jobs: Sequence[Job], death: ChildDied
+    ) -> None:
+        """Fails the jobs of a process that has died by itself, or gives them back if it was
+        killed."""
+        code = child.exit_code
+        self._remove_child(slot, child)
+        if child.killed_for is not None or death.args:
+            # usually the run was ended before the process was killed, and this does nothing. But
+            # the reason may have been the previous run, or another job of the batch
+            self._requeue(jobs)
+            return
+        how = f"signal {-code}" if code is not None and code < 0 else f"exit code {code}"
+        text = f"the process of worker {self._name!r} died while it ran the job ({how})"
+        for job in jobs:
+            error = HandlerError(text)
+            remote_of(error, RemoteError(text, (), ()))
+            self._end_failed(job, error, cause=FailureReason.WORKER_LOST)
+
+    # -- runs that others end, such as `Worker.cancel` ---------------------------------------
+
+    def _tokens(self, slot: Slot) -> list[str]:
+        """The tokens of the jobs that the slot's process runs."""
+        job = slot.current
+        return [] if job is None else [str(job.token)]
+
+    def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
+        super()._run_ended(job_id, token, reason)
+        for slot in self.slots:
+            if token in self._tokens(slot):
+                return lambda: self._interrupt(slot, token, reason)
+        return None
+
+    def _interrupt(self, slot: Slot, token: str, reason: str) -> None:
+        """Ends the handler of a run that is over. A cancelled job does not run again, so its
+        handler gets time to clean up. In all other cases the process is killed at once, since the
+        job may already run elsewhere."""
+        child = self._children.get(slot)
+        if child is None or token not in self._tokens(slot):
+            return
+        if reason == CANCELLED:
+            child.notify("cancel", [token, reason])
+            self._kill_later(slot, token)
+        else:
+            child.kill(reason)
+
+    def _kill_later(self, slot: Slot, token: str) -> None:
+        until = self._engine.clock.timeline_ms() + CANCEL_GRACE_MS
+        self._kill_at[slot] = until, token
+        self._engine.beat_at(until)
+
+    # -- heartbeats --------------------------------------------------------------------------
+
+    def beat(self) -> tuple[int, int | None]:
+        """See `Crew.beat`. Also kills processes whose handlers did not return after a
+        cancellation."""
+        now = self._engine.clock.timeline_ms()
+        if now >= self.status.next_beat_ms:
+            for slot, busy in list(self._children.items()):
+                if slot.current is not None and not busy.is_alive:
+                    busy.shut_pipe()
+        renewed, due = super().beat()
+        for slot, (until, token) in list(self._kill_at.items()):
+            if until > now:
+                due = until if due is None else min(due, until)
+                continue
+            self._kill_at.pop(slot, None)
+            child = self._children.get(slot)
+            if child is not None and token in self._tokens(slot):
+                child.kill(CANCELLED)
+        return renewed, due
+
+
+class _KillAtExit:
+    """Called by `atexit` if a worker was not closed: kills its processes. Otherwise multiprocessing
+    would wait for them."""
+
+    def __init__(self, crew: ProcessCrew) -> None:
+        self._crew = weakref.ref(crew)
+
+    def __call__(self) -> None:
+        crew = self._crew()
+        if crew is not None:
+            try:
+                crew.stop()
+                crew.wind_up(crew._engine.clock.timeline_ms() + AT_EXIT_MS)
+            except ManagerClosedError:
+                pass
+            for child in list(crew._children.values()):
+                child.kill(CLOSING)
+
+
+def _handler_paths(handler: Any) -> Any:
+    """See `ProcessSettings.handler`. Raises `ValidationError` for a function that a process cannot
+    import."""
+    if isinstance(handler, Mapping):
+        return [(name, _function_path(fn)) for name, fn in handler.items()]
+    return _function_path(handler)
+
+
+def _function_path(fn: Any) -> str:
+    path = import_path(fn)
+    if path is None:
+        raise ValidationError(
+            'executor="process": a process imports the handler by its name, so it must be a '
+            "function at the top of a module (or a static method), or the path of one, "
+            f'"package.module:function"; {shown(fn)} cannot be found that way'
+        )
+    code = getattr(fn, "__code__", None)
+    if is_out_of_reach(path) or getattr(code, "co_filename", "").startswith(_PROMPTS):
+        raise ValidationError(
+            'executor="process": a process imports the handler from its file, and cannot do so '
+            f"with {shown(fn)}: it was typed at a prompt or in a notebook, given with python -c, "
+            "or is in a __main__.py. Put it into a module and import it from there"
+        )
+    return path
+
+
+class ProcessBatchCrew(ProcessCrew, BatchCrew):
+    """A `ProcessCrew` whose processes run one batch at a time.
+
+    If a process is killed because of one job, the other jobs of its batch go back to the queue;
+    that does not count as an attempt. A cancelled job ends with its batch.
+    """
+
+    def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
+        # checked first: without a process, no job may appear to have started
+        if not self._has_child(slot):
+            self._give_all_back(slot)
+            return
+        child = self._children[slot]
+        slot.current = jobs[0]
+        self._emit_active(jobs)
+        done: list[Finished] = []
+        try:
+            ends = self._calls[slot](list(jobs))
+        except ChildDied as death:
+            slot.current = None
+            unfinished = self._unfinished[slot]
+            left = [job for job in jobs if unfinished.pop(str(job.token), None) is not None]
+            self._child_died(slot, child, left, death)
+        except BaseException as error:  # raised by the handler
+            for job in jobs:
+                self._end_one(slot, job, error, work_done=child.work_done)
+        else:
+            for job, end in zip(jobs, ends, strict=True):
+                if end.error is not None:
+                    self._end_one(slot, job, end.error, work_done=end.work_done)
+                elif self._unfinished[slot].pop(str(job.token), None) is not None:
+                    done.append((job, end.data))
+        finally:
+            self._kill_at.pop(slot, None)
+            slot.current = None
+        slot.held.extend(done)
+        self._flush(slot)
+
+    def _give_all_back(self, slot: Slot) -> None:
+        unfinished = self._unfinished[slot]
+        for token, job in unfinished.copy().items():
+            if unfinished.pop(token, None) is not None:
+                self._requeue([job])
+
+    def _tokens(self, slot: Slot) -> list[str]:
+        return [] if slot.current is None else list(self._unfinished[slot].copy())
+
+    def _kill_later(self, slot: Slot, token: str) -> None:
+        # not while other jobs of its batch run
+        if len(self._tokens(slot)) == 1:
+            super()._kill_later(slot, token)

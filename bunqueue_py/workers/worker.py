@@ -1,0 +1,689 @@
+"""`Worker`: runs handlers on threads, on an event loop, or in processes."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import signal
+import socket
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from types import FrameType
+from typing import TYPE_CHECKING, Any, Literal, get_args
+
+from typing_extensions import Self
+
+from bunqueue_py._util.durations import timeout_to_ms, to_ms
+from bunqueue_py._util.sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
+from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.listeners import Emitter, Listeners, check_process
+from bunqueue_py.client.queue import Queue
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.engines.memory.ops import control
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.events import DirectMailbox, LogThrottle, log
+from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.options import checked_int, checked_name
+from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
+from bunqueue_py.workers.executor import CrewSetup
+from bunqueue_py.workers.options import (
+    MAX_CONCURRENCY,
+    CheckedHandler,
+    ErrorClasses,
+    Handler,
+    HandlersByName,
+    WorkerOptions,
+    check_no_generator,
+    checked_batch,
+    checked_beat,
+    checked_errors,
+    checked_executor,
+    checked_handler,
+    checked_prefetch,
+    checked_rate,
+    checked_recycle,
+    parse_paths,
+)
+from bunqueue_py.workers.threads import BatchCrew, Crew
+
+if TYPE_CHECKING:
+    from bunqueue_py.workers.coroutines import AsyncCrew
+
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+WorkerEvent = Literal[
+    "ready",
+    "active",
+    "completed",
+    "failed",
+    "progress",
+    "stalled",
+    "cancelled",
+    "drained",
+    "error",
+    "closed",
+]
+EVENTS: tuple[str, ...] = get_args(WorkerEvent)
+
+
+LISTENERS_S = 1.0
+"""How long `run`, and a coroutine that closes a worker, wait for its listeners."""
+
+
+class Worker(Emitter[WorkerEvent]):
+    """Calls `handler` for the jobs of a queue, up to `concurrency` at once.
+
+    Use it as a context manager, or `start()` and `close()`, or `run()`.
+
+    `handler`: a function that takes the job and returns its result, a coroutine function, or a
+    mapping from job names to such functions (`"*"` for all other names). If the handler raises, the
+    attempt has failed. `UnrecoverableError` fails the job permanently; `DelayJob` and `RateLimited`
+    postpone it.
+
+    Plain functions run on threads or, with `executor="process"`, in separate processes, which
+    import the handler by its name. Coroutine functions run on the worker's own event loop; with
+    `async with` and `serve()` they run on the caller's event loop.
+
+    - `lock_duration`: how long a job stays locked after a heartbeat. `heartbeat_interval`: by
+      default a third of that.
+    - `prefetch`: how many jobs a thread takes at once. `"auto"`: as many jobs as run in about 5 ms.
+    - `rate_limit`: limits how many jobs this worker starts in a period of time.
+    - `group_concurrency`: while this worker runs, at most that many jobs of each group are active,
+      in all workers together. A limit set on the group itself takes precedence; with several
+      workers, the smallest value applies.
+    - `batch`: the handler takes a list of jobs and returns a list of results. An exception in that
+      list fails only its own job.
+    - `retry_on`: only errors of these classes are retried. `no_retry_on`: errors of these classes
+      are not retried.
+    - `recycle`: when a worker process is replaced by a new one.
+    - `close_timeout`: how long `close()` waits for handlers by default.
+
+    Events for `on`: `ready()`, `active(job)`, `completed(job, result)`,
+    `failed(job, error, will_retry)`, `progress(job)`, `stalled(job)` (its lock has expired),
+    `cancelled(job)`, `drained()` (no job of the queue is waiting or running; this may come before
+    the last `completed`), `error(exception)` and `closed()`.
+
+    >>> from bunqueue_py import Queue, QueueManager
+    >>> with QueueManager() as manager:
+    ...     sums = Queue("sums", manager)
+    ...     with Worker(sums, lambda job: sum(job.data), concurrency=2):
+    ...         sums.add("add", [1, 2, 3]).result(timeout=10)
+    6
+    """
+
+    def __init__(
+        self,
+        queue: Queue | str,
+        handler: Handler | str | Mapping[str, Handler | str],
+        *,
+        manager: ManagerCalls | None = None,
+        name: str | None = None,
+        concurrency: int = 1,
+        executor: Literal["thread", "process"] = "thread",
+        lock_duration: Duration = 30,
+        heartbeat_interval: Duration | None = None,
+        prefetch: int | Literal["auto"] = "auto",
+        rate_limit: RateLimit | None = None,
+        group_concurrency: int | None = None,
+        batch: BatchOptions | None = None,
+        retry_on: ErrorClasses | None = None,
+        no_retry_on: ErrorClasses | None = None,
+        recycle: Recycle | None = None,
+        close_timeout: Duration | None = 30,
+    ) -> None:
+        if executor == "process":
+            handler = parse_paths(handler)
+        checked = checked_handler(handler)
+        lease_ms = to_ms(lock_duration, "lock_duration", zero=False)
+        self._options = WorkerOptions(
+            concurrency=checked_int(concurrency, "concurrency", 1, MAX_CONCURRENCY),
+            executor=checked_executor(executor),
+            lease_ms=lease_ms,
+            beat_ms=checked_beat(heartbeat_interval, lease_ms),
+            prefetch=checked_prefetch(prefetch),
+            rate=checked_rate(rate_limit),
+            group_concurrency=(
+                None
+                if group_concurrency is None
+                else checked_int(group_concurrency, "group_concurrency", 1, MAX_PER_WINDOW)
+            ),
+            batch=checked_batch(batch),
+            retry_on=checked_errors(retry_on, "retry_on"),
+            no_retry_on=checked_errors(no_retry_on, "no_retry_on"),
+            recycle=checked_recycle(recycle),
+            close_timeout_ms=timeout_to_ms(close_timeout, "close_timeout"),
+        )
+        if name is not None:
+            checked_name(name, "name")
+        if not isinstance(queue, Queue):
+            queue = Queue(queue, manager)
+        elif manager is not None and queue.manager is not manager:
+            raise ValidationError("manager is not the one that the queue belongs to")
+        self._manager = queue.manager
+        self._engine = engine = queue.manager.backend
+        check_no_generator(handler, engine.serializer)
+        if engine.crew_class is None and not engine.runs_threads and not engine.is_inert:
+            raise ValidationError(
+                "a Worker needs threads, and this manager has background=False: call pull(), "
+                "ack() and run_pending() manually instead, or test with "
+                "bunqueue_py.testing.Harness, whose workers run on the test's own thread"
+            )
+        self.name = name or engine.new_worker_name()
+        self._queue = queue.name
+        self._lock = make_lock(f"worker {self.name}", WORKER)
+        self._listeners = Listeners(
+            self.name,
+            self._engine.clock,
+            self._lock,
+            EVENTS,
+            "bunqueue_py.worker",
+            lambda names: self._crew.set_wanted_events(names),
+        )
+        #: ends the subscription to the queue's `empty` events
+        self._unsubscribe: Callable[[], None] | None = None
+        self._throttle = LogThrottle("bunqueue_py.worker", self._engine.clock.timeline_ms)
+        self._started = self._stopping = False
+        self._ended = threading.Event()
+        #: called when the worker has ended
+        self._at_end: list[Callable[[], None]] = []
+        self._fatal: BaseException | None = None
+        self._unfinished: list[str] = []
+        #: a close has reached its timeout while it waited for handlers
+        self._close_timed_out = False
+        self._crew = _make_crew(
+            CrewSetup(
+                engine=engine,
+                queue=self._queue,
+                name=self.name,
+                options=self._options,
+                tracing=queue.manager._tracing,
+                emit=self._emit,
+                report=self._report,
+                ended=self._finish,
+                close_for_error=self._close_for_error,
+            ),
+            handler,
+            checked,
+        )
+        engine.worker_created(self, self._queue)
+        queue.manager._add_engine_user(self, engine)
+
+    def _switch_engine(self, engine: Engine) -> None:
+        old, self._engine = self._engine, engine
+        self._crew.switch_engine(engine)
+        if self._started and not self._ended.is_set():
+            with contextlib.suppress(BunqueueError):  # the old engine may be closed
+                old.detach(self)
+            self._attach_to(engine)
+            if self._ended.is_set():  # another thread has closed it meanwhile
+                engine.detach(self)
+        unsubscribe, self._unsubscribe = self._unsubscribe, None
+        if unsubscribe is not None:
+            unsubscribe()
+            self._listen_for_empty()
+
+    def _attach_to(self, engine: Engine) -> None:
+        bound = self._options.group_concurrency
+        if bound is not None:
+            engine.do(control.set_worker_group_concurrency, self._queue, self._crew, bound)
+            if self._ended.is_set():  # another thread has closed it meanwhile
+                engine.do(control.set_worker_group_concurrency, self._queue, self._crew, None)
+        engine.attach(self, self._crew.beat, self._queue, self._crew.status)
+
+    def __repr__(self) -> str:
+        return f"<Worker {self.name!r} of {self._queue!r}>"
+
+    # -- life --------------------------------------------------------------------------------
+
+    def start(self) -> Self:
+        """Starts the worker, unless it is already running. Coroutine handlers run on the worker's
+        own event loop. Raises `BunqueueError` if the worker is closed, `ManagerClosedError` if the
+        manager is closed."""
+        return self._start(self._crew.start)
+
+    def _start(self, start: Callable[[], None]) -> Self:
+        if self._engine.is_inert:
+            # in a worker's process, which has imported the module that starts the worker
+            return self
+        check_process(self._engine)
+        with self._lock:
+            if self._stopping:
+                raise BunqueueError(f"worker {self.name!r} is closed; make a new Worker")
+            if self._started:
+                return self
+            self._engine.check_open()
+            self._started = True
+            self._listeners.start(threaded=self._engine.runs_threads)
+        try:
+            self._attach_to(self._engine)
+            start()
+        except BaseException:
+            # some threads may run already, and the caller would not close them
+            self.close(force=True)
+            raise
+        log(
+            _log,
+            logging.INFO,
+            "%r has started and runs up to %d jobs at once",
+            *(self, self._crew.status.concurrency),
+        )
+        self._emit("ready")
+        return self
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self._start_on_loop()
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._close_on_loop()
+
+    def _start_on_loop(self) -> Self:
+        from bunqueue_py.workers.coroutines import AsyncCrew
+
+        crew = self._crew
+        return self._start(crew.start_here if isinstance(crew, AsyncCrew) else crew.start)
+
+    async def serve(self) -> None:
+        """Starts the worker on the running event loop, and returns when it is closed. If this call
+        is cancelled, it closes the worker and waits for its handlers; if it is cancelled again, it
+        cancels the handlers too."""
+        import asyncio
+
+        if self._engine.crew_class is not None and len(asyncio.all_tasks()) < 2:
+            raise BunqueueError(self._never_ends("serve()"))
+        self._start_on_loop()
+        loop, ended = asyncio.get_running_loop(), asyncio.Event()
+
+        def set_ended() -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(ended.set)
+
+        self._when_ended(set_ended)
+        try:
+            if not self._engine.is_inert:
+                await ended.wait()
+        except GeneratorExit:
+            raise  # garbage-collected with its loop: nothing can be awaited any more
+        except BaseException:
+            await self._close_on_loop()
+            raise
+        await self._close_on_loop()
+        if self._fatal is not None:
+            raise self._fatal
+
+    async def _close_on_loop(self) -> bool:
+        """`close` as a coroutine."""
+        from bunqueue_py.workers.coroutines import AsyncCrew
+
+        crew = self._crew
+        if not isinstance(crew, AsyncCrew) or not crew.runs_caller:
+            return await self._engine.off_loop(self.close)
+        timeout_ms = self._options.close_timeout_ms
+        deadline = None if timeout_ms is None else self._engine.clock.timeline_ms() + timeout_ms
+        self._set_stopping()
+        crew.stop()
+        returned = self._note_unfinished(await crew.wind_up_here(deadline))
+        self._finish()
+        if self._listeners.mailbox is not None:
+            await self._engine.off_loop(lambda: self._listeners.close(LISTENERS_S))
+        return returned
+
+    def run(self) -> None:
+        """Starts the worker and blocks until it is closed. On the main thread, SIGINT and SIGTERM
+        (on Windows also Ctrl-Break) start a graceful shutdown: the first signal waits for handlers,
+        up to `close_timeout`, a second one does not. Earlier signal handlers are restored at the
+        end. Raises the error that stopped the worker, if any, such as a process that cannot import
+        the handler."""
+        run_until_closed([self])
+
+    def _never_ends(self, call: str) -> str:
+        return (
+            f"{call} waits until the worker is closed, but this manager has no other thread that "
+            "could close it: call start(), and then run_until_idle(), advance() or drain()"
+        )
+
+    def _when_ended(self, fn: Callable[[], None]) -> None:
+        with self._lock:
+            ended = self._ended.is_set()
+            if not ended:
+                self._at_end.append(fn)
+        if ended:
+            fn()
+
+    def _close_for_error(self, error: BaseException) -> None:
+        """Closes the worker because of an error that it cannot recover from. The close runs on
+        another thread, since one of the worker's threads calls this."""
+        with self._lock:
+            first = self._fatal is None and not self._stopping
+            if self._fatal is None:
+                self._fatal = error
+        if first:
+            self._report(error)
+            spawn(f"{self.name}-closer", self._close_in_background)
+
+    def _close_in_background(self) -> None:
+        with contextlib.suppress(BunqueueError):
+            self.close()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the worker was started and is not closed. Always False in a forked child."""
+        return self._started and not self._stopping and not self._engine.is_forked
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether this worker is paused. Its queue may be paused independently."""
+        return self._crew.is_paused
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether `close` has been called."""
+        return self._stopping
+
+    @property
+    def unfinished(self) -> list[str]:
+        """After `close()`: the ids of jobs whose handlers did not return in time. These jobs were
+        requeued without using an attempt."""
+        return list(self._unfinished)
+
+    def pause(self) -> None:
+        """Takes no more jobs until `resume()`. Running handlers and other workers continue;
+        `queue.pause()` pauses all workers of the queue."""
+        check_process(self._engine)
+        self._crew.pause()
+
+    def resume(self) -> None:
+        """Resumes the worker."""
+        check_process(self._engine)
+        self._crew.resume()
+
+    def cancel(self, job: Job | str, reason: str | None = None) -> bool:
+        """Permanently fails an active job of the queue, with the reason `cancelled`. `reason` is
+        added to the error's text. Returns False if the job has finished.
+
+        The handler sees the cancellation in `job.cancelled`. A coroutine is cancelled. A process is
+        killed if the handler does not return within 5 s. Raises `JobNotFoundError`, and
+        `JobStateError` for a job that has not started.
+        """
+        return self._manager.cancel(job, reason, self._queue)
+
+    def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
+        """Shuts down gracefully: takes no more jobs, and waits for running handlers up to `timeout`
+        (`None`: the worker's `close_timeout`; with `force`: not at all). Returns whether all
+        handlers have returned.
+
+        After the timeout, coroutines are cancelled and processes killed. Unfinished jobs are
+        requeued without using an attempt. May be called several times. A handler that calls this
+        does not wait for itself. On the event loop that runs the handlers, this returns at once,
+        and the shutdown continues in the background.
+        """
+        timeout_ms = (
+            self._options.close_timeout_ms if timeout is None else to_ms(timeout, "timeout")
+        )
+        if force:
+            timeout_ms = 0
+        if self._engine.is_forked:
+            # its threads do not exist here, and nothing would release a lock that one has held
+            self._stopping = True
+            return True
+        now = self._engine.clock.timeline_ms
+        deadline = None if timeout_ms is None else now() + timeout_ms
+        if not self._set_stopping():
+            self._finish()
+            return True
+        self._crew.stop()
+        with hurried():
+            returned = self._note_unfinished(self._crew.wind_up(deadline))
+        if returned and not self._crew.runs_caller:
+            # otherwise the last thread of the crew does it; until then heartbeats go on
+            self._finish()
+            left = None if deadline is None else max(0, deadline - now()) / 1000
+            self._listeners.close(left)
+        if not self._crew.runs_caller:
+            # callers that wait for the end do not wait for a handler that never returns
+            self._call_at_end()
+        return returned
+
+    def _close_with_manager(self, timeout: float | None) -> bool:
+        """See `ManagedWorker`."""
+        return self.close(0 if timeout is None and self._close_timed_out else timeout)
+
+    def _set_stopping(self) -> bool:
+        """Returns whether the worker was started."""
+        with self._lock:
+            self._stopping = True
+            return self._started
+
+    def _note_unfinished(self, wound_up: tuple[list[str], bool]) -> bool:
+        unfinished, returned = wound_up
+        if not returned and not self._crew.runs_caller:
+            self._close_timed_out = True
+        self._unfinished += [job_id for job_id in unfinished if job_id not in self._unfinished]
+        return returned
+
+    def _finish(self) -> None:
+        """Called once no handler runs any more. Ends the heartbeats, and has the listeners' thread
+        end after the buffered events. Does not wait for that: a listener may wait for this thread.
+        """
+        with self._lock:
+            if self._ended.is_set():
+                return
+            self._ended.set()
+            unsubscribe, self._unsubscribe = self._unsubscribe, None
+        if self._options.group_concurrency is not None and self._started:
+            with contextlib.suppress(ManagerClosedError):
+                self._engine.do(control.set_worker_group_concurrency, self._queue, self._crew, None)
+        if unsubscribe is not None:
+            unsubscribe()
+        if self._started:
+            status = self._crew.status
+            log(
+                _log,
+                logging.INFO,
+                "%r is closed: %s jobs completed, %s attempts failed",
+                *(self, f"{status.processed:,}", f"{status.failed:,}"),
+            )
+        self._emit("closed")
+        self._engine.detach(self)
+        self._listeners.end()
+        self._call_at_end()
+
+    def _call_at_end(self) -> None:
+        with self._lock:
+            at_end, self._at_end = self._at_end, []
+        for fn in at_end:
+            fn()
+
+    # -- events ------------------------------------------------------------------------------
+
+    def _add(self, event: str, fn: Callable[..., Any], *, once: bool) -> None:
+        super()._add(event, fn, once=once)
+        if event == "drained":
+            self._listen_for_empty()
+
+    def _listen_for_empty(self) -> None:
+        if self._unsubscribe is not None:
+            return
+        unsubscribe: Callable[[], None] | None
+        unsubscribe = self._engine.listen(
+            DirectMailbox(lambda event: self._emit("drained")), self._queue, frozenset(("empty",))
+        )
+        with self._lock:
+            if self._unsubscribe is None and not self._ended.is_set():
+                self._unsubscribe, unsubscribe = unsubscribe, None
+        if unsubscribe is not None:
+            unsubscribe()
+
+    def _emit(self, event: str, *values: Any) -> None:
+        if event == "completed":
+            job, data = values
+            self._listeners.emit(event, lambda: (job, self._decoded(data)))
+        else:
+            self._listeners.emit(event, values)
+
+    def _decoded(self, data: bytes | None) -> Any:
+        return None if data is None else self._engine.decode(data)
+
+    def _report(self, error: BaseException) -> None:
+        self._throttle.error(repr(self), error)
+        self._emit("error", error)
+
+
+def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew | AsyncCrew:
+    """Returns a crew for that handler. Raises `ValidationError` for options that exclude each
+    other."""
+    engine, options = setup.engine, setup.options
+    batch = options.batch
+    if options.recycle is not None and options.executor != "process":
+        raise ValidationError(
+            'recycle applies only to worker processes: also pass executor="process"'
+        )
+    if batch is not None and isinstance(checked.call, HandlersByName):
+        raise ValidationError(
+            "batch: one function takes all jobs of a batch, so handler must not be a mapping"
+        )
+    if engine.crew_class is not None:
+        if options.executor != "thread" or batch is not None:
+            raise ValidationError(
+                "the Harness runs every handler on the test's own thread, one job at a time: omit "
+                "executor and batch, and test those options on a QueueManager"
+            )
+        return engine.crew_class(  # type: ignore[no-any-return]
+            setup, setup.tracing.wrap(checked.call)
+        )
+    if checked.is_async and options.executor == "thread":
+        if options.prefetch not in (None, 1):
+            raise ValidationError(
+                "prefetch is for handlers on threads: a coroutine handler starts each of its "
+                "`concurrency` jobs immediately"
+            )
+        from bunqueue_py.workers.coroutines import AsyncCrew
+
+        threads, call = None, checked.call
+        if isinstance(call, HandlersByName) and call.are_mixed:
+            threads = ThreadPool(f"{setup.name}-hand", options.concurrency)
+            call = call.on_threads(threads)
+        return AsyncCrew(setup, setup.tracing.wrap(call), threads)
+    if batch is not None and options.prefetch is not None:
+        raise ValidationError(
+            "prefetch cannot be combined with batch: a thread takes one batch at a time"
+        )
+    if options.executor == "process":
+        from bunqueue_py.workers.processes import ProcessBatchCrew, ProcessCrew
+
+        kind = ProcessCrew if batch is None else ProcessBatchCrew
+        return kind(setup, handler, checked.call)
+    return (Crew if batch is None else BatchCrew)(setup, setup.tracing.wrap(checked.call))
+
+
+# -- Worker.run ------------------------------------------------------------------------------------
+
+SIGNALS = [signal.SIGINT, signal.SIGTERM]
+if sys.platform == "win32":
+    SIGNALS.append(signal.SIGBREAK)  # Ctrl-Break: the only one that can be sent to one program
+_ENDED, _ONE_ENDED = 0, 255
+"""The bytes that report the end of all workers, and of one. A signal is reported by its number."""
+
+
+def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
+    """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
+    now, given_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
+    began, returned = now(), True
+    for worker in workers[1:]:  # they would take jobs while the first waits for its handlers
+        if worker.is_running:
+            worker._crew.stop()
+    for worker in workers:
+        most_ms = worker._options.close_timeout_ms if given_ms is None else given_ms
+        left = None if most_ms is None else max(0, began + most_ms - now()) / 1000
+        returned = worker.close(left, force) and returned
+    return returned
+
+
+def run_until_closed(workers: Sequence[Worker]) -> None:
+    """`Worker.run` for several workers of a manager. If one of them ends, all do."""
+    engine = workers[0]._engine
+    if engine.crew_class is not None:
+        raise BunqueueError(workers[0]._never_ends("run()"))
+    if not engine.is_inert:
+        _run_until_signal(workers)
+    for worker in workers:
+        if worker._fatal is not None:
+            raise worker._fatal
+
+
+def _run_until_signal(workers: Sequence[Worker]) -> None:
+    """Starts the workers and waits until they have ended. The first signal closes them, on another
+    thread; the second one closes them without waiting for handlers."""
+    # Python writes the number of each signal into the socket, so none is missed. A thread that
+    # waits for a lock can miss a signal that comes just before it begins to wait
+    reader, writer = socket.socketpair()
+    writer.setblocking(False)
+    signals, running = 0, len(workers)
+
+    def report(byte: int) -> None:
+        with contextlib.suppress(OSError):  # full, or closed since nothing is awaited any more
+            writer.send(bytes((byte,)))
+
+    def close() -> None:
+        try:
+            close_together(workers, None, False)
+        except BunqueueError:
+            pass  # the manager is closed, and has closed the worker
+        finally:
+            # a handler that does not return would keep the worker from reporting its end
+            report(_ENDED)
+
+    # installed before the start, since the first handler may already send a signal
+    with reader, writer, _signals_written_to(writer):
+        for worker in workers:
+            worker.start()._when_ended(lambda: report(_ONE_ENDED))
+        closer = None
+        while True:
+            for byte in reader.recv(256):
+                signals += byte in SIGNALS
+                running -= byte == _ONE_ENDED
+                if byte == _ENDED or not running:
+                    # the program may end now, and with it the listeners' threads
+                    for worker in workers:
+                        if worker._ended.is_set():
+                            worker._listeners.close(LISTENERS_S)
+                    return
+                if signals > 1:
+                    close_together(workers, None, True)
+                    return
+                if closer is None and (signals or running < len(workers)):
+                    closer = spawn(f"{workers[0].name}-closer", close)
+
+
+@contextlib.contextmanager
+def _signals_written_to(writer: socket.socket) -> Iterator[None]:
+    """On the main thread, has Python write signals to a socket. Restores the old signal
+    handlers."""
+    if not on_main_thread():
+        yield
+        return
+
+    def ignore(number: int, frame: FrameType | None) -> None:
+        """Replaces the default handler, which would end the program."""
+
+    before: dict[int, Any] = {}
+    other = signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
+    try:
+        for number in SIGNALS:
+            # None: a handler that was not installed by Python, and could not be restored
+            if signal.getsignal(number) is not None:
+                before[number] = signal.signal(number, ignore)
+        yield
+    finally:
+        for installed, handler in before.items():
+            signal.signal(installed, handler)
+        signal.set_wakeup_fd(other)
