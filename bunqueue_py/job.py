@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple
@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple
 from typing_extensions import Self, TypeVar
 
 from bunqueue_py._util.durations import ms_to_moment, optional_moment
-from bunqueue_py.engines.memory.ops.outbox import id_in_queue
 from bunqueue_py.errors import JobNotFoundError, JobStateError, SerializationError
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import undecodable_of
@@ -547,10 +546,18 @@ class UncommittedJob(Job[R]):
     _duplicate: bool | None
 
     @classmethod
-    def written(cls, manager: ManagerCalls, row: JobRow, *, in_flow: bool) -> Self:
-        """The job of a row that was written just now."""
+    def written(
+        cls,
+        manager: ManagerCalls,
+        row: JobRow,
+        find_id: Callable[[str], str | None],
+        *,
+        in_flow: bool,
+    ) -> Self:
+        """The job of a row that was written just now. `find_id` returns the id that the job has in
+        the queue, or `None` before it is there."""
         job = cls.of(manager, row, JobState.WAITING)
-        job._manager = _AfterCommit(job, manager)  # type: ignore[assignment]
+        job._manager = _AfterCommit(job, manager, find_id)  # type: ignore[assignment]
         if not in_flow and (job._custom_id is not None or job._terms is not None):
             job._duplicate = None
         return job
@@ -577,7 +584,7 @@ class UncommittedJob(Job[R]):
         waiting: object = self._manager
         if not isinstance(waiting, _AfterCommit):
             return
-        found = waiting.manager._do(id_in_queue, self._row[0])
+        found = waiting.find_id(self._row[0])
         if found is None:
             raise JobStateError(
                 f"job {self._id} was added in a transaction and is not in the queue: this call is "
@@ -595,7 +602,10 @@ class _AfterCommit:
     the call gets the id that the job has in the queue.
     """
 
-    def __init__(self, job: UncommittedJob[Any], manager: ManagerCalls) -> None:
+    def __init__(
+        self, job: UncommittedJob[Any], manager: ManagerCalls, find_id: Callable[[str], str | None]
+    ) -> None:
+        self.find_id = find_id
         self._job, self.manager, self.decode = job, manager, manager.decode
 
     def __getattr__(self, name: str) -> Any:

@@ -89,7 +89,7 @@ def next_wake(manager: Any) -> int | None:
         # a delayed job stays due until it is claimed
         due_ms = engine.db.value(
             "least((select min(due_ms) from $.job), (select min(planned_ms) from $.schedule), $1)",
-            engine.state.alarm.due_ms,
+            engine.context.alarm.due_ms,
         )
     else:
         due_ms = manager._state.alarm.due_ms

@@ -8,15 +8,8 @@ from typing import Any
 
 from bunqueue_py import QueueManager
 from bunqueue_py.engines.memory.ops.archive import file_keeps_completed
-from bunqueue_py.engines.memory.ops.counters import MINUTES_KIND
-from bunqueue_py.engines.memory.ops.dependents import (
-    EDGES_KIND,
-    PROOF_KIND,
-    edges_name,
-    links_of,
-    proof_body,
-)
-from bunqueue_py.engines.memory.ops.effects import LOG_KIND, QUEUE_KIND, held_key_body
+from bunqueue_py.engines.memory.ops.dependents import PROOF_KIND, edges_name, proof_body
+from bunqueue_py.engines.memory.ops.effects import QUEUE_KIND, held_key_body
 from bunqueue_py.engines.memory.registries.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
 from bunqueue_py.engines.memory.registries.results import LINES
 from bunqueue_py.engines.memory.shard.dirty import (
@@ -24,15 +17,16 @@ from bunqueue_py.engines.memory.shard.dirty import (
     HELD_KEY_KIND,
     group_name,
     held_key_name,
-    minutes_name,
 )
 from bunqueue_py.engines.memory.shard.queue_state import group_body, settings_body
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
 from bunqueue_py.model.codec import options_text
-from bunqueue_py.model.job import COMPLETED, ExtrasRow
-from bunqueue_py.model.links import INLINE_EDGES
+from bunqueue_py.model.job import COMPLETED, ExtrasRow, links_of
+from bunqueue_py.model.links import EDGES_KIND, INLINE_EDGES
+from bunqueue_py.model.logs import LOG_KIND
+from bunqueue_py.model.minutes import MINUTES_KIND, minutes_name
 from bunqueue_py.model.options import KeyTerms
 from bunqueue_py.model.rows import (
     ENTERED,

@@ -27,7 +27,10 @@ from bunqueue_py.engines.memory.ops import (
     wait,
     workers,
 )
-from bunqueue_py.engines.memory.ops.push import encode, push_batch
+from bunqueue_py.engines.memory.ops.push import push_batch
+from bunqueue_py.engines.memory.stats import manager_stats, minute_counts
+from bunqueue_py.engines.runtime.context import encode
+from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
 from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Ack, Job, SearchResult
 from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
@@ -46,7 +49,6 @@ from bunqueue_py.model.options import (
     checked_queue_name,
 )
 from bunqueue_py.model.search import SearchTerms, job_filter
-from bunqueue_py.observe.metrics import manager_stats, minute_counts
 from bunqueue_py.types import (
     ANY,
     Deduplication,
@@ -66,7 +68,7 @@ if TYPE_CHECKING:
 
 DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
-_STATE_NAMES = ", ".join(query.ALL_STATES)
+_STATE_NAMES = ", ".join(ALL_STATES)
 
 _JOINED: ContextVar[tuple[dict[ManagerCalls, Transaction], ...]] = ContextVar(
     "bunqueue_py transactions", default=()
@@ -170,7 +172,7 @@ class ManagerCalls(PartCalls):
         added; the error names it as `jobs[i]`."""
         if transaction := self._transaction():
             return transaction.push_batch(name_of_queue(queue), specs)
-        return self._do(push_batch, name_of_queue(queue), specs)  # type: ignore[arg-type]
+        return self._do(push_batch, name_of_queue(queue), specs)
 
     def pull(
         self,
@@ -297,7 +299,7 @@ class ManagerCalls(PartCalls):
         try:
             return self._unserializable(job_id, token, error)
         except LockError:
-            return run_end.NOT_ISSUED
+            return NOT_ISSUED
 
     def fail(
         self,
@@ -406,7 +408,7 @@ class ManagerCalls(PartCalls):
             found = self._do_if_open(query.get_by_custom_id, name, known)
         if found is None:
             self._engine.check_open()
-        return found  # type: ignore[return-value]
+        return found
 
     def get_state(self, job_id: Job | str) -> JobState:
         """Returns the job's state; `JobState.UNKNOWN` if there is no such job."""
@@ -494,7 +496,7 @@ class ManagerCalls(PartCalls):
         checked_int(offset, "offset", 0, 1 << 40)
         checked_int(limit, "limit", 0, 1_000_000)
         return self._do_if_open(
-            query.get_jobs,  # type: ignore[arg-type]
+            query.get_jobs,
             name_of_queue(queue),
             _checked_states(states),
             offset,
@@ -523,7 +525,7 @@ class ManagerCalls(PartCalls):
             checked_int(limit, "limit", 0, 1_000_000),
             checked_int(look_at, "look_at", 1, 1_000_000),
         )
-        return SearchResult(*found)  # type: ignore[arg-type]
+        return SearchResult(*found)
 
     def iter_jobs(
         self,
@@ -533,7 +535,7 @@ class ManagerCalls(PartCalls):
         """Iterates over all jobs of the queue in those states (`None`: all); see
         `Queue.iter_jobs`."""
         name, wanted = name_of_queue(queue), _checked_states(states)
-        return self._do_if_open(query.iter_jobs, name, wanted)  # type: ignore[arg-type]
+        return self._do_if_open(query.iter_jobs, name, wanted)
 
     def counts_per_priority(self, queue: Any) -> dict[int, int]:
         """Returns the number of pending jobs by priority; see `Queue.counts_per_priority`."""
@@ -613,7 +615,7 @@ class ManagerCalls(PartCalls):
             control.clean,
             name_of_queue(queue),
             to_ms(older_than, "older_than"),
-            _checked_state(state, control.CLEANABLE),
+            _checked_state(state, CLEANABLE),
             checked_int(limit, "limit", 0, MAX_BATCH),
         )
 
@@ -691,13 +693,13 @@ class ManagerCalls(PartCalls):
             return []
         if transaction := self._transaction():
             return transaction.add_flows(plan, chain=chain)
-        return self._do(flows.add_flows, plan, chain=chain)  # type: ignore[arg-type]
+        return self._do(flows.add_flows, plan, chain=chain)
 
     def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
         """See `FlowProducer.recent`."""
         checked_int(limit, "limit", 0, 1_000_000)
         checked_int(look_at, "look_at", 1, 1_000_000)
-        return SearchResult(*self._do(search.recent_flows, limit, look_at))  # type: ignore[arg-type]
+        return SearchResult(*self._do(search.recent_flows, limit, look_at))
 
     def add_child(self, job: Job | str, node: FlowNode) -> Job:
         """See `Job.add_child`."""
@@ -708,9 +710,9 @@ class ManagerCalls(PartCalls):
                 "call it outside of joining(), after the commit"
             )
         job_id, token = identify(job, None)
-        parent = flows.FlowParent(job_id, token, token is not None)
+        parent = FlowParent(job_id, token, token is not None)
         found = self._do(flows.add_flows, plan_flow([node], "node"), parent=parent)
-        return found[-1]  # type: ignore[return-value]
+        return found[-1]
 
     def children_values(
         self, job: Job | str, offset: int = 0, limit: int | None = None
@@ -761,12 +763,12 @@ def _checked_items(items: Iterable[Any]) -> list[Any]:
 
 def _checked_states(states: Any) -> tuple[JobState, ...]:
     if states is None:
-        return query.ALL_STATES
+        return ALL_STATES
     if isinstance(states, str):
         states = (states,)
     wanted: list[JobState] = []
     for state in checked_iterable(states, "states"):
-        if state not in query.ALL_STATES:
+        if state not in ALL_STATES:
             raise ValidationError(f"states must be among {_STATE_NAMES}, not {shown(state)}")
         if JobState(state) not in wanted:
             wanted.append(JobState(state))

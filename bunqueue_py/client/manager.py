@@ -39,8 +39,8 @@ from bunqueue_py.clock import Clock, Ids, SystemClock, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import HOST
 from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.memory.health import worker_infos
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.rules.health import worker_infos
 from bunqueue_py.engines.runtime.loop import TaskLoop
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.errors import ForkedManagerError, StorageError, ValidationError

@@ -5,30 +5,29 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.engines.memory.ops.dependents import links_of
-from bunqueue_py.engines.memory.ops.flows import draft_flow, link_flow
 from bunqueue_py.engines.memory.ops.outbox import (
-    describe_jobs,
+    id_in_queue,
     leave_deletion_to_adds,
     register_outbox,
     watch_outbox,
 )
-from bunqueue_py.engines.memory.ops.push import draft, draft_batch, link_dependencies
-from bunqueue_py.engines.memory.state import State, build_state
+from bunqueue_py.engines.outbox import describe_jobs
+from bunqueue_py.engines.rules.drafts import draft, draft_batch, link_dependencies
+from bunqueue_py.engines.rules.flows import draft_flow, link_flow
+from bunqueue_py.engines.runtime.context import Context, build_context
 from bunqueue_py.errors import ManagerClosedError, StorageError, ValidationError
 from bunqueue_py.job import Job, UncommittedJob
 from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.events import log
 from bunqueue_py.model.flow_node import FlowPlan
-from bunqueue_py.model.job import JobRecord
-from bunqueue_py.model.options import ONLY_NAMES, JobSpec, OptionsCache, PerJobOptions
+from bunqueue_py.model.job import JobRecord, links_of
+from bunqueue_py.model.options import ONLY_NAMES, JobSpec, PerJobOptions
 from bunqueue_py.model.rows import ID, JobRow, row_of
 from bunqueue_py.storage.outbox import (
     begin_for_sqlalchemy,
@@ -44,23 +43,17 @@ _log = logging.getLogger("bunqueue_py.storage")
 _Drafted = tuple[JobRow, PerJobOptions]
 
 
-def drafting_state(config: ManagerConfig, clock: Clock, ids: Ids, max_data_bytes: int) -> State:
-    """A state without jobs, on which the engine's own functions check and encode new ones. The
-    real state may be in another process, or allow options that cannot be stored."""
-    return replace(
-        build_state(config, clock, ids, Job, None),
-        options=OptionsCache(config.max_timeline, persistent=True),
-        max_data_bytes=max_data_bytes,
-    )
+def drafting_state(config: ManagerConfig, clock: Clock, ids: Ids, max_data_bytes: int) -> Context:
+    return build_context(config, clock, ids, None, persistent=True, max_data_bytes=max_data_bytes)
 
 
 class OutboxTransaction:
     """The `Transaction` that writes jobs into the outbox of the connection's database."""
 
-    def __init__(self, manager: ManagerCalls, connection: Any, drafting: State) -> None:
+    def __init__(self, manager: ManagerCalls, connection: Any, drafting: Context) -> None:
         self._manager = manager
         self._connection = connection
-        self._state = drafting
+        self._context = drafting
         self._database = database_of(connection)
         self._target = manager._do(register_outbox, self._database)
         if keeps_snapshots(connection):
@@ -70,15 +63,15 @@ class OutboxTransaction:
         begin_for_sqlalchemy(connection)
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        record, own = draft(self._state, None, name, data, options)
+        record, own = draft(self._context, None, name, data, options)
         if own is not None and own.depends_on:
-            link_dependencies(self._state, record, own)
+            link_dependencies(record, own)
         job = self._finish_draft(queue, record, own)
         self._write([[job]], flow=False)
         return self._job_of(job[0])
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
-        drafts, batch = draft_batch(self._state, None, specs)
+        drafts, batch = draft_batch(self._context, None, specs)
         jobs = []
         for record, own in drafts:
             links = links_of(record)
@@ -90,7 +83,7 @@ class OutboxTransaction:
         return [self._job_of(row) for row, _ in jobs]
 
     def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
-        flow = draft_flow(self._state, plan)
+        flow = draft_flow(self._context, plan)
         link_flow(flow, chain=chain, parent_id=None)
         queues = [node.queue for node in plan.nodes]
         jobs = list(map(self._finish_draft, queues, flow.records, flow.owns))
@@ -101,7 +94,7 @@ class OutboxTransaction:
         own = own or ONLY_NAMES
         record.queue = SimpleNamespace(name=checked_queue_name(queue))
         # for the `Job` that the caller gets; admission sets all these again
-        record.created_ms = record.entered_ms = now = self._state.now()
+        record.created_ms = record.entered_ms = now = self._context.now()
         record.run_at_ms = own.run_at_wall_ms or now + own.delay_ms
         if own.tags or own.group is not None:
             extras = record.need_extras()
@@ -131,7 +124,9 @@ class OutboxTransaction:
                 delete_rows(self._connection, taken)
 
     def _job_of(self, row: JobRow, *, flow: bool = False) -> Job:
-        job = UncommittedJob.written(self._manager, row, in_flow=flow)
+        job = UncommittedJob.written(
+            self._manager, row, lambda job_id: self._manager._do(id_in_queue, job_id), in_flow=flow
+        )
         if job.depends_on or job.children_ids:
             job._state = JobState.WAITING_CHILDREN
         elif job._run_at_ms > job._created_ms:

@@ -102,7 +102,7 @@ class PartCalls:
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
         jobs = self._do(dead_letters.list_dead_letters, name_of_queue(queue), wanted, offset, limit)
-        return [dlq_entry(job) for job in jobs]  # type: ignore[arg-type]
+        return [dlq_entry(job) for job in jobs]
 
     def dlq_causes(
         self,
@@ -294,10 +294,7 @@ class PartCalls:
             limit = checked_int(limit, "limit", 1, MAX_RUNS)
         timing = checked_timing(every, cron, tz)
         spec = JobSpec(known) if job is None else job
-        definition, template = self._do_if_open(
-            schedule.define_schedule, timing, limit, flags, spec
-        )
-        return self._do(schedule.upsert_schedule, name, known, definition, template)
+        return self._do(schedule.upsert_schedule, name, known, timing, limit, flags, spec)
 
     def scheduler_get(self, queue: Any, schedule_id: str) -> Scheduler | None:
         """See `QueueSchedulers.get`."""
@@ -324,7 +321,7 @@ class PartCalls:
 
     def scheduler_run_now(self, queue: Any, schedule_id: str) -> Job:
         """See `QueueSchedulers.run_now`."""
-        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)  # type: ignore[arg-type]
+        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)
 
     def scheduler_pause(self, queue: Any, schedule_id: str, paused: bool) -> None:
         """See `QueueSchedulers.pause` and `QueueSchedulers.resume`."""

@@ -14,8 +14,7 @@ from typing import Any, TypeVar
 from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import ManagedWorker, WaitHandle
-from bunqueue_py.engines.memory.ops import push
-from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.context import Context, encode
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
@@ -37,10 +36,10 @@ class EngineBase(ABC):
     #: how a background task or heartbeat that has failed is tried again
     retry: RetryPolicy
 
-    def __init__(self, state: State, *, threaded: bool) -> None:
-        self.state, clock = state, state.clock
-        self.loop = TaskLoop("scheduler", clock, state.alarm, threaded=threaded)
-        self.beats = TaskLoop("beat", clock, state.beat, threaded=threaded)
+    def __init__(self, context: Context, *, threaded: bool) -> None:
+        self.context, clock = context, context.clock
+        self.loop = TaskLoop("scheduler", clock, context.alarm, threaded=threaded)
+        self.beats = TaskLoop("beat", clock, context.beat, threaded=threaded)
         self._attached: dict[int, tuple[ManagedWorker, BackgroundTask, WorkerEntry]] = {}
         self._worker_ids = count(1)
         #: the thread that wakes event loops, since a thread that holds a lock may not do that
@@ -51,8 +50,8 @@ class EngineBase(ABC):
         self._threads = ThreadPool()
         self.clock: Clock = clock
         self.runs_threads = threaded
-        self.encode: Callable[[Any], bytes] = MethodType(push.encode, state)
-        self.decode: Callable[[bytes], Any] = state.loads
+        self.encode: Callable[[Any], bytes] = MethodType(encode, context)
+        self.decode: Callable[[bytes], Any] = context.loads
 
     @abstractmethod
     def check_open(self) -> None: ...
@@ -82,8 +81,8 @@ class EngineBase(ABC):
 
     def _close_listeners(self, timeout: float | None) -> bool:
         """Delivers the buffered events, then ends the listeners' threads."""
-        self.state.events.close()
-        mailboxes = self.state.events.mailboxes()
+        self.context.events.close()
+        mailboxes = self.context.events.mailboxes()
         if not self.runs_threads:
             for mailbox in mailboxes:
                 mailbox.close(0)
@@ -98,15 +97,15 @@ class EngineBase(ABC):
     def deliver_events(self) -> int:
         if self.runs_threads:
             return 0
-        return sum(mailbox.drain() for mailbox in self.state.events.mailboxes())
+        return sum(mailbox.drain() for mailbox in self.context.events.mailboxes())
 
     @property
     def serializer(self) -> Serializer:
-        return self.state.config.serializer
+        return self.context.config.serializer
 
     @property
     def max_data_bytes(self) -> int:
-        return self.state.max_data_bytes
+        return self.context.max_data_bytes
 
     def wait_handle(self) -> WaitHandle:
         return Waiter()
@@ -132,7 +131,7 @@ class EngineBase(ABC):
         return f"{HOST}:{os.getpid()}"
 
     def worker_created(self, worker: ManagedWorker, queue: str) -> None:
-        self.state.workers.created(worker, queue)
+        self.context.workers.created(worker, queue)
 
     def attach(
         self,
@@ -141,29 +140,29 @@ class EngineBase(ABC):
         queue: str,
         status: WorkerStatus,
     ) -> None:
-        state = self.state
+        context = self.context
         entry = WorkerEntry(
             f"{self.worker_id_prefix}:{next(self._worker_ids)}",
             queue,
             status,
             HOST,
             os.getpid(),
-            state.now(),
+            context.now(),
         )
         task = BackgroundTask(
             f"beat of {entry.id}",
             lambda: PassResult(*tick()),
-            registry=state.tasks,
+            registry=context.tasks,
             retry=self.retry,
         )
         self._attached[id(worker)] = (worker, task, entry)
-        state.workers.started_or_closed(worker)
+        context.workers.started_or_closed(worker)
         self.beats.add(task)
         self._worker_joined(entry)
         self.beats.start()
 
     def detach(self, worker: ManagedWorker) -> None:
-        self.state.workers.started_or_closed(worker)
+        self.context.workers.started_or_closed(worker)
         attached = self._attached.pop(id(worker), None)
         if attached is not None:
             _, task, entry = attached
@@ -176,8 +175,8 @@ class EngineBase(ABC):
                 self._worker_died(entry)
 
     def beat_at(self, due_ms: int) -> None:
-        if due_ms < self.state.beat.due_ms:
-            self.state.beat.set(due_ms)
+        if due_ms < self.context.beat.due_ms:
+            self.context.beat.set(due_ms)
 
     def warn_of_inherited_workers(self) -> None:
         """Called in a forked child."""

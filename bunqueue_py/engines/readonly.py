@@ -15,14 +15,8 @@ from typing import Any, TypeVar
 from bunqueue_py._util.durations import ms_to_moment, shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.memory.ops import dead_letters, query, schedule, search, workers
-from bunqueue_py.engines.memory.ops.counters import MINUTES_KIND, read_hour
-from bunqueue_py.engines.memory.ops.dead_letters import LetterStats
-from bunqueue_py.engines.memory.ops.dependents import EDGES_KIND, links_of
-from bunqueue_py.engines.memory.ops.effects import LOG_KIND, read_log_line
-from bunqueue_py.engines.memory.registries.results import LogLine
-from bunqueue_py.engines.memory.shard.counters import last_hour, last_two_hours, unpacked
-from bunqueue_py.engines.memory.shard.dirty import minutes_name
-from bunqueue_py.engines.memory.shard.finished import dead_letter_info
+from bunqueue_py.engines.memory.stats import minute_counts
+from bunqueue_py.engines.values import Found, LetterStats
 from bunqueue_py.errors import (
     ManagerClosedError,
     ResultExpiredError,
@@ -41,8 +35,19 @@ from bunqueue_py.model.job import (
     PENDING,
     DeadLetterInfo,
     JobRecord,
+    dead_letter_info,
+    links_of,
 )
-from bunqueue_py.model.links import put_edges, read_chunk
+from bunqueue_py.model.links import EDGES_KIND, put_edges, read_chunk
+from bunqueue_py.model.logs import LOG_KIND, LogLine, read_log_line
+from bunqueue_py.model.minutes import (
+    MINUTES_KIND,
+    last_hour,
+    last_two_hours,
+    minutes_name,
+    read_hour,
+    unpacked,
+)
 from bunqueue_py.model.options import Options, checked_queue_name
 from bunqueue_py.model.rows import (
     DATA,
@@ -80,7 +85,6 @@ from bunqueue_py.model.search import (
     flow_roots,
 )
 from bunqueue_py.model.settings import DeadLetterFilter
-from bunqueue_py.observe import metrics
 from bunqueue_py.storage.sqlite.connection import Connection
 from bunqueue_py.storage.sqlite.reader import (
     Reader,
@@ -288,10 +292,10 @@ class ReadonlyEngine:
         offset: int,
         limit: int,
         look_at: int,
-    ) -> search.Found:
+    ) -> Found:
         now = self.clock.timeline_ms()
 
-        def read(connection: Connection) -> search.Found:
+        def read(connection: Connection) -> Found:
             counts = count_jobs(connection, now, queue).get(queue, JobCounts())
             total = sum(getattr(counts, state.name.lower()) for state in states)
             rows = list_jobs(
@@ -306,7 +310,7 @@ class ReadonlyEngine:
 
         return self.reader.read(read)
 
-    def recent_flows(self, limit: int, look_at: int) -> search.Found:
+    def recent_flows(self, limit: int, look_at: int) -> Found:
         def read(connection: Connection) -> tuple[list[JobRecord], int]:
             rows, total = linked_jobs(connection, look_at)
             records = {record.id: record for record in _records(rows)}
@@ -472,7 +476,7 @@ _ANSWERS: dict[Callable[..., Any], Callable[..., Any]] = {
     search.recent_flows: ReadonlyEngine.recent_flows,
     schedule.schedule_history: ReadonlyEngine.scheduler_history,
     workers.log_page: ReadonlyEngine.job_logs,
-    metrics.minute_counts: ReadonlyEngine.minute_counts,
+    minute_counts: ReadonlyEngine.minute_counts,
     query.counts: ReadonlyEngine.counts,
     query.counts_per_priority: ReadonlyEngine.counts_per_priority,
     query.get_by_custom_id: ReadonlyEngine.get_by_custom_id,

@@ -365,3 +365,7 @@ class HealthReport:
     def __str__(self) -> str:
         head = "healthy" if self.ok else "\n".join(self.problems)
         return "\n".join([head, *map(str, self.tasks)])
+
+
+def sum_totals(*each: Totals) -> Totals:
+    return Totals(*map(sum, zip(Totals(), *each, strict=True)))

@@ -12,7 +12,11 @@ from typing import Any, NamedTuple
 
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.links import Links, LinksRow, links_from
+from bunqueue_py.model.links import (
+    Links,
+    LinksRow,
+    links_from,
+)
 from bunqueue_py.model.options import AnyTerms, Options
 
 PENDING, GATED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
@@ -527,3 +531,15 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
     if row.links is not None:
         extras.links = links_from(row.links)
     return extras
+
+
+def links_of(record: JobRecord) -> Links | None:
+    """The record's links to other jobs; `None` if it has none."""
+    extras = record.extras
+    return None if extras is None else extras.links
+
+
+def dead_letter_info(record: JobRecord) -> DeadLetterInfo:
+    """Returns the information on a record that is a dead letter."""
+    assert record.extras is not None and record.extras.dead_letter is not None
+    return record.extras.dead_letter

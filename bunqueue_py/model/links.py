@@ -273,3 +273,6 @@ def dependency_options(depends_on: object, policy: object) -> tuple[tuple[object
                 f"depends_on[{i}] must be a Job, a job id or a JobSpec, not {shown(value)}"
             )
     return tuple(found), DEPENDENCY_POLICIES[policy]
+
+
+EDGES_KIND = "edges"

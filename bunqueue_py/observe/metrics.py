@@ -2,240 +2,27 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from bunqueue_py._util.durations import ms_to_moment
-from bunqueue_py.engines.memory.ops.counters import sum_totals, totals_of
-from bunqueue_py.engines.memory.ops.locking import check_gate, check_open
-from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.shard import Shard
-from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.memory.stats import read_figures
+from bunqueue_py.engines.rules.stats import (
+    COUNTED,
+    summed,
+)
 from bunqueue_py.engines.runtime.alarms import TaskStats
+from bunqueue_py.engines.values import Figures
 from bunqueue_py.model.figures import (
     Distribution,
-    Latency,
-    ListenerBuffer,
-    ListenerStats,
     ManagerStats,
-    MinuteCount,
-    QueueStats,
-    StorageStats,
-    Throughput,
     Totals,
-    distribution,
+    sum_totals,
 )
-from bunqueue_py.types import JobCounts
 
 if TYPE_CHECKING:
     from bunqueue_py.observe.collector import QueueCollector
-
-QUEUES_AT_ONCE = 64
-"""Number of queues that are read while the lock is held once."""
-WAIT_BUCKETS = 32
-_HOUR_MS = 3_600_000
-_NO_RATES = Throughput()
-COUNTED = tuple(JobCounts.__dataclass_fields__)
-_COUNTS_END = len(COUNTED)
-_TOTALS_END = _COUNTS_END + len(Totals._fields)
-_SIZES = (
-    "ready_jobs",
-    "delayed_jobs",
-    "custom_ids",
-    "deduplication_keys",
-    "waiters",
-    "groups",
-    "counted_hours",
-)
-"""The collections of a queue whose sizes `_read_queue` returns, in this order."""
-_COLLECTION_OF_STATE = {
-    "active": "active_jobs",
-    "completed": "completed_jobs",
-    "failed": "dead_letters",
-}
-_new, _set, _tuple = object.__new__, object.__setattr__, tuple.__new__
-_Number = TypeVar("_Number", int, float)
-
-
-def manager_stats(state: State) -> ManagerStats:
-    """What `stats()` returns. The numbers of one queue are of one moment, those of different queues
-    need not be."""
-    check_open(state)
-    memory: Counter[str] = Counter()
-    found: list[_QueueNumbers] = []
-    for shard in state.shards.shards:
-        found += _read_shard(state, shard, memory)
-    queues = {numbers[0]: _queue_stats(numbers) for numbers in found}
-    sums = _sums(
-        [numbers[2] for numbers in found], len(COUNTED) + len(Totals._fields) + len(_SIZES)
-    )
-    rates = _sums([numbers[3] for numbers in found], len(Throughput._fields))
-    sizes = dict(zip(_SIZES, sums[_TOTALS_END:], strict=True))
-    for name in ("active", "completed", "failed"):
-        sizes[_COLLECTION_OF_STATE[name]] = sums[COUNTED.index(name)]
-    memory.update(sizes)
-    return ManagerStats(
-        at=ms_to_moment(state.now()),
-        counts=JobCounts(*sums[:_COUNTS_END]),
-        totals=Totals(*sums[_COUNTS_END:_TOTALS_END]),
-        throughput=Throughput(*rates),
-        # in the order in which the queues were created
-        queues={name: queues[name] for name in list(state.queues) if name in queues},
-        times={name: _latency(d) for name, d in _distributions(state).items()},
-        storage=_storage_stats(state),
-        memory=_memory_sizes(state, memory),
-        listeners=_listener_stats(state),
-    )
-
-
-_QueueNumbers = tuple[str, bool, tuple[int, ...], Throughput]
-"""What is read of a queue under its lock: its name; whether it is paused; its counts, totals and
-sizes of collections, one after the other; and its rates."""
-
-
-def _read_shard(state: State, shard: Shard, memory: Counter[str]) -> Iterator[_QueueNumbers]:
-    with shard.lock:
-        queues = list(shard.queues.values())
-        memory["deadlines"] += len(shard.deadlines)
-        memory["watched_jobs"] += len(shard.watched)
-        memory["completed_bytes"] += shard.finished_bytes
-        if shard.dirty is not None:
-            memory["unwritten_changes"] += len(shard.dirty)
-    for start in range(0, len(queues), QUEUES_AT_ONCE):
-        with shard.lock:
-            check_gate(state, shard)
-            now, wall = state.now(), state.wall()
-            found = [
-                _read_queue(queue, now, wall) for queue in queues[start : start + QUEUES_AT_ONCE]
-            ]
-        yield from found
-
-
-def _read_queue(queue: QueueState, now: int, wall: int) -> _QueueNumbers:
-    ready, groups, tally = queue.ready, queue.groups, queue.tally
-    delayed = len(queue.delayed.members) + len(queue.anchored.members)
-    totals = (queue.admitted + queue.admitted_shift, queue.completed_total, queue.failed_total)
-    counts: tuple[int, ...]
-    if groups is None and not delayed and ready.lanes is None and not queue.paused:
-        # the same as `by_state`, faster: most queues are like this
-        size, high = len(ready.lane.records) - ready.lane.stale + ready.heaped, ready.heap_high
-        ended = queue.completed.size, len(queue.dead.records)
-        counts = (size - high, high, 0, len(queue.gated), len(queue.active), *ended, 0)
-    else:
-        size = queue.ready_count
-        counts = queue.by_state(now, wall)
-    sizes = (
-        size,
-        delayed,
-        len(queue.custom_ids),
-        len(queue.unique_keys.owners),
-        len(queue.waiters.line),
-        0 if groups is None else len(groups.by_name),
-        0 if tally is None else len(tally.closed),
-    )
-    rates = _NO_RATES if tally is None else tally.rates_at(totals, now)
-    return queue.name, queue.paused, counts + totals + sizes, rates
-
-
-def _queue_stats(found: _QueueNumbers) -> QueueStats:
-    _, paused, numbers, rates = found
-    counts = _new(JobCounts)
-    # the constructor of a frozen dataclass takes twice as long
-    _set(counts, "__dict__", dict(zip(COUNTED, numbers, strict=False)))
-    totals = _tuple(Totals, numbers[_COUNTS_END:_TOTALS_END])
-    return _tuple(QueueStats, (counts, paused, totals, rates))
-
-
-def _sums(rows: Sequence[Sequence[_Number]], width: int) -> list[_Number]:
-    return [sum(column) for column in zip(*rows, strict=True)] if rows else [0] * width
-
-
-def _memory_sizes(state: State, parts: Counter[str]) -> dict[str, int]:
-    sizes = {
-        "jobs": len(state.index),
-        "queues": len(state.queues),
-        "results": len(state.results),
-        "results_bytes": state.results.size,
-        "proofs": len(state.proofs),
-        "logged_jobs": len(state.logs),
-        "log_bytes": state.logs.size,
-        "pinned_results": len(state.results.pinned),
-        "depended_on_jobs": len(state.dependencies.dependents),
-        "schedulers": len(state.schedules),
-        "workers": len(state.workers),
-        "webhooks": len(state.webhooks),
-        "webhook_deliveries": state.webhooks.waiting(),
-    }
-    return {**sizes, **dict(sorted(parts.items()))}
-
-
-def _storage_stats(state: State) -> StorageStats | None:
-    if state.storage is None:
-        return None
-    health = state.storage.health()
-    return StorageStats(
-        lag=health.lag_ms / 1000,
-        rows_waiting=health.rows_waiting,
-        commits=health.commits,
-        rows_written=health.rows_written,
-        log_bytes=health.log_bytes,
-        error=None if health.error is None else str(health.error),
-    )
-
-
-def _listener_stats(state: State) -> ListenerStats:
-    each = tuple(ListenerBuffer(box.name, box.backlog, box.lost) for box in state.events.buffers())
-    return ListenerStats(len(each), sum(one.backlog for one in each), state.events.lost, each)
-
-
-def _distributions(state: State) -> dict[str, Distribution]:
-    """The measured times by name; empty if `measure_times` is off."""
-    if state.timings is None:
-        return {}
-    found = state.timings.read()
-    times = []
-    for shard in state.shards.shards:
-        with shard.lock:
-            if shard.times is not None:
-                parts = shard.times.waits, shard.times.runs
-                times.append([(s.counts_with(shard.times.at_once), s.total) for s in parts])
-    for i, name in enumerate(("wait", "run")):
-        found[name] = distribution((pair[i] for pair in times), 0.001, WAIT_BUCKETS)
-    return found
-
-
-def _latency(found: Distribution) -> Latency:
-    count = found.count
-    mean = found.total / count if count else 0.0
-    return Latency(count, mean, *(found.quantile(share) for share in (0.5, 0.95, 0.99)))
-
-
-def minute_counts(state: State, queue_name: str, which: int) -> list[MinuteCount]:
-    """How many jobs of the queue completed (`which` is 0) or failed (1) in each minute in which one
-    did, oldest first."""
-    check_open(state)
-    days = state.config.completed_metrics_days
-    if not days:
-        return []
-    shard = state.shards.of(queue_name)
-    with shard.lock:
-        check_gate(state, shard)
-        queue = shard.queues.get(queue_name)
-        tally = shard.deleted_tallies.get(queue_name) if queue is None else queue.tally
-        if tally is None:
-            return []
-        since = state.now() // _HOUR_MS - days * 24
-        totals = Totals() if queue is None else totals_of(queue)
-        closed, points = tally.closed.copy(), list(tally.open_points(which, totals))
-        hour = tally.hour
-    # the counts of past hours never change, so they are unpacked without the lock
-    for past in sorted((h for h in closed if since <= h), reverse=True):
-        assert past != hour
-        points[:0] = tally.points_of(which, past, closed[past])
-    return [MinuteCount(ms_to_moment(at), n) for at, n in sorted(points)]
 
 
 # -- Prometheus ------------------------------------------------------------------------------------
@@ -263,27 +50,6 @@ class Family(NamedTuple):
     kind: str
     help: str
     samples: list[Sample]
-
-
-class Figures(NamedTuple):
-    """What the families are made from. `deleted`: the totals of deleted queues, by shard."""
-
-    stats: ManagerStats
-    times: dict[str, Distribution]
-    tasks: tuple[TaskStats, ...]
-    workers: int
-    deleted: list[Totals]
-
-
-def read_figures(state: State) -> Figures:
-    """Reads all figures."""
-    return Figures(
-        manager_stats(state),
-        _distributions(state),
-        state.tasks.all(),
-        len(state.workers.entries()),
-        [shard.deleted_totals for shard in state.shards.shards],
-    )
 
 
 class Metrics:
@@ -410,16 +176,6 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     )
     yield Family("bunqueue_throughput", "gauge", "Jobs per second, as a moving average.", rates)
     yield Family("bunqueue_queue_paused", "gauge", "Whether the queue is paused.", paused)
-
-
-def summed(queues: list[QueueStats]) -> QueueStats:
-    first = queues[0]
-    counts = type(first.counts)(
-        **{name: sum(getattr(q.counts, name) for q in queues) for name in COUNTED}
-    )
-    totals = sum_totals(*(q.totals for q in queues))
-    rates = Throughput(*(sum(part) for part in zip(*(q.throughput for q in queues), strict=True)))
-    return QueueStats(counts, False, totals, rates)
 
 
 def _time_families(found: dict[str, Distribution]) -> Iterator[Family]:

@@ -274,8 +274,8 @@ class Harness:
                 "a handler cannot simulate a crash of its own process and continue: let it return "
                 "hang(), and call crash_and_restart() in the test, after run_until_idle()"
             )
-        kept = simulation.engine.state.storage
-        if kept is not None and not hasattr(kept, "_abandon"):
+        kept = simulation.manager.storage
+        if not (kept is None or isinstance(kept, PostgresStorage) or hasattr(kept, "_abandon")):
             raise BunqueueError(f"a crash cannot be simulated on {shown(kept)}: use a path")
         before = simulation.engine.job_ids()
         simulation.crash()

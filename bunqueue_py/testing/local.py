@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.memory.engine import LocalEngine
 from bunqueue_py.engines.memory.maintenance import worker_died
-from bunqueue_py.engines.memory.ops.dependents import links_of
 from bunqueue_py.engines.memory.ops.locking import check_gate
 from bunqueue_py.engines.memory.shard.deadlines import LEASE, STALL, TIMEOUT, TTL, Entry, is_stale
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -15,7 +14,7 @@ from bunqueue_py.engines.memory.shard.shard import BROKEN, CLOSED, OPEN
 from bunqueue_py.engines.runtime.alarms import NEVER
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.job import Job
-from bunqueue_py.model.job import ACTIVE, Delivery
+from bunqueue_py.model.job import ACTIVE, Delivery, links_of
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing.stepping import HeldGroup, SteppedEngine
 

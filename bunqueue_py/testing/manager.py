@@ -61,7 +61,7 @@ class SteppedManager(QueueManager):
         if isinstance(self.storage, SqliteStorage):
             self.storage._skip_syncing()
         engine = self._engine
-        engine.state.alarm.sleeps = engine.state.beat.sleeps = False
+        engine.context.alarm.sleeps = engine.context.beat.sleeps = False
         engine.listen(EventRecorder(self._simulation.history.recent), None, None)
 
     def _make_engine(
@@ -83,7 +83,7 @@ class SteppedManager(QueueManager):
     @property
     def storage(self) -> Storage | PostgresStorage | None:
         """The storage; `None` for memory."""
-        return self._engine.state.storage if self._processes is None else self._processes.storage
+        return self._state.storage if self._processes is None else self._processes.storage
 
     def crash(self) -> None:
         """Simulates that the process dies and is started again: drops the memory, and opens the

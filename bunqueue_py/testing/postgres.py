@@ -111,7 +111,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         self._last_pass_ms: int | None = None
         #: the length of the history when waiters and handlers were last told of changes
         self._announced = 0
-        self._changed_ms = self.state.now()
+        self._changed_ms = self.context.now()
 
     def count_opening(self) -> int:
         # the sequence is free for this, since a harness names its workers itself
@@ -130,7 +130,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         processes.engines.remove(self)
         try:
             for engine in tuple(processes.engines) if self._is_main else ():
-                engine.state.manager.close()
+                engine.context.manager.close()
         finally:
             ended, problem = super().close(deadline)
             if self._is_main and processes.is_temporary:
@@ -215,7 +215,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             " (select min(planned_ms) from $.schedule where planned_ms > $._now()))"
         )
         moments = [latest, NEVER if stored is None else stored]
-        periods = self.state.periods
+        periods = self.context.periods
         for engine in self._processes.engines:
             checks = engine.checks.due
             due_times = [task.due_time for task in engine.loop.tasks]
@@ -225,10 +225,10 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             if beating:
                 moments.append(engine.beats.look_ahead())
             else:
-                engine.state.beat.move(NEVER)
+                engine.context.beat.move(NEVER)
             moments += [
                 entry.lost_ms + after
-                for entry in engine.state.workers.entries()
+                for entry in engine.context.workers.entries()
                 for after in (periods.worker_stale_after, periods.worker_removed_after)
                 if entry.lost_ms is not None and entry.lost_ms + after > now
             ]
@@ -237,16 +237,16 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
     def _may_change_health(self, now: int) -> bool:
         """Health is checked every few seconds while anything listens. An idle year must not stop
         for each of these checks."""
-        return now <= self._changed_ms + self.state.periods.check_interval or any(
+        return now <= self._changed_ms + self.context.periods.check_interval or any(
             map(self.has_job, self.simulation.queue_names())
         )
 
     def run_background(self) -> bool:
         if self.is_closed:  # by a handler
             return False
-        now, engines = self.state.now(), self._processes.engines
+        now, engines = self.context.now(), self._processes.engines
         # before the due tasks: a lease that is renewed now does not expire now
-        beating = [engine for engine in engines if engine.state.beat.due_ms <= now]
+        beating = [engine for engine in engines if engine.context.beat.due_ms <= now]
         for engine in beating:
             engine.beats.run_pass()
         self.time_passed()
@@ -254,7 +254,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         while self._is_overdue() and self._run_tasks():
             pass
         for engine in engines:
-            if engine.state.alarm.due_ms <= now:
+            if engine.context.alarm.due_ms <= now:
                 engine.loop.run_pass()
             engine.feed.read()
         before, self._announced = self._announced, len(self.simulation.history)
@@ -278,8 +278,8 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
 
     def time_passed(self) -> None:
         """One pass at each stop of the clock stands for the pulses of every second."""
-        if self._last_pass_ms != self.state.now() and not self.is_closed:
-            self._last_pass_ms = self.state.now()
+        if self._last_pass_ms != self.context.now() and not self.is_closed:
+            self._last_pass_ms = self.context.now()
             self._run_tasks()
             for engine in self._processes.engines:
                 engine.signals.wake_all()  # their time may be up
@@ -320,4 +320,4 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         self.db.close()
 
     def _worker_lost(self, entry: WorkerEntry) -> None:
-        entry.lost_ms = self.state.now()
+        entry.lost_ms = self.context.now()

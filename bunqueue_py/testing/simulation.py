@@ -158,7 +158,7 @@ class Simulation:
         Returns whether there was anything to do."""
         engine = self.engine
         did, delivered = engine.run_background(), 0
-        if len(engine.state.events.registrations) > 1:
+        if len(engine.context.events.registrations) > 1:
             delivered = self.manager.events.drain()
         for listeners in self._listeners:
             if listeners.mailbox is not None:

@@ -12,11 +12,13 @@ from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, WaitHandle
 from bunqueue_py.engines.memory.ops import ack, control, workers
+from bunqueue_py.engines.runtime.worker_registry import RunningHandler
+from bunqueue_py.engines.values import APPLIED
 from bunqueue_py.errors import (
     BunqueueError,
     DelayJob,
@@ -108,16 +110,6 @@ class Slot:
 
 
 MAX_SILENCE_MS = 10_000
-
-
-class RunningHandler(NamedTuple):
-    """See `HandlerStatus` in `engines/runtime/worker_registry.py`."""
-
-    job_id: str
-    token: str | None
-    started_ms: int | None
-    timeout_ms: int | None
-    lease_ms: int
 
 
 class CrewStatus:
@@ -352,7 +344,7 @@ class CrewBase:
         except StorageError as problem:
             if not problem.accepted:
                 raise
-            return [ack.APPLIED] * len(batch), problem
+            return [APPLIED] * len(batch), problem
 
     def _after_ack(
         self, batch: Sequence[Finished], outcomes: Sequence[Outcome], problem: StorageError | None
@@ -464,7 +456,7 @@ class CrewBase:
                 raise
             # it is not on disk yet, or waits for the owner of a shared file
             is_final = unrecoverable or undecodable_of(error) == job.id
-            outcome = ack.APPLIED
+            outcome = APPLIED
             will_retry = not is_final and job.attempts_made + 1 < job._options.attempts
             self._report(problem)
         if outcome.applied:

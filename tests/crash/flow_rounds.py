@@ -8,9 +8,8 @@ from pathlib import Path
 
 from bunqueue_py import QueueManager
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status
-from bunqueue_py.engines.memory.ops.dependents import links_of
 from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
-from bunqueue_py.model.job import COMPLETED, FAILED, GATED, JobRecord
+from bunqueue_py.model.job import COMPLETED, FAILED, GATED, JobRecord, links_of
 from bunqueue_py.model.links import (
     FAIL,
     FAILED_CHILD,

@@ -7,15 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bunqueue_py import Totals
-from bunqueue_py.engines.memory.shard.counters import (
-    COMPLETED,
-    FAILED,
-    MINUTE_MS,
-    TICK_MS,
-    Tally,
-    packed,
-    unpacked,
-)
+from bunqueue_py.engines.memory.shard.counters import COMPLETED, FAILED, TICK_MS, Tally
+from bunqueue_py.model.minutes import MINUTE_MS, packed, unpacked
 
 HOUR_MS = 60 * MINUTE_MS
 STEPS = st.lists(

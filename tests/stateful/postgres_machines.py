@@ -84,7 +84,7 @@ class OnPostgres:
     @invariant()
     def no_task_has_failed(self) -> None:
         assert [
-            task.error for task in self.manager._postgres.state.tasks.all() if task.failures
+            task.error for task in self.manager._postgres.context.tasks.all() if task.failures
         ] == []
 
 

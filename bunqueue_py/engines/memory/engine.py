@@ -18,6 +18,7 @@ from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import EngineBase
 from bunqueue_py.engines.interface import WaitHandle
 from bunqueue_py.engines.memory import maintenance
+from bunqueue_py.engines.memory.health import MemoryChecks, health_report
 from bunqueue_py.engines.memory.maintenance import Cleanup, LatePasses
 from bunqueue_py.engines.memory.ops import (
     ack,
@@ -33,12 +34,11 @@ from bunqueue_py.engines.memory.ops.cleanup import clean_up_soon
 from bunqueue_py.engines.memory.relay import Relay
 from bunqueue_py.engines.memory.shard.shard import FORKED, INERT
 from bunqueue_py.engines.memory.state import State, build_state
-from bunqueue_py.engines.rules.health import Checks, health_report
+from bunqueue_py.engines.memory.webhooks import LocalWebhooks
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
-from bunqueue_py.engines.runtime.webhooks import LocalWebhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import ManagerClosedError, StorageError, ValidationError
 from bunqueue_py.job import Job
@@ -81,9 +81,10 @@ class LocalEngine(EngineBase):
         threaded: bool = True,
         before_judging: Callable[[LocalEngine, list[JobRecord]], None] | None = None,
     ) -> None:
-        state = build_state(config, clock, ids, Job, manager, storage)
+        state = build_state(config, clock, ids, manager, storage)
         super().__init__(state, threaded=threaded)
-        self.checks = Checks(state, DueTime(state.alarm))
+        self.state = state
+        self.checks = MemoryChecks(state)
         state.dependencies.apply_effects = partial(dependencies.apply_effects, state)
         self._worker_numbers = count(1)
         #: the processes that have joined this one
@@ -369,7 +370,7 @@ class LocalEngine(EngineBase):
         begun: bool = False,
     ) -> list[Job]:
         assert isinstance(handle, Waiter)
-        return pull.pull(  # type: ignore[return-value]
+        return pull.pull(
             *(self.state, queue, limit, timeout_ms, lease_ms, owner),
             waiter=handle,
             prefetch=not begun,
@@ -385,7 +386,7 @@ class LocalEngine(EngineBase):
         timeout_ms: int | None = None,
     ) -> list[Job]:
         assert isinstance(handle, LoopWaiter)
-        return await pull.pull_async(  # type: ignore[return-value]
+        return await pull.pull_async(
             self.state, queue, limit, timeout_ms, lease_ms, owner, handle, self.off_loop
         )
 

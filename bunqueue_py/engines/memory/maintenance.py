@@ -14,8 +14,6 @@ from bunqueue_py.engines.memory.ops.archive import file_keeps_completed
 from bunqueue_py.engines.memory.ops.counters import mark_counts
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects
 from bunqueue_py.engines.memory.ops.expiry import (
-    MAX_EXTENSIONS,
-    MIN_LEFT_MS,
     STALL_CHECK_MS,
     Freeze,
     apply_due_deadlines,
@@ -26,6 +24,7 @@ from bunqueue_py.engines.memory.ops.schedule import check_clocks, fire_due, publ
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.leases import MAX_EXTENSIONS, MIN_LEFT_MS
 from bunqueue_py.engines.runtime.loop import PassResult, never_give_way
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 

@@ -26,6 +26,8 @@ from bunqueue_py.engines.postgres.query import (
     matching_letters,
     walk,
 )
+from bunqueue_py.engines.rules.errors import active_jobs_error
+from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, checked_queue_name
 from bunqueue_py.model.links import continues_parent, dependencies_first
@@ -116,7 +118,7 @@ def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
 @answers(control.obliterate)
 def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
     if not force and (active := counts(engine, queue).active):
-        raise control.active_jobs_error(queue, active)
+        raise active_jobs_error(queue, active)
     gone = 0
     last: list[Job] = []
     # dependents first, or they would fail; then as jobs move, so that none gets behind the walk
@@ -125,8 +127,8 @@ def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
         jobs = walk(engine, queue, [state], newest_first=True)
         if state is not JobState.WAITING_CHILDREN:
             jobs = _hold_back(jobs, last)
-        gone += len(_delete(engine, jobs, query.ALL_STATES, remember=False))
-    gone += len(_delete(engine, last, query.ALL_STATES, remember=False))
+        gone += len(_delete(engine, jobs, ALL_STATES, remember=False))
+    gone += len(_delete(engine, last, ALL_STATES, remember=False))
     engine.db.change("announce_deletions", queue, "obliterated", gone, False)
     return gone
 

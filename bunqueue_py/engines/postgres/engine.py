@@ -16,7 +16,6 @@ from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import EngineBase
 from bunqueue_py.engines.interface import EventSubscription, Transaction, WaitHandle
 from bunqueue_py.engines.memory.ops import ack, control, workers
-from bunqueue_py.engines.memory.state import build_state
 from bunqueue_py.engines.postgres import change, metrics, wait  # noqa: F401 - `changing` enters its verbs
 from bunqueue_py.engines.postgres.connection import drop_inherited_connections
 from bunqueue_py.engines.postgres.database import Database, Note
@@ -29,6 +28,7 @@ from bunqueue_py.engines.postgres.schema import Server, prepare
 from bunqueue_py.engines.postgres.session import EventFeed, Session
 from bunqueue_py.engines.postgres.signals import Signal, Signals
 from bunqueue_py.engines.postgres.webhooks import StoredWebhooks
+from bunqueue_py.engines.runtime.context import build_context
 from bunqueue_py.engines.runtime.loop import RetryPolicy
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
@@ -43,7 +43,6 @@ from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
-from bunqueue_py.model.options import OptionsCache
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.types import ANY, GroupChoice, Report
@@ -58,8 +57,7 @@ _inherited: list[PostgresEngine] = []
 
 
 class PostgresEngine(EngineBase):
-    """The `Engine` whose jobs are in a PostgreSQL database. Its `state` has no jobs, only what
-    belongs to this process: settings, workers, listeners and background tasks.
+    """The `Engine` whose jobs are in a PostgreSQL database.
 
     `server`: given if the schema is known to be ready.
     """
@@ -84,13 +82,17 @@ class PostgresEngine(EngineBase):
         if server is None:
             server = prepare(storage, config.serializer.name, virtual_clock=virtual)
             clock = clock if virtual else ServerClock(clock, server.now_ms)
-        state = replace(
-            build_state(replace(config, shards=1), clock, ids, Job, manager),
-            wall=clock.timeline_ms,
-            options=OptionsCache(config.max_timeline, persistent=True),
+        context = build_context(
+            config,
+            clock,
+            ids,
+            manager,
+            persistent=True,
             max_data_bytes=min(config.max_data_bytes, MAX_CALL_BYTES),
         )
-        super().__init__(state, threaded=threaded)
+        # all processes go by the server's clock
+        context = replace(context, wall=clock.timeline_ms)
+        super().__init__(context, threaded=threaded)
         self.storage, self.server = storage, server
         self.batch_ms = 50 if virtual else min(max(50, round(10 * server.round_trip_ms)), 500)
         self.return_after_ms = 4 * self.batch_ms
@@ -99,13 +101,15 @@ class PostgresEngine(EngineBase):
         self._start_lock = threading.Lock()
         #: set when a newer release has migrated the schema
         self.outdated: SchemaVersionError | None = None
-        self.db = Database(storage, clock, state.faults, needs_begin=server.needs_begin)
+        self.db = Database(storage, clock, context.faults, needs_begin=server.needs_begin)
         self.db.on_notes = self._take_notes
         self.place = f"schema {storage.schema!r} of {self.db.address}"
         self.checks = metrics.DatabaseChecks(self)
         # soon, however long the server was away: leases are spared only for a few seconds
         self.retry = RetryPolicy(500, 1_000, self.checks.task_changed)
-        self.signals = Signals(self.db, storage, state.faults, self._take_signal, threaded=threaded)
+        self.signals = Signals(
+            self.db, storage, context.faults, self._take_signal, threaded=threaded
+        )
         self.session = Session(self)
         self.adder = OwnAdder(self)
         self.runs = Runs(self)
@@ -162,11 +166,11 @@ class PostgresEngine(EngineBase):
         self.is_closed = True
         _inherited.append(self)
         self.warn_of_inherited_workers()
-        manager = self.state.manager
+        manager = self.context.manager
         manager._start_anew(
             PostgresEngine(
                 manager,
-                self.state.config,
+                self.context.config,
                 self.clock,
                 SystemIds(),
                 self.storage,
@@ -204,11 +208,11 @@ class PostgresEngine(EngineBase):
             ended = self._close_listeners(self._seconds_left(deadline)) and ended
             # last, since it tells event loops that their listeners have ended
             ended = self._courier.close(self._seconds_left(deadline)) and ended
-            self.state.failures.sum_up()
+            self.context.failures.sum_up()
         return ended, None
 
     def abort_open(self) -> None:
-        self.close(self.state.now())
+        self.close(self.context.now())
 
     def close_storage(self, deadline: int | None) -> None:
         """`close` has left nothing to write."""
@@ -255,13 +259,13 @@ class PostgresEngine(EngineBase):
 
     def timed(self, operation: str) -> AbstractContextManager[None]:
         """Measures the block, with `ManagerConfig.measure_times`."""
-        return nullcontext() if self.state.timings is None else self._measured(operation)
+        return nullcontext() if self.context.timings is None else self._measured(operation)
 
     @contextmanager
     def _measured(self, operation: str) -> Iterator[None]:
         began_ns = self.clock.elapsed_ns()
         yield
-        getattr(self.state.timings, operation).end(began_ns)
+        getattr(self.context.timings, operation).end(began_ns)
 
     def _take_notes(self, notes: Sequence[Note]) -> None:
         signals: list[Signal] = []
@@ -273,11 +277,11 @@ class PostgresEngine(EngineBase):
             elif kind == "failure":
                 queue, name, job_id, attempt, (reason, text, kept), wait_ms = subject
                 failure = failure_from((reason, text, self.whole_stacks.get((job_id, text), kept)))
-                self.state.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
+                self.context.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
             elif kind == "deliveries":
                 self.webhooks.wake()
             elif kind == "overflow":
-                self.state.waits.warning(
+                self.context.waits.warning(
                     f"too many deliveries wait for webhook {subject}: new ones are dropped"
                 )
         if signals:
@@ -371,18 +375,18 @@ class PostgresEngine(EngineBase):
 
     def _worker_joined(self, entry: WorkerEntry) -> None:
         self.check_open()
-        self.state.workers.join(entry)
+        self.context.workers.join(entry)
         self.session.try_to_report()
 
     def _worker_left(self, entry: WorkerEntry) -> None:
-        self.state.workers.leave(entry.id)
+        self.context.workers.leave(entry.id)
         self.session.try_to_report()
         self._worker_died(entry)
 
     def _worker_died(self, entry: WorkerEntry) -> None:
-        entry.lost_ms = self.state.now()
+        entry.lost_ms = self.context.now()
         name = entry.status.name
-        if self.outdated is None and not self.state.workers.has_owner(name, besides=entry):
+        if self.outdated is None and not self.context.workers.has_owner(name, besides=entry):
             self.runs.release_all_of(name)
 
     def listen(

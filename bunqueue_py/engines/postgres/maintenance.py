@@ -11,13 +11,13 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from bunqueue_py.clock import Clock
-from bunqueue_py.engines.memory.ops.expiry import MAX_EXTENSIONS, MIN_LEFT_MS
-from bunqueue_py.engines.memory.ops.schedule import LATE_MS
 from bunqueue_py.engines.postgres import schedules, sequences
 from bunqueue_py.engines.postgres.database import patience
 from bunqueue_py.engines.postgres.runs import back_off
 from bunqueue_py.engines.postgres.schema import VERSION, emptied_error, newer_schema_error
 from bunqueue_py.engines.postgres.session import REPORT_S
+from bunqueue_py.engines.rules.leases import MAX_EXTENSIONS, MIN_LEFT_MS
+from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult
 from bunqueue_py.errors import CronError, StorageError, ValidationError
@@ -63,11 +63,11 @@ class Duties:
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
         self._db = engine.db
-        self._state = state = engine.state
+        self._context = context = engine.context
         self.leads = False
         #: by version: schedulers whose times this machine cannot work out, and why
         self.stuck: dict[int | None, str] = {}
-        self._opened_ms = state.now()
+        self._opened_ms = context.now()
         #: since when this process has run without being frozen, and when it last noted that
         self._running_since = self._awake_ms = self._opened_ms
         self._pulse_ms: int | None = None
@@ -79,7 +79,9 @@ class Duties:
         self.schedules_due = self._add("schedules", self._fire_schedules)
         self._workers_due = self._add("workers", self._check_workers)
         self._cleanup_due = self._add("clean-up", self._clean_up)
-        self._add("failures", lambda: PassResult(state.failures.sum_up(), None), state.failures.due)
+        self._add(
+            "failures", lambda: PassResult(context.failures.sum_up(), None), context.failures.due
+        )
         self._add("checks", lambda: PassResult(*engine.checks.tick()), engine.checks.due)
 
     def _add(
@@ -89,16 +91,16 @@ class Duties:
             self._running_ms()
             return tick()
 
-        due = due or DueTime(self._state.alarm)
+        due = due or DueTime(self._context.alarm)
         self._engine.loop.add(
-            BackgroundTask(name, run, due, registry=self._state.tasks, retry=self._engine.retry)
+            BackgroundTask(name, run, due, registry=self._context.tasks, retry=self._engine.retry)
         )
         return due
 
     def _running_ms(self) -> int:
         """For how long this process has run without being frozen. Every task calls this, also one
         that fails, so neither a backlog nor an outage of the server counts as downtime."""
-        now = self._state.now()
+        now = self._context.now()
         if now - self._awake_ms > LATE_MS:
             self._running_since = now
         self._awake_ms = now
@@ -106,7 +108,7 @@ class Duties:
 
     def make_due(self) -> None:
         """Has the next pass look at everything. Without threads, that needs no election."""
-        now = self._state.now()
+        now = self._context.now()
         self._pulse_due.arm(now)
         if self._engine.storage._duties and not self._engine.runs_threads:
             self.deadlines_due.arm(now)
@@ -116,11 +118,11 @@ class Duties:
     def _plan_chores(self, now: int) -> None:
         self._workers_due.arm(now)
         if now >= self._next_cleanup:
-            self._next_cleanup = now + self._state.periods.cleanup_interval
+            self._next_cleanup = now + self._context.periods.cleanup_interval
             self._cleanup_due.arm(now)
 
     def _pulse(self) -> PassResult:
-        engine, asked_ms = self._engine, self._state.now()
+        engine, asked_ms = self._engine, self._context.now()
         elected = engine.storage._duties and engine.runs_threads
         with patience(REPORT_S):
             told = self._db.repeatable("pulse", engine.session.id, TERM_MS if elected else None)
@@ -137,7 +139,7 @@ class Duties:
         engine.webhooks.set_sending(told["has_webhooks"] and engine.storage._duties)
         if not engine.runs_threads:
             return PassResult(0, None)
-        now = self._state.now()
+        now = self._context.now()
         self._note_pulse(told["now"], told["uptime_ms"])
         for due, moment in (
             (self.deadlines_due, told["deadline"]),
@@ -148,7 +150,7 @@ class Duties:
         if self.leads:
             self._plan_chores(now)
         else:
-            self._state.faults.end("sequences")  # only the leader checks them again
+            self._context.faults.end("sequences")  # only the leader checks them again
         return PassResult(0, now + PULSE_MS)
 
     def _note_pulse(self, server_ms: int, uptime_ms: int) -> None:
@@ -157,20 +159,20 @@ class Duties:
         before = self._pulse_ms or self._db.value("select min(seen_ms) from $.session")
         had_gap = before is not None and server_ms - before > GAP_MS
         self._gaps = self._gaps + 1 if had_gap else 0
-        self._pulse_ms, self._heard_ms = server_ms, self._state.now()
+        self._pulse_ms, self._heard_ms = server_ms, self._context.now()
         left = MIN_LEFT_MS if 0 < self._gaps <= MAX_EXTENSIONS else MIN_LEFT_MS - int(uptime_ms)
         self._sparing_until = max(self._sparing_until, self._heard_ms + left)
 
     @property
     def _is_sparing(self) -> bool:
         """Whether missing heartbeats prove nothing now."""
-        now = self._state.now()
+        now = self._context.now()
         return self._engine.runs_threads and (
             now < self._sparing_until or now - self._heard_ms > GAP_MS
         )
 
     def _time_to_act(self, due_in_ms: int) -> int:
-        return self._state.now() + max(0, due_in_ms + (0 if self.leads else FOLLOWER_MS))
+        return self._context.now() + max(0, due_in_ms + (0 if self.leads else FOLLOWER_MS))
 
     def _result(self, done: int, column: str, table: str) -> PassResult:
         """What stays due although nothing was done is left to the next pulse."""
@@ -201,7 +203,7 @@ class Duties:
                 for job_id, token, made, options, error in due
             ]
             done += self._db.repeatable(
-                "apply_deadlines", plans, self._state.periods.stall_check_interval
+                "apply_deadlines", plans, self._context.periods.stall_check_interval
             )
             if len(due) < AT_ONCE:
                 break
@@ -231,7 +233,7 @@ class Duties:
         return self._result(firings.done, "planned_ms", "schedule")
 
     def _check_workers(self) -> PassResult:
-        periods = self._state.periods
+        periods = self._context.periods
         if not self._is_sparing:
             with patience(2):  # not across an outage
                 self._db.repeatable(
@@ -245,7 +247,7 @@ class Duties:
         if len(list(islice(steps, most))) != most:
             return PassResult(0, None)
         self._cleanup = steps
-        return PassResult(0, self._state.now())
+        return PassResult(0, self._context.now())
 
     def _check_sequences(self) -> None:
         """The address may lead to another server by now."""
@@ -254,13 +256,13 @@ class Duties:
         except StorageError as error:
             if self._db.trouble is not None:
                 raise
-            self._state.faults.begin("sequences", str(error))
+            self._context.faults.begin("sequences", str(error))
         else:
-            self._state.faults.end("sequences")
+            self._context.faults.end("sequences")
 
     def _cleanup_steps(self) -> Iterator[object]:
-        db, config = self._db, self._state.config
-        empty_after = self._state.periods.empty_queue_after
+        db, config = self._db, self._context.config
+        empty_after = self._context.periods.empty_queue_after
         if self._engine.runs_threads:
             self._check_sequences()
         yield db.repeatable("sum_tallies", config.completed_metrics_days)
@@ -278,7 +280,7 @@ class Duties:
             yield None
         for queue in db.read("untidy_queues", empty_after):
             yield db.repeatable("tidy_queue", queue, empty_after)
-        if self._state.now() >= self._next_hourly:
-            self._next_hourly = self._state.now() + _HOUR_MS
+        if self._context.now() >= self._next_hourly:
+            self._next_hourly = self._context.now() + _HOUR_MS
             yield db.repeatable("delete_old_logs", config.keep_logs_jobs)
             yield db.repeatable("delete_old_minutes", config.completed_metrics_days)

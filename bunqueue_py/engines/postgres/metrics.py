@@ -4,18 +4,19 @@ background tasks are this process's own."""
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py.engines.memory import health as memory_health
+from bunqueue_py.engines.memory import stats
 from bunqueue_py.engines.memory.ops import search
-from bunqueue_py.engines.memory.shard.counters import FACTOR, MINUTE_MS
 from bunqueue_py.engines.postgres.database import patience
 from bunqueue_py.engines.postgres.operations import answers
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
 from bunqueue_py.engines.postgres.schema import VERSION
 from bunqueue_py.engines.rules import health
-from bunqueue_py.engines.runtime.alarms import DueTime
+from bunqueue_py.engines.rules.stats import RATE_WEIGHT, latency_of, listener_stats, summed
+from bunqueue_py.engines.values import Figures
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.figures import (
     HealthReport,
@@ -30,7 +31,7 @@ from bunqueue_py.model.figures import (
     WorkerInfo,
     queue_overview,
 )
-from bunqueue_py.observe import metrics
+from bunqueue_py.model.minutes import MINUTE_MS
 from bunqueue_py.types import JobCounts, Report
 
 if TYPE_CHECKING:
@@ -38,38 +39,47 @@ if TYPE_CHECKING:
 
 HEALTH_S = 2.0
 
+_COLLECTIONS = """
+    jobs queues results results_bytes proofs logged_jobs log_bytes pinned_results depended_on_jobs
+    schedulers workers webhooks webhook_deliveries active_jobs completed_bytes completed_jobs
+    counted_hours custom_ids dead_letters deadlines deduplication_keys delayed_jobs groups
+    ready_jobs waiters watched_jobs
+""".split()
+"""The keys of `stats().memory`, which are the same for all engines."""
 
-@answers(metrics.manager_stats)
+
+@answers(stats.manager_stats)
 def manager_stats(engine: PostgresEngine) -> ManagerStats:
     db = engine.db
     queues = {
         name: QueueStats(
             counts_from(by_state, paused), paused, Totals(*totals), Throughput(*map(float, rates))
         )
-        for name, by_state, paused, totals, rates in db.read("queue_stats", FACTOR)
+        for name, by_state, paused, totals, rates in db.read("queue_stats", RATE_WEIGHT)
     }
-    whole = metrics.summed(
-        [QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()]
-    )
-    here = metrics.manager_stats(engine.state)
+    whole = summed([QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()])
     hooks = db.table(
         "select (select count(*) from $.webhook) webhooks, "
         "(select count(*) from $.delivery where not is_claimed) webhook_deliveries"
     )
-    return replace(
-        here,
-        memory=here.memory | hooks[0],
+    return ManagerStats(
+        at=ms_to_moment(engine.context.now()),
         counts=whole.counts,
         totals=whole.totals,
         throughput=whole.throughput,
         queues=queues,
+        times={name: latency_of(found) for name, found in engine.runs.distributions().items()},
         storage=StorageStats(0.0, 0, db.commits, 0, 0, None),
+        memory=dict.fromkeys(_COLLECTIONS, 0) | {"workers": len(engine.context.workers)} | hooks[0],
+        listeners=listener_stats(engine.context),
     )
 
 
-@answers(metrics.read_figures)
-def read_figures(engine: PostgresEngine) -> metrics.Figures:
-    return metrics.read_figures(engine.state)._replace(stats=manager_stats(engine))
+@answers(stats.read_figures)
+def read_figures(engine: PostgresEngine) -> Figures:
+    context = engine.context
+    times = engine.runs.distributions()
+    return Figures(manager_stats(engine), times, context.tasks.all(), len(context.workers), [])
 
 
 def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[list[Any]]:
@@ -77,10 +87,10 @@ def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[l
     return list(engine.db.read("count_by_minute", queue, since_ms))
 
 
-@answers(metrics.minute_counts)
+@answers(stats.minute_counts)
 def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[MinuteCount]:
-    days = engine.state.config.completed_metrics_days
-    since_ms = (engine.state.now() // 3_600_000 - days * 24) * 3_600_000
+    days = engine.context.config.completed_metrics_days
+    since_ms = (engine.context.now() // 3_600_000 - days * 24) * 3_600_000
     return [
         MinuteCount(ms_to_moment(at_ms), ended[which])
         for _, at_ms, *ended in (_minutes(engine, queue, since_ms) if days else ())
@@ -90,7 +100,7 @@ def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[Minute
 
 @answers(search.overview)
 def overview(engine: PostgresEngine) -> list[QueueOverview]:
-    first = engine.state.now() // MINUTE_MS - 59
+    first = engine.context.now() // MINUTE_MS - 59
     minutes: dict[str, list[int]] = defaultdict(lambda: [0] * 120)
     for queue, at_ms, *ended in _minutes(engine, None, first * MINUTE_MS):
         at = 2 * (at_ms // MINUTE_MS - first)
@@ -116,7 +126,7 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
     ]
 
 
-@answers(health.worker_infos)
+@answers(memory_health.worker_infos)
 def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
     same = "id name concurrency host pid active processed failed stale".split()
     return [
@@ -133,13 +143,13 @@ def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
 
 def health_report(engine: PostgresEngine) -> HealthReport:
     """Asks the server, unless that is known to be away."""
-    state, trouble, workers = engine.state, engine.db.trouble, []
+    context, trouble, workers = engine.context, engine.db.trouble, []
     if trouble is None or not engine.runs_threads:
         try:
             with patience(HEALTH_S):
                 workers, trouble = worker_infos(engine), None
         except StorageError as error:
-            trouble = engine.db.trouble or (state.now(), str(error))
+            trouble = engine.db.trouble or (context.now(), str(error))
     storage = (
         StorageStatus(True)
         if trouble is None
@@ -147,9 +157,9 @@ def health_report(engine: PostgresEngine) -> HealthReport:
     )
     engine.db.forget_old_failures()
     known = [*engine.checks.problems(), *engine.duties.stuck.values()]
-    behind_ms = engine.loop.behind_ms(state.now()) if engine.runs_threads else 0
+    behind_ms = engine.loop.behind_ms(context.now()) if engine.runs_threads else 0
     return health.report_from(
-        state, storage, workers, engine.checks.overdue(state.now()), behind_ms, known
+        context, storage, workers, engine.checks.overdue(context.now()), behind_ms, known
     )
 
 
@@ -168,16 +178,16 @@ class DatabaseChecks(health.Checks):
     """Looks at every queue in each round: this process does not hear what others do."""
 
     def __init__(self, engine: PostgresEngine) -> None:
-        super().__init__(engine.state, DueTime(engine.state.alarm))
+        super().__init__(engine.context)
         self._engine = engine
 
     def tick(self) -> tuple[int, int | None]:
         looked, due = super().tick()
-        soon = self._state.now() + self._state.periods.check_interval
+        soon = self._context.now() + self._context.periods.check_interval
         return looked, min(due or soon, soon) if self._has_listener() else None
 
     def overdue(self, now: int) -> list[health.OverdueRun]:
-        return health.overdue_runs(self._state, now, lambda run: run.token in self._engine.runs)
+        return health.overdue_runs(self._context, now, lambda run: run.token in self._engine.runs)
 
     def _queues_to_check(self) -> list[str]:
         before, self._seen = self._seen, dict.fromkeys(queue_names(self._engine), 0)

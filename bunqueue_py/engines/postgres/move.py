@@ -21,10 +21,8 @@ from bunqueue_py.clock import Clock, SystemClock, SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects
-from bunqueue_py.engines.memory.ops.dependents import links_of
 from bunqueue_py.engines.memory.ops.outbox import take_row
 from bunqueue_py.engines.memory.ops.persist import restore
-from bunqueue_py.engines.memory.shard.counters import MINUTE_MS, unpacked
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.unique_keys import terms_apply
@@ -34,10 +32,10 @@ from bunqueue_py.engines.postgres.database import BEGIN
 from bunqueue_py.engines.postgres.maintenance import ServerClock
 from bunqueue_py.engines.postgres.schema import prepare
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
-from bunqueue_py.job import Job
 from bunqueue_py.model.codec import extras_parts, options_text
-from bunqueue_py.model.job import JobRecord, extras_row
+from bunqueue_py.model.job import JobRecord, extras_row, links_of
 from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.minutes import MINUTE_MS, unpacked
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import terms_row
 from bunqueue_py.model.schedule import definition_body
@@ -156,7 +154,7 @@ class _Copy:
 
     def restore(self, clock: Clock) -> State:
         connection, path = self._connection, self._path
-        state = build_state(_KEEP_ALL, clock, SystemIds(), Job, None)
+        state = build_state(_KEEP_ALL, clock, SystemIds(), None)
         state.dependencies.apply_effects = partial(apply_effects, state)
         rest = stored_rest(connection, path)
         with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:

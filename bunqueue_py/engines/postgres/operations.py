@@ -33,4 +33,4 @@ def reads_by(verb: Callable[..., Any], function: str) -> None:
 
 def runs_here(verb: Callable[..., Any]) -> None:
     """Enters the verb itself: it needs no jobs."""
-    VERBS[verb] = lambda engine, *values: verb(engine.state, *values)
+    VERBS[verb] = lambda engine, *values: verb(engine.context, *values)

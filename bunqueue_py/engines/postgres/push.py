@@ -24,21 +24,23 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py.engines.memory.ops import flows, push
-from bunqueue_py.engines.memory.ops.dependents import links_of
-from bunqueue_py.engines.memory.ops.locking import bulk_add_error
-from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.postgres.connection import parameter, psycopg
 from bunqueue_py.engines.postgres.database import error_from
 from bunqueue_py.engines.postgres.operations import VERBS, runs_here
 from bunqueue_py.engines.postgres.rows import jobs_from
 from bunqueue_py.engines.postgres.schema import IDENTITY
+from bunqueue_py.engines.rules.drafts import draft, draft_batch, link_dependencies
+from bunqueue_py.engines.rules.errors import bulk_add_error
+from bunqueue_py.engines.rules.flows import draft_flow, link_flow
+from bunqueue_py.engines.runtime.context import Context, encode
+from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.codec import extras_parts, options_text
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.flow_node import FlowPlan
-from bunqueue_py.model.job import ExtrasRow, JobRecord
+from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of
 from bunqueue_py.model.links import checked_policy, edge
 from bunqueue_py.model.options import JobSpec, PerJobOptions
 from bunqueue_py.model.rows import row_of, terms_row
@@ -95,21 +97,21 @@ class Units:
             )
         return b"".join(self._payloads)
 
-    def added(self, state: State, answer: Any) -> tuple[list[Job], BunqueueError | None]:
+    def added(self, context: Context, answer: Any) -> tuple[list[Job], BunqueueError | None]:
         """The jobs that `add_jobs` has added or found, and the error of the next one."""
         now, told = answer[0], dict(answer[1])
         jobs: list[Job] = []
         for i, (unit, records) in enumerate(zip(self.units, self._records, strict=True)):
             if i not in told:
-                jobs += _as_given(state, unit, records, now)
+                jobs += _as_given(context, unit, records, now)
             elif "error" in told[i]:
                 return jobs, error_from(told[i]["error"])
             else:
-                jobs.append(_as_told(state, unit, records[0], now, told[i]))
+                jobs.append(_as_told(context, unit, records[0], now, told[i]))
         return jobs, None
 
-    def only_job(self, state: State, answer: Any) -> Job:
-        jobs, refused = self.added(state, answer)
+    def only_job(self, context: Context, answer: Any) -> Job:
+        jobs, refused = self.added(context, answer)
         if refused is not None:
             raise refused
         return jobs[0]
@@ -148,7 +150,7 @@ def _unit_of(queue: str, record: JobRecord, own: PerJobOptions | None) -> Unit:
     return unit
 
 
-def _as_given(state: State, unit: Unit, records: list[JobRecord], now: int) -> list[Job]:
+def _as_given(context: Context, unit: Unit, records: list[JobRecord], now: int) -> list[Job]:
     first, queue = records[0], _Queue(unit["queue"])
     run_at = unit.get("run_at", now + unit.get("delay", 0))
     if "edges" in unit:
@@ -161,15 +163,17 @@ def _as_given(state: State, unit: Unit, records: list[JobRecord], now: int) -> l
     for record in records:
         record.queue, record.extras, record.run_at_ms = queue, first.extras, run_at
         record.created_ms = record.entered_ms = now
-    return [Job.of(state.manager, row_of(record, 0), job_state) for record in records]
+    return [Job.of(context.manager, row_of(record, 0), job_state) for record in records]
 
 
-def _as_told(state: State, unit: Unit, record: JobRecord, now: int, told: dict[str, Any]) -> Job:
+def _as_told(
+    context: Context, unit: Unit, record: JobRecord, now: int, told: dict[str, Any]
+) -> Job:
     duplicate = told["id"] != record.id
     if "fields" in told:
         data = None if told["data"] is None else bytes.fromhex(told["data"])
         row = told["id"].encode(), None, data if duplicate else record.data, told["fields"]
-        (job,) = jobs_from(state, [row])
+        (job,) = jobs_from(context, [row])
     else:
         # a deleted job that holds the key, or the new one, which has failed and is not kept
         record.id = told["id"]
@@ -177,7 +181,7 @@ def _as_told(state: State, unit: Unit, record: JobRecord, now: int, told: dict[s
             record.need_extras().failure = Failure(
                 FailureReason.DEPENDENCY_FAILED, "a job that it depends on has failed"
             )
-        job = _as_given(state, unit, [record], now)[0].detach(with_data=not duplicate)
+        job = _as_given(context, unit, [record], now)[0].detach(with_data=not duplicate)
         job._state = JobState.UNKNOWN if duplicate else JobState.FAILED
     job.duplicate = duplicate
     return job
@@ -188,32 +192,32 @@ class Adder(ABC):
 
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
-        self._state = engine.state
+        self._context = engine.context
 
     @abstractmethod
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         """Returns the answer of `add_jobs`."""
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        record, own = push.draft(self._state, None, name, data, options)
+        record, own = draft(self._context, None, name, data, options)
         return self._add(checked_queue_name(queue), record, own)
 
     def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
         if own is not None and own.depends_on:
-            push.link_dependencies(self._state, record, own)
+            link_dependencies(record, own)
         new = Units()
         new.add(queue, record, own)
-        return new.only_job(self._state, self._send(new))
+        return new.only_job(self._context, self._send(new))
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
-        drafts, batch = push.draft_batch(self._state, None, specs)
+        drafts, batch = draft_batch(self._context, None, specs)
         order: Sequence[int] = range(len(drafts)) if batch is None else batch.order
         new = Units()
         units = {drafts[i][0].id: new.add(queue, *drafts[i]) for i in order}
         for unit in new.units:
             for other, _ in unit.get("edges", ()):
                 units.get(other, {})["needed"] = True
-        jobs, refused = new.added(self._state, self._send(new))
+        jobs, refused = new.added(self._context, self._send(new))
         if batch is not None:
             jobs = [job for _, job in sorted(zip(order, jobs, strict=False))]
         if refused is not None:
@@ -221,10 +225,10 @@ class Adder(ABC):
         return jobs
 
     def add_flows(
-        self, plan: FlowPlan, *, chain: bool = False, parent: flows.FlowParent | None = None
+        self, plan: FlowPlan, *, chain: bool = False, parent: FlowParent | None = None
     ) -> list[Job]:
-        flow = flows.draft_flow(self._state, plan)
-        flows.link_flow(flow, chain=chain, parent_id=None if parent is None else parent.job_id)
+        flow = draft_flow(self._context, plan)
+        link_flow(flow, chain=chain, parent_id=None if parent is None else parent.job_id)
         new = Units()
         coming: Counter[tuple[str, str | None]] = Counter()
         custom_ids: set[tuple[str, str | None]] = set()
@@ -253,7 +257,7 @@ class Adder(ABC):
                     (u["path"], other) for u in new.units for other in u.get("outside", ())
                 ],
             }
-        return new.added(self._state, self._send(new, whole))[0]
+        return new.added(self._context, self._send(new, whole))[0]
 
 
 class OwnAdder(Adder):
@@ -269,7 +273,7 @@ class OwnAdder(Adder):
                 *("add_ready_job", queue, record.id, record.name, record.data, record.priority),
                 *(_options_text(options) or "{}", options.max_timeline),
             )
-        return _as_given(self._state, {"queue": queue}, [record], now)[0]
+        return _as_given(self._context, {"queue": queue}, [record], now)[0]
 
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         self._engine.check_open()
@@ -304,7 +308,7 @@ class JoinedAdder(Adder):
         for name in {unit["queue"] for unit in new.units} - self._queues:
             engine.db.repeatable("make_queue", name)
             self._queues.add(name)
-        now = str(engine.state.now()) if getattr(engine.clock, "is_virtual", False) else ""
+        now = str(engine.context.now()) if getattr(engine.clock, "is_virtual", False) else ""
         as_json = "convert_from(%s, 'UTF8')::jsonb"
         call = f'select "{schema}".add_jobs_joined({as_json}, %s, {as_json}, %s, %s)'
         values = parameter(new.units), new.payloads(), parameter(flow), schema, now
@@ -337,6 +341,6 @@ def _ask(given: Any, query: str, *values: Any) -> Any:
         raise StorageError(f"jobs cannot be written through the connection: {error}") from error
 
 
-runs_here(push.encode)
+runs_here(encode)
 VERBS[push.push_batch] = lambda engine, *values: engine.adder.push_batch(*values)
 VERBS[flows.add_flows] = lambda engine, plan, **options: engine.adder.add_flows(plan, **options)

@@ -18,10 +18,13 @@ from bunqueue_py.engines.memory.ops import (
     search,
     workers,
 )
-from bunqueue_py.engines.memory.registries.results import LogLine
 from bunqueue_py.engines.postgres.operations import answers, reads_by
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
+from bunqueue_py.engines.rules.errors import expired_dependency_error
+from bunqueue_py.engines.runtime.context import decode
+from bunqueue_py.engines.values import Found, GroupView, LetterStats, LimitsView
 from bunqueue_py.job import Job
+from bunqueue_py.model.logs import LogLine
 from bunqueue_py.model.rows import DATA, INLINE_BYTES
 from bunqueue_py.model.search import (
     ALL_JOBS,
@@ -50,13 +53,13 @@ ALL_DATA = 1 << 30
 
 @answers(query.get_job)
 def get_job(engine: PostgresEngine, job_id: str) -> Job | None:
-    return next(iter(jobs_from(engine.state, engine.db.rows("get_jobs", [job_id]))), None)
+    return next(iter(jobs_from(engine.context, engine.db.rows("get_jobs", [job_id]))), None)
 
 
 @answers(query.get_by_custom_id)
 def get_by_custom_id(engine: PostgresEngine, queue: str, custom_id: str) -> Job | None:
     rows = engine.db.rows("get_by_custom_id", queue, custom_id)
-    return next(iter(jobs_from(engine.state, rows)), None)
+    return next(iter(jobs_from(engine.context, rows)), None)
 
 
 @answers(query.get_state)
@@ -72,7 +75,7 @@ def get_result(engine: PostgresEngine, job_id: str) -> Any:
 
 
 def decoded_result(engine: PostgresEngine, job_id: str, data: bytes | None) -> Any:
-    return None if data is None else query.decode(engine.state, data, f"the result of job {job_id}")
+    return None if data is None else decode(engine.context, data, f"the result of job {job_id}")
 
 
 @answers(workers.log_page)
@@ -111,7 +114,7 @@ def walk(
         rows = engine.db.rows(
             "list_jobs", queue, states, newest_first, 0, PAGE, data_bytes, past, newest
         )
-        yield from jobs_from(engine.state, rows)
+        yield from jobs_from(engine.context, rows)
         if len(rows) < PAGE:
             return
         past = rows[-1][1].decode()
@@ -140,7 +143,7 @@ def get_jobs(
 
 def _page(engine: PostgresEngine, queue: str, *of_list_jobs: Any) -> list[Job]:
     _begin_listing(engine, queue)
-    return jobs_from(engine.state, engine.db.rows("list_jobs", queue, *of_list_jobs))
+    return jobs_from(engine.context, engine.db.rows("list_jobs", queue, *of_list_jobs))
 
 
 @answers(search.find_jobs)
@@ -152,7 +155,7 @@ def find_jobs(
     offset: int,
     limit: int,
     look_at: int,
-) -> search.Found:
+) -> Found:
     by_state = engine.db.read("count_jobs", queue)
     total = sum(by_state.get(state, 0) for state in states)
     looked_at = matches = min(total, look_at)
@@ -179,9 +182,9 @@ def _without_cut_data(job: Job) -> Job:
 
 
 @answers(search.recent_flows)
-def recent_flows(engine: PostgresEngine, limit: int, look_at: int) -> search.Found:
+def recent_flows(engine: PostgresEngine, limit: int, look_at: int) -> Found:
     rows = engine.db.rows("recent_dependents", look_at)
-    jobs = {job.id: job for job in jobs_from(engine.state, rows)}
+    jobs = {job.id: job for job in jobs_from(engine.context, rows)}
     roots = flow_roots(map(record_of, jobs.values()))
     total = engine.db.value("select count(*) from $.job")
     return [jobs[root.id] for root in roots[:limit]], len(roots), min(total, look_at), total
@@ -243,14 +246,14 @@ def get_dlq_settings(engine: PostgresEngine, queue: str) -> DlqSettings:
 
 
 @answers(control.limits_of)
-def limits_of(engine: PostgresEngine, queue: str, group: str = "") -> control.LimitsView:
-    return control.LimitsView(*engine.db.read("get_limits", queue, group))
+def limits_of(engine: PostgresEngine, queue: str, group: str = "") -> LimitsView:
+    return LimitsView(*engine.db.read("get_limits", queue, group))
 
 
 @answers(control.group_of)
-def group_of(engine: PostgresEngine, queue: str, group: str) -> control.GroupView:
+def group_of(engine: PostgresEngine, queue: str, group: str) -> GroupView:
     pending, active, paused = engine.db.read("get_group", queue, group)
-    return control.GroupView(dict(pending), active, paused)
+    return GroupView(dict(pending), active, paused)
 
 
 reads_by(control.group_names, "group_names")
@@ -286,7 +289,7 @@ def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
 
 
 @answers(dead_letters.dead_letter_stats)
-def dead_letter_stats(engine: PostgresEngine, queue: str) -> dead_letters.LetterStats:
+def dead_letter_stats(engine: PostgresEngine, queue: str) -> LetterStats:
     rows = engine.db.table(
         "select extras#>>'{failure,0}' reason, count(*), count(extras#>>'{letter,2}') retriable, "
         " count(*) filter (where extras->'retries' > '0') retried, min(since), max(since) "
@@ -294,7 +297,7 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> dead_letters.Letter
         "where queue = $1 and state = 'failed' group by 1 order by min(arrival)",
         queue,
     )
-    return dead_letters.LetterStats(
+    return LetterStats(
         Counter({row["reason"]: row["count"] for row in rows}),
         sum(row["retriable"] for row in rows),
         sum(row["retried"] for row in rows),
@@ -348,7 +351,7 @@ def dependency_results(
         if other.standing == "done":
             found[other.id] = decoded_result(engine, other.id, other.result)
         elif (other.standing, other.status) == ("gone", "met"):
-            raise flows.expired_dependency_error(job_id, other.id)
+            raise expired_dependency_error(job_id, other.id)
     return found
 
 

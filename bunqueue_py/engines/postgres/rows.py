@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Any
 
-from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.job import Job
 from bunqueue_py.model.codec import read_extras, read_options, read_terms
 from bunqueue_py.model.failure import Failure
@@ -20,7 +20,9 @@ _CODES = {"waiting-children": GATED, "active": ACTIVE, "completed": COMPLETED, "
 options_from = lru_cache(1024)(read_options)
 
 
-def jobs_from(state: State, rows: Iterable[Sequence[Any]], *, claimed: bool = False) -> list[Job]:
+def jobs_from(
+    context: Context, rows: Iterable[Sequence[Any]], *, claimed: bool = False
+) -> list[Job]:
     """`claimed`: the tags of the rows are tokens."""
     jobs, last = [], None
     for job_id, tag, data, fields in rows:
@@ -30,13 +32,13 @@ def jobs_from(state: State, rows: Iterable[Sequence[Any]], *, claimed: bool = Fa
             job_state = JobState(seen)
             common = (
                 *(queue, 0, _CODES.get(seen, PENDING), *middle),
-                options_from(options, state.config.max_timeline),
+                options_from(options, context.config.max_timeline),
                 custom_id,
                 None if terms is None else read_terms(terms),
                 read_extras(extras) if extras else None,
             )
         row: Any = (job_id.decode(), *common, data, None, -1 if size is None else size)
-        jobs.append(Job.of(state.manager, row, job_state, tag.decode() if claimed else None))
+        jobs.append(Job.of(context.manager, row, job_state, tag.decode() if claimed else None))
     return jobs
 
 

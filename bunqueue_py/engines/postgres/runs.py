@@ -13,18 +13,28 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from cachetools import LRUCache
 
 from bunqueue_py.engines.memory.ops import ack as run_end
-from bunqueue_py.engines.memory.ops import admit, workers
-from bunqueue_py.engines.memory.ops.counters import note_run
+from bunqueue_py.engines.memory.ops import workers
 from bunqueue_py.engines.postgres.connection import LOOK_S, Rows
 from bunqueue_py.engines.postgres.operations import answers, changes_by
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, Unit, Units
 from bunqueue_py.engines.postgres.query import get_job
 from bunqueue_py.engines.postgres.rows import jobs_from, options_from, record_of
+from bunqueue_py.engines.rules.errors import (
+    CHILDLESS,
+    cancel_text,
+    looked_up_error,
+    not_issued_error,
+)
+from bunqueue_py.engines.rules.repeats import next_run
+from bunqueue_py.engines.rules.stats import time_distributions
+from bunqueue_py.engines.runtime.diagnostics import RunTimes, note_run
+from bunqueue_py.engines.values import APPLIED, NOT_ISSUED, FailResult
 from bunqueue_py.errors import BunqueueError, StorageError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
 from bunqueue_py.model.fail_fast import hurried
 from bunqueue_py.model.failure import Failure, undecodable_of
+from bunqueue_py.model.figures import Distribution
 from bunqueue_py.model.rows import OPTIONS
 from bunqueue_py.model.tracebacks import trimmed
 from bunqueue_py.types import ANY, FailureReason, GroupChoice, Outcome
@@ -87,6 +97,7 @@ class Runs:
         #: by queue: where in its line the next claim begins, and until when that holds
         self._places: LRUCache[str, tuple[int, int]] = LRUCache(1024)
         self._acks: list[_Acks] = []
+        self._times = RunTimes()
         self._last_sharers = 0
         self._all_here = threading.Event()
 
@@ -95,7 +106,7 @@ class Runs:
 
     def claim(self, claim: Claim) -> tuple[list[Job], int | None]:
         """Returns the jobs that may start now; if there are none, in how many ms one may."""
-        engine, now = self._engine, self._engine.state.now()
+        engine, now = self._engine, self._engine.context.now()
         engine.check_open()
         queue, limit, lease_ms, owner, group, prefetch = claim
         with self._lock:
@@ -103,16 +114,16 @@ class Runs:
         if now >= until:
             past, until = 0, now + FROM_THE_TOP_MS
         only_group = None if group is ANY else group or ""
-        tokens = f"{engine.state.new_token()}."
+        tokens = f"{engine.context.new_token()}."
         values = queue, limit, only_group, tokens, lease_ms, owner, prefetch, past
         with engine.timed("pull"):
             *rows, last = engine.db.rows("claim", *values, False, if_resent=(*values, True))
         past, wait_ms, notes = json.loads(last[3])
         with self._lock:
             self._places[queue] = past, until
-        jobs = jobs_from(engine.state, self._with_long_jobs(rows), claimed=True)
+        jobs = jobs_from(engine.context, self._with_long_jobs(rows), claimed=True)
         if jobs:
-            if isinstance(owner, DeliveryOwner) or engine.state.timings is not None:
+            if isinstance(owner, DeliveryOwner) or engine.context.timings is not None:
                 self._runs.update({job.token: _Run(job._id, owner, job) for job in jobs})
             if timeouts := [ms for job in jobs if (ms := job._row[OPTIONS].timeout_ms)]:
                 engine.duties.deadlines_due.arm(jobs[0]._entered_ms + min(timeouts))
@@ -201,15 +212,15 @@ class Runs:
             reason = refused.get(job_id) if job_id in runs else "gone"
             if reason is None:
                 self._forget(token)
-            outcomes.append(run_end.APPLIED if reason is None else Outcome(False, reason))
+            outcomes.append(APPLIED if reason is None else Outcome(False, reason))
         return outcomes
 
     def _next_run(self, job_id: str) -> Unit | None:
-        state, job = self._engine.state, get_job(self._engine, job_id)
+        context, job = self._engine.context, get_job(self._engine, job_id)
         if job is None:
             return None
-        now = state.now()
-        found = admit.next_run(state, record_of(job), now, lambda log: log())
+        now = context.now()
+        found = next_run(context, record_of(job), now, lambda log: log())
         if found is None:
             return None
         record, own = found
@@ -220,13 +231,16 @@ class Runs:
     # -- ends --------------------------------------------------------------------------------
 
     def _forget(self, token: str | None) -> _Run | None:
-        run, state = self._runs.pop(token, None), self._engine.state
-        if state.timings is not None and run is not None and run.job is not None:
-            shard = state.shards.shards[0]
-            assert shard.times is not None
-            with shard.lock:
-                note_run(shard.times, record_of(run.job), state.now())
+        run, context = self._runs.pop(token, None), self._engine.context
+        if context.timings is not None and run is not None and run.job is not None:
+            with self._lock:
+                note_run(self._times, record_of(run.job), context.now())
         return run
+
+    def distributions(self) -> dict[str, Distribution]:
+        """The times that were measured in this process."""
+        with self._lock:
+            return time_distributions(self._engine.context, [self._times])
 
     def ended(self, token: str, reason: str) -> bool:
         """Tells the handler and the worker of that run. Returns whether it ran here."""
@@ -256,7 +270,7 @@ class Runs:
         """See `Engine.cancellation`."""
         engine = self._engine
         if token is None:
-            raise workers.looked_up_error(job_id)
+            raise looked_up_error(job_id)
         with self._lock:
             run = self._runs.get(token)
             if run is not None:
@@ -305,8 +319,8 @@ def _parts(items: Finished) -> Iterator[Finished]:
 @answers(run_end.ack)
 def ack(engine: PostgresEngine, job_id: str, token: str | None, data: bytes | None) -> Outcome:
     (outcome,) = engine.runs.ack([(job_id, token, data)])
-    if outcome == run_end.NOT_ISSUED:
-        raise run_end.not_issued_error(job_id)
+    if outcome == NOT_ISSUED:
+        raise not_issued_error(job_id)
     return outcome
 
 
@@ -328,7 +342,7 @@ def fail(
     work_done: bool = False,
     cause: FailureReason = FailureReason.UNKNOWN,
     error_type: str | None = None,
-) -> run_end.FailResult:
+) -> FailResult:
     run = engine.db.value(
         "select json_build_array(attempts_made, options::text, "
         "state = 'active' and (token = $2) is not false) from $.job where id = $1",
@@ -347,7 +361,7 @@ def fail(
         )
     finally:
         engine.whole_stacks.pop((job_id, text), None)
-    return run_end.FailResult(Outcome(refused is None, refused), will_retry)
+    return FailResult(Outcome(refused is None, refused), will_retry)
 
 
 def back_off(
@@ -357,7 +371,7 @@ def back_off(
     options, attempt = options_from(stored, 1), attempts_made + 1
     if attempt >= options.attempts:
         return 0
-    return options.backoff.wait_ms(attempt, error, engine.state.ids.random)
+    return options.backoff.wait_ms(attempt, error, engine.context.ids.random)
 
 
 @answers(workers.renew_batch)
@@ -387,7 +401,7 @@ def update_progress(
 
 @answers(workers.cancel)
 def cancel(engine: PostgresEngine, job_id: str, queue: str | None, why: str | None) -> bool:
-    return bool(engine.db.change("cancel", job_id, queue, workers.cancel_text(why)))
+    return bool(engine.db.change("cancel", job_id, queue, cancel_text(why)))
 
 
 @answers(workers.announce_closing)
@@ -398,11 +412,11 @@ def announce_closing(engine: PostgresEngine, job_id: str, token: str | None) -> 
 
 @answers(workers.add_log)
 def add_log(engine: PostgresEngine, job_id: str, token: str | None, line: str, level: str) -> None:
-    is_kept = engine.state.config.keep_logs_jobs > 0
+    is_kept = engine.context.config.keep_logs_jobs > 0
     engine.db.change("add_log", job_id, token, line, level, is_kept)
 
 
 changes_by(workers.renew, "renew")
 changes_by(workers.release, "release")
 changes_by(workers.release_owner, "release_owner")
-changes_by(run_end.wait_for_children, "wait_for_children", run_end.CHILDLESS)
+changes_by(run_end.wait_for_children, "wait_for_children", CHILDLESS)

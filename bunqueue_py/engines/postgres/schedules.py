@@ -9,11 +9,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_moment
 from bunqueue_py.engines.memory.ops import schedule
-from bunqueue_py.engines.memory.registries.schedules import Template
-from bunqueue_py.engines.postgres.operations import answers, changes_by, runs_here
+from bunqueue_py.engines.postgres.operations import answers, changes_by
 from bunqueue_py.engines.postgres.push import Units
+from bunqueue_py.engines.rules.schedules import (
+    MAX_COUNTED,
+    changed_progress,
+    define_schedule,
+    first_progress,
+    paused_progress,
+    plan_firing,
+    scheduled_record,
+    template_of,
+)
 from bunqueue_py.errors import SerializationError
 from bunqueue_py.job import Job
+from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import (
     Definition,
     Progress,
@@ -24,6 +34,7 @@ from bunqueue_py.model.schedule import (
     planned_moments,
     scheduler_view,
 )
+from bunqueue_py.model.timing import Timing
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
@@ -56,9 +67,9 @@ class Stored(NamedTuple):
         return scheduler_view(self.queue, self.id, self.definition, self.progress, loads)
 
     def new_job(self, engine: PostgresEngine) -> Units:
-        template = schedule.template_of(engine.state, self.definition)
+        template = template_of(engine.context, self.definition)
         new = Units()
-        new.add(self.queue, *schedule.scheduled_record(engine.state.new_id(), None, template))
+        new.add(self.queue, *scheduled_record(engine.context.new_id(), None, template))
         return new
 
     def store(self, engine: PostgresEngine) -> bool:
@@ -68,7 +79,7 @@ class Stored(NamedTuple):
             "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
         )
         if planned is not None and engine.storage._duties:
-            engine.duties.schedules_due.arm(max(planned, engine.state.now()))
+            engine.duties.schedules_due.arm(max(planned, engine.context.now()))
         return bool(stored)
 
 
@@ -92,25 +103,29 @@ def _find(engine: PostgresEngine, queue: str, schedule_id: str) -> Stored | None
     )
 
 
-runs_here(schedule.define_schedule)
 changes_by(schedule.remove_schedule, "remove_schedule")
 
 
 @answers(schedule.upsert_schedule)
 def upsert_schedule(
-    engine: PostgresEngine, queue: str, schedule_id: str, definition: Definition, template: Template
+    engine: PostgresEngine,
+    queue: str,
+    schedule_id: str,
+    timing: Timing,
+    limit: int | None,
+    flags: tuple[bool, bool, bool, bool],
+    job: JobSpec,
 ) -> Scheduler:
+    definition, _ = define_schedule(engine.context, timing, limit, flags, job)
     while True:
         old = _find(engine, queue, schedule_id)
         if old is None:
             now = engine.db.read("_now")
-            new = Stored(
-                queue, schedule_id, None, definition, schedule.first_progress(definition, now), now
-            )
+            new = Stored(queue, schedule_id, None, definition, first_progress(definition, now), now)
         elif old.definition == definition:
             return old.view(engine)
         else:
-            progress = schedule.changed_progress(old.definition, old.progress, definition, old.now)
+            progress = changed_progress(old.definition, old.progress, definition, old.now)
             new = old._replace(definition=definition, progress=progress)
         if new.store(engine):
             return new.view(engine)
@@ -123,7 +138,7 @@ def set_schedule_paused(
     while (old := _find(engine, queue, schedule_id)) is not None:
         if old.progress.paused is paused:
             return False
-        progress = schedule.paused_progress(old.definition, old.progress, paused, old.now)
+        progress = paused_progress(old.definition, old.progress, paused, old.now)
         if old._replace(progress=progress).store(engine):
             return True
     return None
@@ -136,7 +151,7 @@ def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Jo
         return None
     new = found.new_job(engine)
     answer = engine.db.change("run_schedule", schedule_id, new.units, new.payloads())
-    return None if answer is None else new.only_job(engine.state, answer)
+    return None if answer is None else new.only_job(engine.context, answer)
 
 
 @answers(schedule.get_schedule)
@@ -190,9 +205,7 @@ class Firings:
         """Raises `CronError` or `ValidationError` if this machine cannot work out the scheduler's
         times."""
         engine, definition = self._engine, due.definition
-        plan = schedule.plan_firing(
-            definition, due.progress, due.now, missed_until, schedule.MAX_COUNTED
-        )
+        plan = plan_firing(definition, due.progress, due.now, missed_until, MAX_COUNTED)
         assert plan is not None
         firing = {
             **plan._asdict(),

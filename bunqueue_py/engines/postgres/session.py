@@ -51,7 +51,7 @@ class Session:
         return sorted(
             {
                 (kind, queue or "")
-                for queue, types, _ in self._engine.state.events.registrations
+                for queue, types, _ in self._engine.context.events.registrations
                 for kind in (EVENT_TYPES if types is None else types)
             }
         )
@@ -68,14 +68,14 @@ class Session:
         engine = self._engine
         engine.check_version()
         with self._lock:
-            now = engine.state.now()
-            workers = [_figures(entry, now) for entry in engine.state.workers.entries()]
+            now = engine.context.now()
+            workers = [_figures(entry, now) for entry in engine.context.workers.entries()]
             # the smallest of each queue comes last
             bounds = dict(sorted(self._group_concurrency.copy().values(), reverse=True))
             interests = self.interests()
             if workers or bounds or interests or self._is_known:
                 self._is_known = True
-                stale_after = engine.state.periods.worker_stale_after
+                stale_after = engine.context.periods.worker_stale_after
                 with patience(min(REPORT_S, engine.db.timeout_s)):
                     engine.db.repeatable("report", self.id, workers, interests, bounds, stale_after)
 
@@ -86,12 +86,12 @@ class Session:
 
     def workers(self) -> list[dict[str, Any]]:
         """The figures of the workers of all processes, in the order of their start."""
-        state = self._engine.state
-        if len(state.workers):
+        context = self._engine.context
+        if len(context.workers):
             self.report()
         rows = self._engine.db.table(
             "select figures, seen_ms, seen_ms <= $._now() - $1 stale from $.worker order by number",
-            state.periods.worker_stale_after,
+            context.periods.worker_stale_after,
         )
         return [{**row.pop("figures"), **row} for row in rows]
 
@@ -138,7 +138,7 @@ class EventFeed:
             "postgres-events", engine.clock, self._alarm, threaded=engine.runs_threads
         )
         self.loop.add(
-            BackgroundTask("events", self._tick, registry=engine.state.tasks, retry=engine.retry)
+            BackgroundTask("events", self._tick, registry=engine.context.tasks, retry=engine.retry)
         )
 
     def listen(
@@ -153,7 +153,7 @@ class EventFeed:
                 self._past, self._latest_ms = engine.db.value(
                     "select array[coalesce(max(id), 0), $._now()] from $.event"
                 )
-            local = engine.state.events.add(inbox, queue, types)
+            local = engine.context.events.add(inbox, queue, types)
         if local is None:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
         try:
@@ -177,7 +177,7 @@ class EventFeed:
 
     def start(self) -> None:
         self._engine.signals.listen()
-        self._alarm.set(self._engine.state.now() + self._engine.signals.poll_ms)
+        self._alarm.set(self._engine.context.now() + self._engine.signals.poll_ms)
         self.loop.start()
 
     def announce(self) -> None:
@@ -191,14 +191,14 @@ class EventFeed:
     def _tick(self) -> PassResult:
         with patience(REPORT_S):
             read = self.read()
-        return PassResult(read, self._engine.state.now() + self._engine.signals.poll_ms)
+        return PassResult(read, self._engine.context.now() + self._engine.signals.poll_ms)
 
     def read(self, *, always: bool = False) -> int:
         """Numbers and publishes new events, if anything here wants them. Returns how many."""
         engine = self._engine
         with self._lock:
-            self._read_ms = engine.state.now()
-            if not engine.state.events.registrations:
+            self._read_ms = engine.context.now()
+            if not engine.context.events.registrations:
                 self._past = None
             is_wanted = always or self._past is not None or engine.webhooks.is_sending
             return self._publish_all() if is_wanted else 0
@@ -233,14 +233,14 @@ class EventFeed:
                 continue
             kind, queue, at_ms, number, details = json.loads(fields)
             if kind == "health":
-                engine.state.events.publish_health(at_ms, details)
+                engine.context.events.publish_health(at_ms, details)
             else:
                 details = details if result is None else {"result": result}
-                engine.state.events.pass_on(
+                engine.context.events.pass_on(
                     (kind, queue, job_id and job_id.decode(), at_ms, number, details)
                 )
         if rows:
-            engine.state.events.report()
+            engine.context.events.report()
         return len(rows)
 
 

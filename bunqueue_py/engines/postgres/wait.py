@@ -10,13 +10,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops import wait
-from bunqueue_py.engines.memory.ops.archive import not_found_error
 from bunqueue_py.engines.postgres import query
 from bunqueue_py.engines.postgres.operations import answers
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.postgres.runs import Claim, release_unstarted
 from bunqueue_py.engines.postgres.signals import Signal
 from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
 from bunqueue_py.job import Job
@@ -38,14 +38,14 @@ def _sleep_ms(engine: PostgresEngine, hint_ms: int | None, deadline: int | None)
     sleep_ms = engine.signals.poll_ms
     if hint_ms is not None:
         sleep_ms = min(sleep_ms, hint_ms if hint_ms > 0 else SOON_MS)
-    return sleep_ms if deadline is None else max(0, min(sleep_ms, deadline - engine.state.now()))
+    return sleep_ms if deadline is None else max(0, min(sleep_ms, deadline - engine.context.now()))
 
 
 def _ending(engine: PostgresEngine, look: Look, waiter: Waiter, deadline: int | None) -> Look:
     """The same look, but it waits for a server that is away only while the wait lasts."""
 
     def is_over() -> bool:
-        return waiter.cancelled or (deadline is not None and engine.state.now() >= deadline)
+        return waiter.cancelled or (deadline is not None and engine.context.now() >= deadline)
 
     def ending() -> tuple[Any, int | None]:
         with hurried(is_over):
@@ -60,7 +60,7 @@ def _wait(
     """Returns `None` if the time is up or the waiter was cancelled."""
     if timeout_ms == 0:
         return None if waiter.cancelled else look()[0]
-    deadline = None if timeout_ms is None else engine.state.now() + timeout_ms
+    deadline = None if timeout_ms is None else engine.context.now() + timeout_ms
     look = _ending(engine, look, waiter, deadline)
     with engine.signals.waking(waiter, signal):
         while True:
@@ -76,7 +76,7 @@ def _wait(
 async def _wait_async(
     engine: PostgresEngine, look: Look, signal: Signal, waiter: LoopWaiter, timeout_ms: int | None
 ) -> Any:
-    deadline = None if timeout_ms is None else engine.state.now() + timeout_ms
+    deadline = None if timeout_ms is None else engine.context.now() + timeout_ms
     look = _ending(engine, look, waiter, None if timeout_ms == 0 else deadline)
     with engine.signals.waking(waiter, signal):
         while True:
@@ -142,7 +142,7 @@ class _OutcomeWait:
     def __init__(self, engine: PostgresEngine, job_id: str, *, blocking: bool) -> None:
         self._engine = engine
         self._job_id = job_id
-        self._caller = explain.Caller.here(engine.state, blocking=blocking)
+        self._caller = explain.Caller.here(engine.context, blocking=blocking)
         self._was_there = False
 
     def look(self) -> tuple[Any, int | None]:
@@ -167,7 +167,7 @@ class _OutcomeWait:
         job = query.get_job(engine, self._job_id)
         if job is None:
             return explain.unfinished_error(self._job_id, "it no longer exists")
-        now = engine.state.now()
+        now = engine.context.now()
         parts = [
             explain.describe_job(record_of(job), job.state, now, now, partial(_place_of, engine))
         ]
@@ -202,16 +202,16 @@ async def wait_for_result_async(
 
 @answers(wait.wait_until_empty)
 def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None) -> None:
-    began = engine.state.now()
+    began = engine.context.now()
 
     def look() -> tuple[bool, int]:
         engine.check_open()
         # nothing announces this, since every ack would have to check
-        return engine.db.read("is_idle", queue), min(200, 5 + (engine.state.now() - began) // 20)
+        return engine.db.read("is_idle", queue), min(200, 5 + (engine.context.now() - began) // 20)
 
     if _ending(engine, look, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
         return
-    held_up = _held_up(engine, explain.Caller.here(engine.state, blocking=True), queue, None)
+    held_up = _held_up(engine, explain.Caller.here(engine.context, blocking=True), queue, None)
     _warn(engine, held_up)
     if _wait(engine, look, ("empty", queue), Waiter(), timeout_ms):
         return
@@ -222,7 +222,7 @@ def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None)
     )
     due = None if held_up or ready else engine.db.repeatable("next_start", queue)
     raise explain.not_empty_error(
-        queue, left, causes, None if due is None else due - engine.state.now()
+        queue, left, causes, None if due is None else due - engine.context.now()
     )
 
 
@@ -235,7 +235,7 @@ def _place_of(engine: PostgresEngine, job_id: str) -> tuple[JobState, str] | Non
 
 
 def _workers(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
-    loops = {entry.id: entry.status.loop for entry in engine.state.workers.entries()}
+    loops = {entry.id: entry.status.loop for entry in engine.context.workers.entries()}
     return [
         explain.WorkerLoad(
             w["name"], w["concurrency"], w["busy"], w["paused"], w["opens_ms"], loops.get(w["id"])
@@ -260,7 +260,7 @@ def _held_up(
 
 def _warn(engine: PostgresEngine, held_up: str | None) -> None:
     if held_up is not None:
-        engine.state.waits.warning(f"a wait may never end, since {held_up}")
+        engine.context.waits.warning(f"a wait may never end, since {held_up}")
 
 
 def _obstacles(engine: PostgresEngine, queue: str, group: str | None) -> list[str]:
@@ -274,7 +274,7 @@ def _obstacles(engine: PostgresEngine, queue: str, group: str | None) -> list[st
         default = engine.db.value("select group_concurrency from $.queue where name = $1", queue)
         of_group = group, query.group_of(engine, queue, group).paused, limit(group, default)
     return explain.describe_obstacles(
-        engine.state,
+        engine.context,
         queue,
         _workers(engine, queue),
         pulled=engine.signals.is_awaited(("ready", queue)),

@@ -36,7 +36,7 @@ class StoredWebhooks(Webhooks):
     """`manager.webhooks` on PostgreSQL."""
 
     def __init__(self, engine: PostgresEngine) -> None:
-        super().__init__(engine.state, engine.check_open)
+        super().__init__(engine.context, engine.check_open)
         self._engine = engine
         self._db = engine.db
         self.is_sending = False
@@ -96,7 +96,7 @@ class StoredWebhooks(Webhooks):
         """Has an idle sender look for a delivery."""
         idle = next((i for i in range(SENDERS) if i not in self._busy), None)
         if self.is_sending and idle is not None:
-            self._alarms[idle].set(self._state.now())
+            self._alarms[idle].set(self._context.now())
             self._senders[idle].start()
 
     def _saturated(self) -> list[str]:
@@ -104,14 +104,14 @@ class StoredWebhooks(Webhooks):
         return [hook_id for hook_id, n in tries.items() if n >= SENDERS_PER_WEBHOOK]
 
     def _tick(self, sender: int) -> PassResult:
-        now = self._state.now()
+        now = self._context.now()
         try:
             has_sent = self._send_next(sender)
             due = None if has_sent else self._db.read("next_delivery", self._saturated())
         except StorageError as error:
-            self._state.faults.begin("webhooks", f"webhooks cannot be delivered: {error}")
-            return PassResult(0, self._state.now() + self._engine.retry.slow)
-        self._state.faults.end("webhooks")
+            self._context.faults.begin("webhooks", f"webhooks cannot be delivered: {error}")
+            return PassResult(0, self._context.now() + self._engine.retry.slow)
+        self._context.faults.end("webhooks")
         if has_sent:
             return PassResult(1, now)
         return PassResult(0, None if due is None else max(due, now + 50))
@@ -164,7 +164,7 @@ class StoredWebhooks(Webhooks):
         self.is_sending = False
         for sender in self._senders:
             sender.stop(0)
-        now = self._state.now
+        now = self._context.now
         until = now() + (CLOSE_MS if timeout is None else min(CLOSE_MS, timeout * 1000))
         ended = [sender.stop(max(0, until - now()) / 1000) for sender in self._senders]
         return all(ended)

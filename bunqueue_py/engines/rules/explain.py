@@ -6,11 +6,10 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from bunqueue_py._util.sync import running_loop
-from bunqueue_py.engines.memory.ops.dependents import links_of
-from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.model.failure import one_line
-from bunqueue_py.model.job import ACTIVE, GATED, JobRecord
+from bunqueue_py.model.job import ACTIVE, GATED, JobRecord, links_of
 from bunqueue_py.model.rows import JobSnapshot, current_snapshot
 from bunqueue_py.types import JobCounts, JobState
 
@@ -42,9 +41,9 @@ class Caller(NamedTuple):
     loop: object | None
 
     @classmethod
-    def here(cls, state: State, *, blocking: bool) -> Caller:
+    def here(cls, context: Context, *, blocking: bool) -> Caller:
         job, loop = current_snapshot(), running_loop() if blocking else None
-        return cls(job if job is not None and job._manager is state.manager else None, loop)
+        return cls(job if job is not None and job._manager is context.manager else None, loop)
 
     def holds_up(
         self,
@@ -114,7 +113,7 @@ def _name_and_place(job_id: str, place: tuple[JobState, str] | None) -> str:
 
 
 def describe_obstacles(
-    state: State,
+    context: Context,
     queue: str,
     workers: Sequence[WorkerLoad],
     *,
@@ -125,10 +124,10 @@ def describe_obstacles(
 ) -> list[str]:
     """What keeps a pending job from being started. `pulled`: a caller waits in a pull. `group`: the
     name of the job's group, whether that is paused, and its limit."""
-    found, now = [], state.now()
+    found, now = [], context.now()
     if not workers and not pulled:
         text = f"no worker runs for queue {queue!r}"
-        if state.workers.waits_for_start(queue):
+        if context.workers.waits_for_start(queue):
             text += ", though one was made: start() it, or use it in a `with` block"
         found.append(text)
     if paused:

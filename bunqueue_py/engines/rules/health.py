@@ -4,16 +4,14 @@ events.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import ms_to_moment, optional_moment
-from bunqueue_py.engines.memory.ops.locking import check_gate
-from bunqueue_py.engines.memory.ops.workers import held_by
-from bunqueue_py.engines.memory.state import State
+from bunqueue_py._util.durations import optional_moment
 from bunqueue_py.engines.runtime.alarms import DueTime, TaskStats
-from bunqueue_py.engines.runtime.worker_registry import HandlerStatus, WorkerEntry
+from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.model.figures import (
     HealthReport,
     OverdueHandler,
@@ -21,7 +19,6 @@ from bunqueue_py.model.figures import (
     TaskHealth,
     WorkerInfo,
 )
-from bunqueue_py.model.job import COMPLETED
 
 
 class OverdueRun(NamedTuple):
@@ -33,20 +30,12 @@ class OverdueRun(NamedTuple):
     timeout_ms: int | None
 
 
-def _lasts(state: State, run: HandlerStatus) -> bool:
-    record = state.index.get(run.job_id)
-    if record is None:
-        return state.proofs.get(run.job_id) is not None
-    delivery = record.delivery
-    return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
-
-
 def overdue_runs(
-    state: State, now: int, lasts: Callable[[HandlerStatus], bool]
+    context: Context, now: int, lasts: Callable[[RunningHandler], bool]
 ) -> list[OverdueRun]:
     """The handlers that still run although their deliveries have ended. Holds no lock."""
     found = []
-    for entry in state.workers.entries():
+    for entry in context.workers.entries():
         for run in entry.status.running():
             if lasts(run):
                 continue
@@ -57,44 +46,8 @@ def overdue_runs(
     return found
 
 
-def worker_infos(state: State) -> list[WorkerInfo]:
-    """Every worker that has started and not left."""
-    return [_worker_info(state, entry) for entry in state.workers.entries()]
-
-
-def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
-    now, card = state.now(), entry.status
-    seen_ms = entry.seen_ms(now)
-    queue = state.queues.get(entry.queue)
-    runs = [] if queue is None else held_by(queue, card.name)
-    return WorkerInfo(
-        id=entry.id,
-        name=card.name,
-        queues=(entry.queue,),
-        concurrency=card.concurrency,
-        host=entry.host,
-        pid=entry.pid,
-        active=card.active,
-        processed=card.processed,
-        failed=card.failed,
-        started_at=ms_to_moment(entry.started_ms),
-        last_seen=ms_to_moment(seen_ms),
-        stale=now - seen_ms >= state.periods.worker_stale_after,
-        job_ids=tuple(run.record.id for run in runs if run.begun),
-    )
-
-
-def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthReport:
-    """What `health()` returns. `behind_ms`: how late the scheduler's next pass is; `known`: the
-    problems that the checks have found and that still exist."""
-    overdue = overdue_runs(state, state.now(), partial(_lasts, state))
-    return report_from(
-        state, _storage_status(state), worker_infos(state), overdue, behind_ms, known
-    )
-
-
 def report_from(
-    state: State,
+    context: Context,
     storage: StorageStatus,
     workers: list[WorkerInfo],
     overdue: list[OverdueRun],
@@ -102,7 +55,7 @@ def report_from(
     known: Iterable[str],
 ) -> HealthReport:
     """Puts the problems of what an engine has found into words."""
-    tasks = tuple(map(_task_health, state.tasks.all()))
+    tasks = tuple(map(_task_health, context.tasks.all()))
     late = tuple(
         OverdueHandler(
             found.job_id,
@@ -122,8 +75,8 @@ def report_from(
         problems.append(
             f"the storage has failed since {storage.failing_since.isoformat()}: {storage.error}"
         )
-    problems += state.faults.problems()
-    if behind_ms >= state.periods.scheduler_late_after:
+    problems += context.faults.problems()
+    if behind_ms >= context.periods.scheduler_late_after:
         problems.append(f"the background thread is {behind_ms / 1000:g} s late")
     problems += [
         f"worker {info.name!r} has been silent since {info.last_seen.isoformat()}"
@@ -135,14 +88,10 @@ def report_from(
         "has ended"
         for one in late
     ]
-    problems += [
-        f"scheduler {schedule.id!r} of queue {schedule.queue.name!r} does not run: {problem}"
-        for schedule, problem in state.schedules.problems()
-    ]
-    bound = state.config.listener_backlog_alarm
+    bound = context.config.listener_backlog_alarm
     problems += [
         f"listener {mailbox.name!r} is {mailbox.backlog:,} events behind"
-        for mailbox in state.events.buffers()
+        for mailbox in context.events.buffers()
         if mailbox.backlog > bound
     ]
     # the checks may have found the same problem
@@ -163,20 +112,6 @@ def _task_health(stats: TaskStats) -> TaskHealth:
         failures_in_a_row=stats.in_a_row,
         circuit="closed" if stats.open_since_ms is None else "open",
         error=stats.error if stats.in_a_row else None,
-    )
-
-
-def _storage_status(state: State) -> StorageStatus:
-    storage = state.storage
-    if storage is None:
-        return StorageStatus(persistent=False)
-    found = storage.health()
-    return StorageStatus(
-        persistent=storage.persistent,
-        failing_since=optional_moment(found.failing_since_ms),
-        error=None if found.error is None else str(found.error),
-        rows_waiting=found.rows_waiting,
-        lag=found.lag_ms / 1000,
     )
 
 
@@ -212,7 +147,7 @@ class QueueFigures(NamedTuple):
     started_ms: int
 
 
-class Checks:
+class Checks(ABC):
     """Finds problems, and publishes a `health` event when one begins or ends.
 
     It runs only while someone listens for `health` events, and looks only at queues in which
@@ -220,12 +155,12 @@ class Checks:
     else runs on the scheduler's thread.
     """
 
-    def __init__(self, state: State, due: DueTime) -> None:
-        self._state = state
-        self.due = due
-        state.events.watcher = self
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self.due = DueTime(context.alarm)
+        context.events.watcher = self
         #: `events.health_changes` when the notes below were begun
-        self._health_changes = state.events.health_changes
+        self._health_changes = context.events.health_changes
         #: the problems that were published, each with its text
         self.open: dict[Problem, str] = {}
         #: the number of the last event of each queue at the last round
@@ -239,23 +174,23 @@ class Checks:
 
     def begin(self) -> None:
         """The first listener for `health` events has subscribed."""
-        self.due.arm(self._state.now() + self._state.periods.check_interval)
-        if self._state.alarm.needs_start:
-            self._state.alarm.start()
+        self.due.arm(self._context.now() + self._context.periods.check_interval)
+        if self._context.alarm.needs_start:
+            self._context.alarm.start()
 
     def touch(self, at_ms: int) -> None:
         """The first event since the last round has happened."""
-        self.due.arm(at_ms + self._state.periods.check_interval)
+        self.due.arm(at_ms + self._context.periods.check_interval)
 
     def problems(self) -> list[str]:
         """The texts of the problems that exist now; empty while there is no listener."""
-        events = self._state.events
+        events = self._context.events
         current = events.has_health_listener and self._health_changes == events.health_changes
         return list(self.open.values()) if current else []
 
     def _has_listener(self) -> bool:
         """Whether there is a listener. Clears the notes that were made for earlier ones."""
-        events = self._state.events
+        events = self._context.events
         if self._health_changes != events.health_changes:
             self._health_changes = events.health_changes
             for notes in (self.open, self._seen, self._again, self._since):
@@ -266,7 +201,7 @@ class Checks:
 
     def pass_began(self, late_ms: int) -> None:
         """A pass of the scheduler begins, `late_ms` after it was due."""
-        periods = self._state.periods
+        periods = self._context.periods
         if not self._has_listener():
             return
         if late_ms >= periods.scheduler_late_after:
@@ -294,8 +229,8 @@ class Checks:
         (`None`: when something happens)."""
         if not self._has_listener():
             return 0, None
-        state, now = self._state, self._state.now()
-        soon = now + state.periods.check_interval
+        context, now = self._context, self._context.now()
+        soon = now + context.periods.check_interval
         names = self._queues_to_check()
         moments: list[int | None] = []
         queues: dict[str, QueueFigures] = {}
@@ -318,42 +253,17 @@ class Checks:
         moments.append(self._check_handlers(now, soon))
         return len(names), min((m for m in moments if m is not None), default=None)
 
+    @abstractmethod
     def overdue(self, now: int) -> list[OverdueRun]:
-        return overdue_runs(self._state, now, partial(_lasts, self._state))
+        """The handlers of this process that still run although their runs have ended."""
 
+    @abstractmethod
     def _queues_to_check(self) -> list[str]:
-        state = self._state
-        # before the queues are read: an event from now on is either seen here or causes a new round
-        state.events.touch_at_next_event()
-        for shard in state.shards.shards:
-            with shard.lock:
-                pass  # waits for a thread that publishes an event and has not seen that
-        again_here, self._again = self._again, {}
-        seen, self._seen = self._seen, {}
-        for name, queue in list(state.queues.items()):
-            self._seen[name] = number = queue.event_seq
-            if seen.pop(name, None) != number:
-                again_here[name] = None
-        # what is left in `seen` are queues that were deleted
-        return list(again_here | dict.fromkeys(seen))
+        """The queues that may have changed since the last round, including deleted ones."""
 
+    @abstractmethod
     def _read_queue(self, name: str) -> QueueFigures | None:
-        state = self._state
-        queue = state.queues.get(name)
-        if queue is None:
-            return None
-        with queue.lock:
-            check_gate(state, queue.shard)
-            now, wall = state.now(), state.wall()
-            counts = queue.counts(now, wall)
-            return QueueFigures(
-                pending=queue.pending,
-                ready=counts.waiting + counts.prioritized,
-                active=len(queue.active),
-                may_start=queue.room(now) > 0,
-                next_ms=queue.next_due(now, wall),
-                started_ms=queue.started_ms,
-            )
+        """Returns `None` if there is no such queue."""
 
     def _forget_queue(self, name: str) -> None:
         for reason in ("queue_idle", "queue_large"):
@@ -362,7 +272,7 @@ class Checks:
 
     def _check_size(self, name: str, queue: QueueFigures) -> None:
         """Too many jobs are pending. Needs no next round: the number changes only with an event."""
-        bound = self._state.config.queue_size_alarm
+        bound = self._context.config.queue_size_alarm
         if queue.pending > bound:
             text = f"queue {name!r} has {queue.pending:,} pending jobs"
             self._begin("queue_large", name, text, count=queue.pending)
@@ -378,7 +288,7 @@ class Checks:
             self._end(*problem)
             return None
         since = max(self._since.setdefault(problem, now), queue.started_ms)
-        left = since + self._state.periods.queue_idle_after - now
+        left = since + self._context.periods.queue_idle_after - now
         if left > 0:
             return now + left
         text = f"queue {name!r} has {queue.ready:,} ready jobs, and none has started since"
@@ -390,7 +300,7 @@ class Checks:
         """Every slot of a worker is busy while jobs are ready. Returns when to look again."""
         due: int | None = None
         here = set()
-        for entry in self._state.workers.entries():
+        for entry in self._context.workers.entries():
             problem = ("worker_saturated", entry.id)
             here.add(problem)
             queue = queues.get(entry.queue)
@@ -405,7 +315,7 @@ class Checks:
                 continue
             since = self._since.setdefault(problem, now)
             due = soon
-            if now - since >= self._state.periods.worker_saturated_after:
+            if now - since >= self._context.periods.worker_saturated_after:
                 name = entry.status.name
                 text = f"worker {name!r} has no free slot, and {queue.ready:,} jobs are waiting"
                 self._begin(*problem, text, count=queue.ready)
@@ -417,8 +327,8 @@ class Checks:
 
     def _check_listeners(self, soon: int) -> int | None:
         """A listener has too many undelivered events. Returns when to look again."""
-        bound = self._state.config.listener_backlog_alarm
-        behind = {mailbox.name: mailbox.backlog for mailbox in self._state.events.buffers()}
+        bound = self._context.config.listener_backlog_alarm
+        behind = {mailbox.name: mailbox.backlog for mailbox in self._context.events.buffers()}
         for name, backlog in behind.items():
             if backlog > bound:
                 text = f"listener {name!r} is {backlog:,} events behind"
@@ -432,7 +342,7 @@ class Checks:
     def _check_handlers(self, now: int, soon: int) -> int | None:
         """A handler still runs long after its run has ended. Returns when to look again."""
         found = {run.job_id: run for run in self.overdue(now)}
-        after = self._state.periods.handler_overdue_after
+        after = self._context.periods.handler_overdue_after
         for job_id, run in found.items():
             since = self._since.setdefault(("handler_overdue", job_id), now)
             if now - since >= after:
@@ -460,6 +370,6 @@ class Checks:
             self._publish(ENDS[reason], subject, **carried)
 
     def _publish(self, reason: str, subject: str, **carried: Any) -> None:
-        state = self._state
+        context = self._context
         carried.update(reason=reason, subject=subject or None)
-        state.events.publish_health(state.now(), carried)
+        context.events.publish_health(context.now(), carried)

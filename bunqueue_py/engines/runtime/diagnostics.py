@@ -12,6 +12,7 @@ from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.model.events import PERIOD_MS, log
 from bunqueue_py.model.failure import Failure, one_line
 from bunqueue_py.model.figures import Distribution, Histogram, distribution
+from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.tracebacks import as_text, group_members
 from bunqueue_py.types import FailureReason
 
@@ -162,3 +163,37 @@ class Timings:
     def read(self) -> dict[str, Distribution]:
         """The distributions so far, by operation."""
         return {"push": self.push.read(), "pull": self.pull.read(), "ack": self.ack.read()}
+
+
+class RunTimes:
+    """How long finished runs had waited and how long they took, in milliseconds.
+
+    `at_once` counts runs that did both within one millisecond. With many small jobs, most do.
+    """
+
+    __slots__ = ("at_once", "runs", "waits")
+
+    def __init__(self) -> None:
+        self.at_once = 0
+        self.waits = Histogram()
+        self.runs = Histogram()
+
+
+def note_run(times: RunTimes, record: JobRecord, now: int) -> None:
+    """Measures a run that ends now: how long the job had waited for it, and how long it took."""
+    started = record.started_ms
+    if started is None:
+        return
+    waits, runs = times.waits, times.runs
+    waited, took = started - record.run_at_ms, now - started
+    # the same as `Histogram.note`, without the call: every measured job comes through here
+    if waited > 0:
+        waits.total += waited
+        waits.counts[waited.bit_length()] += 1
+    else:
+        waits.counts[0] += 1
+    if took > 0:
+        runs.total += took
+        runs.counts[took.bit_length()] += 1
+    else:
+        runs.counts[0] += 1

@@ -6,26 +6,17 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
-import logging
 import socket
-import threading
 from abc import ABC, abstractmethod
 from base64 import b64decode, b64encode
-from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
-from heapq import heappop, heappush
-from itertools import count
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.sync import LEAF, MANAGER, check_no_lock_held, join_thread, make_lock, spawn
-from bunqueue_py.clock import Clock
-from bunqueue_py.engines.memory.ops.locking import changing, check_open, wait_for_writer
-from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
-from bunqueue_py.errors import ManagerClosedError, ValidationError
-from bunqueue_py.model.events import WEBHOOK_DISABLED, Inbox, LogThrottle, Mailbox, RawEvent
+from bunqueue_py._util.sync import check_no_lock_held
+from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.events import RawEvent
 from bunqueue_py.model.options import checked_queue_name
 from bunqueue_py.model.webhooks import (
     WEBHOOK_EVENTS,
@@ -38,7 +29,6 @@ from bunqueue_py.model.webhooks import (
     refused_addresses,
 )
 
-MAX_DELIVERIES = 1_000
 SENDERS = 4
 SENDERS_PER_WEBHOOK = 3
 """Maximum number of senders that one webhook keeps busy, so that one that hangs leaves some to the
@@ -63,194 +53,10 @@ class WebhookDelivery(NamedTuple):
     body: bytes
 
 
-QueuedTry = tuple[int, int, int, WebhookDelivery]
-"""When it is due, a running number, which try of the delivery it is, and the delivery."""
-
-
-class DeliveryQueue:
-    """At most 1,000 deliveries that wait to be sent. Further ones are dropped, counted and logged.
-
-    `wanted(hook_id)` is asked before each try: deliveries to a webhook that was disabled or removed
-    are deleted, since they would keep senders from the others. `send(delivery)` returns an error or
-    `None`. `ended(delivery, error)` is called after the last try. These run on a sender's thread,
-    or in `step` where there are no threads, and never under the lock.
-    """
-
-    def __init__(
-        self,
-        clock: Clock,
-        wanted: Callable[[str], bool],
-        send: Callable[[WebhookDelivery], str | None],
-        ended: Callable[[WebhookDelivery, str | None], None],
-        *,
-        threaded: bool,
-    ) -> None:
-        self._clock = clock
-        self._wanted = wanted
-        self._send = send
-        self._ended = ended
-        self._threaded = threaded
-        self._lock = make_lock("webhook outbox", LEAF)
-        self._due: list[QueuedTry] = []
-        #: how many tries of each webhook are running, and what waits for one of these to end
-        self._busy: Counter[str] = Counter()
-        self._held_back: dict[str, deque[QueuedTry]] = {}
-        self._numbers = count(1)
-        self._idle: list[threading.Lock] = []
-        self._threads: list[threading.Thread] = []
-        self._started = 0
-        self._closing = False
-        self._throttle = LogThrottle("bunqueue_py.webhooks", clock.timeline_ms)
-        self.dropped = 0
-
-    def __len__(self) -> int:
-        return len(self._due) + sum(map(len, self._held_back.values()))
-
-    def put(self, delivery: WebhookDelivery) -> None:
-        """Queues the first try of a delivery."""
-        with self._lock:
-            full = len(self) >= MAX_DELIVERIES
-            if full or self._closing:
-                self.dropped += 1
-        if full:
-            self._throttle.warning(
-                f"the queue of webhook deliveries is full: {self.dropped:,} were dropped"
-            )
-        elif not self._closing:
-            self._schedule(self._clock.timeline_ms(), 1, delivery)
-
-    def _schedule(self, due_ms: int, attempt: int, delivery: WebhookDelivery) -> None:
-        starts = False
-        with self._lock:
-            heappush(self._due, (due_ms, next(self._numbers), attempt, delivery))
-            if self._idle:
-                self._idle.pop().release()
-            elif self._threaded and self._started < SENDERS and not self._closing:
-                self._started += 1
-                starts = True
-        if starts:
-            self._start()
-
-    def _start(self) -> None:
-        try:
-            thread = spawn("webhooks", self._run)
-        except BaseException:  # the system has no more threads now: the next delivery tries again
-            with self._lock:
-                self._started -= 1
-            raise
-        with self._lock:
-            self._threads.append(thread)
-
-    def step(self) -> int:
-        """Makes the tries that are due on the calling thread; returns how many."""
-        made = 0
-        while (item := self._next()) is not None:
-            try:
-                self._try(*item)
-            finally:
-                self._release(item[1].hook_id)
-            made += 1
-        return made
-
-    def _next(self) -> tuple[int, WebhookDelivery] | None:
-        """The next try that is due and whose webhook has a sender left."""
-        with self._lock:
-            return self._take_due()
-
-    def _take_due(self) -> tuple[int, WebhookDelivery] | None:
-        while self._due and self._due[0][0] <= self._clock.timeline_ms():
-            item = heappop(self._due)
-            _, _, attempt, delivery = item
-            if self._busy[delivery.hook_id] < SENDERS_PER_WEBHOOK:
-                self._busy[delivery.hook_id] += 1
-                return attempt, delivery
-            self._held_back.setdefault(delivery.hook_id, deque()).append(item)
-        return None
-
-    def _release(self, hook_id: str) -> None:
-        """Ends a try of that webhook. If another one was held back for it, that is due again."""
-        with self._lock:
-            self._busy[hook_id] -= 1
-            if not self._busy[hook_id]:
-                del self._busy[hook_id]
-            waiting = self._held_back.get(hook_id)
-            if waiting:
-                heappush(self._due, waiting.popleft())
-                if not waiting:
-                    del self._held_back[hook_id]
-
-    def _try(self, attempt: int, delivery: WebhookDelivery) -> None:
-        if not self._wanted(delivery.hook_id):
-            return
-        try:
-            error = self._send(delivery)
-        except Exception as problem:  # whatever it is, the sender must go on
-            self._throttle.error("a delivery of a webhook", problem)
-            error = type(problem).__name__
-        if error is not None and (wait_ms := wait_after(attempt)) is not None and not self._closing:
-            self._schedule(self._clock.timeline_ms() + wait_ms, attempt + 1, delivery)
-        else:
-            self._ended(delivery, error)
-
-    def _run(self) -> None:
-        while True:
-            self.step()
-            bell = threading.Lock()
-            bell.acquire()
-            with self._lock:
-                if self._closing:
-                    return
-                now = self._clock.timeline_ms()
-                wait_ms = max(0, self._due[0][0] - now) if self._due else None
-                if wait_ms != 0:
-                    self._idle.append(bell)
-            if wait_ms == 0:
-                continue
-            self._clock.wait(bell, wait_ms)
-            with self._lock:
-                if bell in self._idle:
-                    self._idle.remove(bell)
-
-    def close(self, timeout: float | None = None) -> bool:
-        """Takes no more deliveries. First tries that wait are still made, for 5 s at most; retries
-        are not. Returns whether the threads have ended in time."""
-        with self._lock:
-            first = not self._closing
-            # a retry is later than now, a first try is not
-            now = self._clock.timeline_ms()
-            given_up = sum(item[0] > now for item in self._due)
-            self._due = sorted(item for item in self._due if item[0] <= now)
-            self._closing = True
-            for bell in self._idle:
-                bell.release()
-            self._idle.clear()
-            threads = list(self._threads)
-        if not self._threaded and first:
-            self.step()
-        limit_ms = CLOSE_MS if timeout is None else min(CLOSE_MS, round(timeout * 1000))
-        until = self._clock.timeline_ms() + limit_ms
-        ended = True
-        for thread in threads:
-            if thread is threading.current_thread():
-                continue
-            seconds = max(0, until - self._clock.timeline_ms()) / 1000
-            ended = join_thread(thread, seconds) and ended
-        with self._lock:
-            given_up += len(self)
-            self._due.clear()
-            self._held_back.clear()
-        if given_up:
-            self._throttle.warning(
-                f"{given_up:,} webhook deliveries were abandoned because the manager is closing"
-            )
-        return ended
-
-
 TIMEOUT = 10.0
 """Seconds for one try."""
 MAX_DATA = 256 * 1024
 """Characters of JSON that `data` may have in a body."""
-_log = logging.getLogger("bunqueue_py.webhooks")
 _NAMES = {kind: name for name, kind in WEBHOOK_EVENTS.items()}
 
 
@@ -267,8 +73,8 @@ class Webhooks(ABC):
     covers the id as well.
     """
 
-    def __init__(self, state: State, check_open: Callable[[], None]) -> None:
-        self._state = state
+    def __init__(self, context: Context, check_open: Callable[[], None]) -> None:
+        self._context = context
         self._check_open = check_open
         self._resolve: Callable[..., list[Any]] = socket.getaddrinfo
 
@@ -296,7 +102,7 @@ class Webhooks(ABC):
         self._check_open()
         name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
         spec = checked_webhook(url, events, name, secret, headers)
-        if not self._state.config.allow_private_webhooks:
+        if not self._context.config.allow_private_webhooks:
             target = checked_target(url)
             # a name that cannot be resolved now is checked when a delivery connects to it
             with suppress(OSError):
@@ -304,7 +110,7 @@ class Webhooks(ABC):
                 refused = refused_addresses(target.host, (str(entry[4][0]) for entry in found))
                 if refused is not None:
                     raise ValidationError(f"url is refused: {refused}")
-        hook_id = self._state.new_id()
+        hook_id = self._context.new_id()
         self._add(hook_id, spec)
         return hook_id
 
@@ -345,17 +151,17 @@ class Webhooks(ABC):
         found = checked_webhook_id(hook_id)
         if self._spec(found) is None:
             raise ValidationError(f"there is no webhook {found!r}")
-        body = _body("webhook.test", self._state.now(), None, None, {})
+        body = _body("webhook.test", self._context.now(), None, None, {})
         check_no_lock_held()
         status, error = self._post(
-            WebhookDelivery(self._state.new_id(), found, "webhook.test", body)
+            WebhookDelivery(self._context.new_id(), found, "webhook.test", body)
         )
         return WebhookTest(error is None, status, error)
 
     def _delivery(self, delivery_id: str, hook_id: str, event: RawEvent) -> WebhookDelivery:
         kind, queue, job_id, at_ms, _, carried = event
         name = _NAMES[kind]
-        payload = _payload(kind, carried or {}, self._state.loads)
+        payload = _payload(kind, carried or {}, self._context.loads)
         return WebhookDelivery(
             delivery_id, hook_id, name, _body(name, at_ms, job_id, queue, payload)
         )
@@ -367,7 +173,7 @@ class Webhooks(ABC):
         spec = self._spec(delivery.hook_id)
         if spec is None:
             return None, "the webhook was removed"
-        now = self._state.wall()
+        now = self._context.wall()
         stamp = str(now)
         defaults = {
             "User-Agent": "bunqueue_py",
@@ -392,9 +198,9 @@ class Webhooks(ABC):
                 delivery.body,
                 headers,
                 timeout=TIMEOUT,
-                elapsed_ns=self._state.clock.elapsed_ns,
+                elapsed_ns=self._context.clock.elapsed_ns,
                 resolve=self._resolve,
-                allow_private=self._state.config.allow_private_webhooks,
+                allow_private=self._context.config.allow_private_webhooks,
             )
         except http.PROBLEMS as error:
             return None, f"{type(error).__name__}: {error}"[:500]
@@ -417,144 +223,6 @@ class Webhooks(ABC):
     @abstractmethod
     def _set_enabled(self, hook_id: str, enabled: bool) -> bool | None:
         """Returns whether that changed it; `None` if there is no such webhook."""
-
-
-class LocalWebhooks(Webhooks):
-    """Webhooks whose registry and deliveries are in the memory of this process."""
-
-    def __init__(self, state: State, *, threaded: bool) -> None:
-        super().__init__(state, partial(check_open, state))
-        self._threaded = threaded
-        self._outbox = DeliveryQueue(
-            state.clock, state.webhooks.is_enabled, self._send, self._ended, threaded=threaded
-        )
-        state.webhooks.waiting = self._outbox.__len__
-        self._shared = Mailbox("webhook-events", self._deliver, state.clock.timeline_ms)
-        self._listening = False
-        # held during each change, so that registry, storage and subscriptions agree
-        self._order = make_lock("webhook changes", MANAGER)
-        self._subscriptions: dict[str, Callable[[], None]] = {}
-        for hook in state.webhooks.views():
-            if hook.enabled:
-                self._listen(hook)
-
-    def _views(self) -> Sequence[Webhook]:
-        return self._state.webhooks.views()
-
-    def _spec(self, hook_id: str) -> WebhookSpec | None:
-        return self._state.webhooks.spec(hook_id)
-
-    def _add(self, hook_id: str, spec: WebhookSpec) -> None:
-        with self._order:
-            self._state.webhooks.add(hook_id, spec)
-            self._changed(hook_id)
-
-    def _remove(self, hook_id: str) -> bool:
-        with self._order:
-            removed = self._state.webhooks.remove(hook_id)
-            if removed:
-                self._changed(hook_id)
-        return removed
-
-    def _set_enabled(self, hook_id: str, enabled: bool) -> bool | None:
-        with self._order:
-            changed = self._state.webhooks.set_enabled(hook_id, enabled)
-            if changed:
-                self._changed(hook_id)
-        return changed
-
-    # -- listening ---------------------------------------------------------------------------
-
-    def _changed(self, hook_id: str) -> None:
-        """Subscribes or unsubscribes the webhook as its state now demands, and stores that state.
-        Called under `_order`."""
-        end = self._subscriptions.pop(hook_id, None)
-        if end is not None:
-            end()
-        for hook in self._state.webhooks.views():
-            if hook.id == hook_id and hook.enabled:
-                self._listen(hook)
-        with suppress(ManagerClosedError):
-            self._store(hook_id)
-
-    def _store(self, hook_id: str) -> None:
-        """Has the file store the webhook as it is now, or delete it."""
-        shard = self._state.shards.shards[0]
-        with shard.lock, changing(self._state, shard):
-            # read under the lock, so that the last mark is the last change
-            if shard.dirty is not None:
-                shard.dirty.mark_rest(WEBHOOK_KIND, hook_id, self._state.webhooks.body(hook_id))
-        wait_for_writer(self._state)
-
-    def _listen(self, hook: Webhook) -> None:
-        kinds = frozenset(WEBHOOK_EVENTS[name] for name in hook.events)
-        end = self._state.events.add(_WebhookInbox(hook.id, self._shared), hook.queue, kinds)
-        if end is not None:
-            self._subscriptions[hook.id] = end
-            if self._threaded and not self._listening:
-                self._listening = True
-                self._shared.start()
-
-    def _deliver(self, item: tuple[str, RawEvent]) -> None:
-        """Turns an event into a delivery. Runs on the mailbox's thread."""
-        self._outbox.put(self._delivery(self._state.new_id(), *item))
-
-    # -- sending -----------------------------------------------------------------------------
-
-    def _send(self, delivery: WebhookDelivery) -> str | None:
-        return self._post(delivery)[1]
-
-    def _ended(self, delivery: WebhookDelivery, error: str | None) -> None:
-        hook_id = delivery.hook_id
-        if error is not None:
-            _log.info("a delivery of %s to webhook %s failed: %s", delivery.event, hook_id, error)
-        if not self._state.webhooks.note(hook_id, error):
-            return
-        text = f"webhook {hook_id} is disabled, after its last deliveries all failed: {error}"
-        _log.warning("%s", text)
-        with self._order:
-            self._changed(hook_id)
-        if self._state.events.any:
-            carried = {"reason": WEBHOOK_DISABLED, "error": text}
-            self._state.events.publish_health(self._state.now(), carried)
-
-    # -- life --------------------------------------------------------------------------------
-
-    def step(self) -> int:
-        """Makes the tries that are due on this thread; for `background=False`."""
-        return 0 if self._threaded else self._outbox.step()
-
-    def close(self, timeout: float | None = None) -> bool:
-        """Sends the deliveries that wait for their first try, then ends the threads; returns
-        whether they ended in time."""
-        self._shared.close(timeout)
-        return self._outbox.close(timeout)
-
-
-class _WebhookInbox(Mailbox):
-    """The inbox of one webhook. It passes its events, with the webhook's id, to the mailbox that
-    all webhooks share, and which has the thread."""
-
-    def __init__(self, hook_id: str, shared: Mailbox) -> None:
-        super().__init__("webhook", lambda item: None, lambda: 0)
-        self._hook_id = hook_id
-        self._shared = shared
-
-    @property
-    def buffer(self) -> Inbox | None:
-        return self._shared
-
-    def offer(self, item: Any) -> bool:
-        return self._shared.offer((self._hook_id, item))
-
-    def report(self) -> None:
-        self._shared.report()
-
-    def drain(self) -> int:
-        return self._shared.drain()
-
-    def close(self, timeout: float | None = None) -> bool:
-        return self._shared.close(timeout)
 
 
 def signature(secret: str, timestamp: str, body: bytes) -> str:

@@ -4,25 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 from bunqueue_py._util.sync import LEAF, make_lock
 
 
-class HandlerStatus(Protocol):
-    """A handler that has not returned yet: its job, its delivery, and its times in ms."""
+class RunningHandler(NamedTuple):
+    """A handler that has not returned yet. Times are in ms."""
 
-    @property
-    def job_id(self) -> str: ...
-    @property
-    def token(self) -> str | None: ...
-    @property
-    def started_ms(self) -> int | None: ...
-    @property
-    def timeout_ms(self) -> int | None: ...
-    @property
-    def lease_ms(self) -> int: ...
+    job_id: str
+    token: str | None
+    started_ms: int | None
+    timeout_ms: int | None
+    lease_ms: int
 
 
 class WorkerStatus(Protocol):
@@ -71,7 +66,7 @@ class WorkerStatus(Protocol):
     def last_seen_ms(self) -> int:
         """When it last gave a sign of life, while it holds jobs."""
 
-    def running(self) -> Sequence[HandlerStatus]:
+    def running(self) -> Sequence[RunningHandler]:
         """The handlers that have not returned."""
 
 

@@ -37,7 +37,9 @@ from bunqueue_py.engines.memory.ops import (
     wait,
     workers,
 )
+from bunqueue_py.engines.rules.errors import looked_up_error
 from bunqueue_py.engines.runtime.alarms import Alarm, TaskRegistry
+from bunqueue_py.engines.runtime.context import encode
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
@@ -190,7 +192,7 @@ class JoinedEngine:
         self.pull: Callable[..., Any] = self._pull
         self.ack: Callable[..., Any] = partial(self.do, ack.ack)
         self._own: dict[Callable[..., Any], Callable[..., Any]] = {
-            push.encode: self._encode_data,
+            encode: self._encode_data,
             push.push_batch: self._push_batch,
             query.iter_jobs: self._iter_jobs,
             wait.wait_for_result: self._wait_for,
@@ -211,7 +213,7 @@ class JoinedEngine:
         if own is not None:
             return own(*args, **options)
         name = name_of(verb)
-        if verb in _READS or name.startswith(("observe.", "engines.rules.")):
+        if verb in _READS or name.startswith(("engines.memory.stats", "engines.memory.health")):
             return self.calls.read("do", name, list(args), options)
         if verb in _ONCE:
             return self.calls.once("do", name, list(args), options)
@@ -688,7 +690,7 @@ class JoinedEngine:
         self, ask: Callable[..., Any], job_id: str, token: str | None
     ) -> Cancellation:
         if token is None:
-            raise workers.looked_up_error(job_id)
+            raise looked_up_error(job_id)
         known = self._cancellations.get(token)
         if known is not None:
             return known

@@ -21,7 +21,6 @@ from bunqueue_py.clock import elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.engine import LocalEngine
 from bunqueue_py.engines.memory.ops import ack, control, expiry, pull, push, query, wait, workers
-from bunqueue_py.engines.memory.ops.dependents import links_of
 from bunqueue_py.engines.runtime.waiters import Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.shared.channel import Connection, listen
@@ -29,6 +28,7 @@ from bunqueue_py.engines.shared.codec import PACKAGE, Codec, Encoded
 from bunqueue_py.engines.shared.notices import Forwarder, Notices
 from bunqueue_py.engines.shared.takeover import Run, Step, Takeover
 from bunqueue_py.engines.shared.transport import Disconnected, Listener
+from bunqueue_py.engines.values import APPLIED, FailResult
 from bunqueue_py.errors import (
     BulkAddError,
     BunqueueError,
@@ -38,7 +38,7 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.model.cancel import DeliveryOwner
-from bunqueue_py.model.job import COMPLETED
+from bunqueue_py.model.job import COMPLETED, links_of
 from bunqueue_py.model.rows import EXTRAS
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
@@ -65,7 +65,7 @@ GREETING_S = 10.0
 MAX_CANCELLED = 10_000
 """How many cancelled waits of a process are remembered, for claims that are still on the way."""
 
-_ROOMS = ("engines.memory.ops.", "engines.rules.", "observe.")
+_ROOMS = "engines.memory."
 
 
 class Greeting(NamedTuple):
@@ -739,9 +739,9 @@ _REPORTS = frozenset(
 """What a process tells a new owner. All other calls wait for the end of the takeover."""
 
 _ENDS: dict[str, Any] = {
-    name_of(ack.ack): ack.APPLIED,
-    name_of(ack.ack_batch): ack.APPLIED,
-    name_of(ack.fail): ack.FailResult(ack.APPLIED, will_retry=True),
+    name_of(ack.ack): APPLIED,
+    name_of(ack.ack_batch): APPLIED,
+    name_of(ack.fail): FailResult(APPLIED, will_retry=True),
     name_of(ack.wait_for_children): True,
     name_of(workers.release): True,
     name_of(workers.release_unstarted): None,

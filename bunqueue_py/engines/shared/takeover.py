@@ -18,9 +18,9 @@ from typing import NamedTuple
 from bunqueue_py._util.sync import LEAF, make_lock, wait_for_event
 from bunqueue_py.engines.memory.ops.locking import changing
 from bunqueue_py.engines.memory.ops.pull import start_run
-from bunqueue_py.engines.memory.ops.schedule import LATE_MS
 from bunqueue_py.engines.memory.ops.workers import renew
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.model.cancel import LOCK_LOST, DeliveryOwner
 from bunqueue_py.model.job import ACTIVE, GATED, PENDING, JobRecord
 from bunqueue_py.storage.sqlite.reader import Reader, find_rest

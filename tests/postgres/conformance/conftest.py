@@ -80,7 +80,7 @@ def on_postgres(address, schemas, monkeypatch, no_leaked_threads):
         try:
             if self._postgres is not None and self._closed is None:
                 check(self)
-                assert [t.error for t in self._postgres.state.tasks.all() if t.failures] == []
+                assert [t.error for t in self._postgres.context.tasks.all() if t.failures] == []
         finally:
             done = close(self, *arguments, **options)
         return done

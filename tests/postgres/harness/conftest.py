@@ -48,7 +48,9 @@ def on_postgres(address, harness_schemas, monkeypatch, no_leaked_threads):
         try:
             if is_open(self.manager):
                 check(self.manager)
-                assert [t.error for t in self.manager.backend.state.tasks.all() if t.failures] == []
+                assert [
+                    t.error for t in self.manager.backend.context.tasks.all() if t.failures
+                ] == []
         finally:
             leave(self, *error)
 

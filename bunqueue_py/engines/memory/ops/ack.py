@@ -11,9 +11,7 @@ from typing import NamedTuple
 
 from bunqueue_py.engines.memory.ops.admit import complete_and_repeat
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
-from bunqueue_py.engines.memory.ops.counters import note_run
 from bunqueue_py.engines.memory.ops.dependencies import review, settle_gated
-from bunqueue_py.engines.memory.ops.dependents import links_of
 from bunqueue_py.engines.memory.ops.effects import cancel_reason, emit, interrupt, mark
 from bunqueue_py.engines.memory.ops.finish import complete, fail_for_good, log_failure
 from bunqueue_py.engines.memory.ops.locking import (
@@ -31,20 +29,28 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.runtime.diagnostics import SAMPLED
-from bunqueue_py.errors import LockError, StorageError
+from bunqueue_py.engines.rules.errors import CHILDLESS, not_issued_error
+from bunqueue_py.engines.runtime.diagnostics import SAMPLED, note_run
+from bunqueue_py.engines.values import APPLIED, NOT_ISSUED, FailResult
+from bunqueue_py.errors import StorageError
+from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.failure import Failure, undecodable_of
-from bunqueue_py.model.job import COMPLETED, FAILED, PENDING, REMOVED, AttemptRow, JobRecord
-from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.model.job import (
+    COMPLETED,
+    FAILED,
+    PENDING,
+    REMOVED,
+    AttemptRow,
+    JobRecord,
+    links_of,
+)
 from bunqueue_py.model.tracebacks import trimmed
 from bunqueue_py.types import FailureReason, Outcome
 
-APPLIED = Outcome(True)
 NO_JOB = Outcome(False, "gone")
 LEASE_LOST = Outcome(False, "lock_lost")
 ALREADY_ENDED = Outcome(False, "already_finalized")
-NOT_ISSUED = Outcome(False, "not_issued")
 
 
 def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Outcome:
@@ -183,14 +189,6 @@ def outcome_or_lock_error(record: JobRecord, refused: Outcome) -> Outcome:
     return refused
 
 
-def not_issued_error(job_id: str) -> LockError:
-    return LockError(
-        f"job {job_id} is not held by this token: it is missing or was never issued for it. Use "
-        "the Job that pull() returned, or give its token",
-        job_id=job_id,
-    )
-
-
 # -- failed runs -----------------------------------------------------------------------------------
 
 
@@ -200,13 +198,6 @@ class RetryDecision(NamedTuple):
 
     retry_at_ms: int | None
     reason: FailureReason
-
-
-class FailResult(NamedTuple):
-    """The outcome of `fail`, and whether the job will run again."""
-
-    outcome: Outcome
-    will_retry: bool
 
 
 def fail(
@@ -404,7 +395,7 @@ CRASH_GUARD_MS = 60_000
 killed by the jobs that it ran first."""
 
 
-def hand_over(state: State, queue: QueueState, views: Sequence[JobSnapshot]) -> None:
+def hand_over(state: State, queue: QueueState, views: Sequence[Job]) -> None:
     """Called without a lock before jobs are returned from a pull, if there is a storage. In the
     first minute after a crash, waits until the start of recovered jobs is on disk. If the disk
     fails, gives the jobs back and raises `StorageError`."""
@@ -442,13 +433,6 @@ def runs_alone(record: JobRecord, guard_until_ms: int) -> bool:
 
 
 # -- waiting for children --------------------------------------------------------------------------
-
-
-CHILDLESS = Failure(
-    FailureReason.UNRECOVERABLE,
-    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
-    "run forever; call add_child() first",
-)
 
 
 def wait_for_children(state: State, job_id: str, token: str | None) -> bool:

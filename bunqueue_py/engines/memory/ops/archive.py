@@ -13,7 +13,9 @@ from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.job import Job
 from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import is_held
 from bunqueue_py.model.rows import (
@@ -27,7 +29,6 @@ from bunqueue_py.model.rows import (
     STATE,
     TERMS,
     JobRow,
-    JobSnapshot,
     Marks,
     record_from,
     row_of,
@@ -107,7 +108,7 @@ def read_kept_result(state: State, job_id: str) -> bytes | None:
     return storage.read_result(job_id)
 
 
-def archived_snapshot(state: State, row: JobRow) -> JobSnapshot:
+def archived_snapshot(state: State, row: JobRow) -> Job:
     """The snapshot of a completed job from its row."""
     return state.snapshot(_archived_record(state, row), JobState.COMPLETED).detach()
 
@@ -145,12 +146,6 @@ def missing_job_error(
         f"job {job_id} is completed and kept in the file only, so it cannot be changed; retry() "
         "runs it again, remove() removes it",
         job_id=job_id,
-    )
-
-
-def not_found_error(job_id: str) -> JobNotFoundError:
-    return JobNotFoundError(
-        f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
     )
 
 

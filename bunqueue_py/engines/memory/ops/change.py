@@ -5,17 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.ack import (
-    NOT_ISSUED,
-    judge_token,
-    outcome_or_lock_error,
-    wake_for_job,
-)
+from bunqueue_py.engines.memory.ops.ack import judge_token, outcome_or_lock_error, wake_for_job
 from bunqueue_py.engines.memory.ops.admit import refuse_taken_key, take_key
-from bunqueue_py.engines.memory.ops.archive import not_found_error
 from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
 from bunqueue_py.engines.memory.ops.dependencies import failed_dependency, gate_again
-from bunqueue_py.engines.memory.ops.dependents import in_retry_order, links_of, note_effect
+from bunqueue_py.engines.memory.ops.dependents import in_retry_order, note_effect
 from bunqueue_py.engines.memory.ops.effects import emit, mark, mark_data, mark_revived
 from bunqueue_py.engines.memory.ops.finish import (
     fail_for_good,
@@ -40,9 +34,11 @@ from bunqueue_py.engines.memory.shard.deadlines import TTL
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.unique_keys import begin_terms, key_conflict
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.values import NOT_ISSUED
 from bunqueue_py.errors import JobStateError, LockError
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord, links_of
 from bunqueue_py.types import FailureReason, JobState
 
 _BATCH = 250

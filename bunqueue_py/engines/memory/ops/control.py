@@ -8,14 +8,12 @@ import sys
 from collections.abc import Callable
 from heapq import merge
 from itertools import chain, islice, takewhile
-from typing import NamedTuple
 
 from bunqueue_py.engines.memory.ops.cleanup import (
     purge_from_file,
     request_cleanup,
     request_cleanup_at,
 )
-from bunqueue_py.engines.memory.ops.dependents import links_of
 from bunqueue_py.engines.memory.ops.effects import emit, mark_group, mark_queue
 from bunqueue_py.engines.memory.ops.finish import delete_record, notify_if_empty, notify_watchers
 from bunqueue_py.engines.memory.ops.locking import (
@@ -29,8 +27,9 @@ from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import Stamped
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.errors import JobStateError
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.engines.rules.errors import active_jobs_error
+from bunqueue_py.engines.values import CLEANABLE, GroupView, LimitsView
+from bunqueue_py.model.job import JobRecord, links_of
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.links import continues_parent
 from bunqueue_py.types import JobState
@@ -132,24 +131,10 @@ def obliterate(state: State, queue_name: str, *, force: bool) -> int:
     return len(records) + len(purge_from_file(state, queue, state.now(), sys.maxsize))
 
 
-def active_jobs_error(queue_name: str, active: int) -> JobStateError:
-    return JobStateError(
-        f"queue {queue_name!r} has {active} active jobs; wait for them, "
-        "close its workers, or obliterate(force=True)"
-    )
-
-
 # -- cleaning --------------------------------------------------------------------------------------
 
 
 _CLEAN_BATCH = 250
-CLEANABLE = (
-    JobState.WAITING,
-    JobState.PRIORITIZED,
-    JobState.DELAYED,
-    JobState.COMPLETED,
-    JobState.FAILED,
-)
 
 
 def clean(state: State, queue_name: str, age_ms: int, job_state: JobState, limit: int) -> list[str]:
@@ -203,28 +188,6 @@ def _by_entry(entry: Stamped) -> tuple[int, int]:
 
 
 # -- limits and groups -----------------------------------------------------------------------------
-
-
-class LimitsView(NamedTuple):
-    """The limits of a queue, in milliseconds. Users get it as `LimitStatus`."""
-
-    concurrency: int | None
-    active: int
-    max: int | None
-    per_ms: int
-    ends_ms: int | None
-    used: int
-    cool_until_ms: int | None
-    opens_ms: int | None
-
-
-class GroupView(NamedTuple):
-    """A group: its waiting jobs by priority, its number of active jobs, and whether it is
-    paused."""
-
-    pending: dict[int, int]
-    active: int
-    paused: bool
 
 
 def set_concurrency(state: State, queue_name: str, group: str | None, bound: int | None) -> None:

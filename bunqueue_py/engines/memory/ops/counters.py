@@ -4,16 +4,12 @@ shard's lock.
 
 from __future__ import annotations
 
-from bunqueue_py.engines.memory.shard.counters import Tally, packed
-from bunqueue_py.engines.memory.shard.dirty import minutes_name
+from bunqueue_py.engines.memory.shard.counters import Tally
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.ready_queue import LIMIT
-from bunqueue_py.engines.memory.shard.shard import RunTimes
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.figures import Totals
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.figures import Totals, sum_totals
+from bunqueue_py.model.minutes import MINUTES_KIND, minutes_name, packed, parse_hour
 
-MINUTES_KIND = "minutes"
 MAX_TALLIES = 10_000
 """Maximum number of deleted queues whose counts a shard keeps."""
 
@@ -35,26 +31,6 @@ def keep_tally(queue: QueueState) -> None:
         kept[queue.name] = tally
         if len(kept) > MAX_TALLIES:
             del kept[next(iter(kept))]
-
-
-def note_run(times: RunTimes, record: JobRecord, now: int) -> None:
-    """Measures a run that ends now: how long the job had waited for it, and how long it took."""
-    started = record.started_ms
-    if started is None:
-        return
-    waits, runs = times.waits, times.runs
-    waited, took = started - record.run_at_ms, now - started
-    # the same as `Histogram.note`, without the call: every measured job comes through here
-    if waited > 0:
-        waits.total += waited
-        waits.counts[waited.bit_length()] += 1
-    else:
-        waits.counts[0] += 1
-    if took > 0:
-        runs.total += took
-        runs.counts[took.bit_length()] += 1
-    else:
-        runs.counts[0] += 1
 
 
 def record_minute(state: State, queue: QueueState, now: int) -> None:
@@ -119,7 +95,7 @@ def mark_last_counts(state: State, queue: QueueState, now: int) -> None:
 def restore_minutes(state: State, queue: QueueState, hour_text: str, body: object) -> None:
     """Restores the counts of one hour from a file, unless it is too long ago. Raises
     `ValueError`."""
-    hour, now = _hour(hour_text), state.now()
+    hour, now = parse_hour(hour_text), state.now()
     if not isinstance(body, str):
         raise ValueError("the counts of an hour are a text")
     if hour < now // _HOUR_MS - state.config.completed_metrics_days * _HOURS:
@@ -130,27 +106,9 @@ def restore_minutes(state: State, queue: QueueState, hour_text: str, body: objec
     queue.tally.restore(hour, body)
 
 
-def read_hour(which: int, key: str, body: object) -> list[tuple[int, int]]:
-    """The (moment, count) pairs of a stored row. Raises `ValueError`."""
-    if not isinstance(body, str):
-        raise ValueError("the counts of an hour are a text")
-    return Tally.points_of(which, _hour(key.partition("\0")[2]), body)
-
-
-def _hour(text: str) -> int:
-    hour = int(text)
-    if not 0 <= hour * _HOUR_MS < LIMIT:
-        raise ValueError("an hour that no clock has shown")
-    return hour
-
-
 def totals_of(queue: QueueState) -> Totals:
     """The queue's totals since the manager was opened."""
     return Totals(queue.admitted + queue.admitted_shift, queue.completed_total, queue.failed_total)
-
-
-def sum_totals(*each: Totals) -> Totals:
-    return Totals(*map(sum, zip(Totals(), *each, strict=True)))
 
 
 def _mark_hour(queue: QueueState, hour: int, body: str | None) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import NamedTuple
 
 from bunqueue_py.engines.memory.ops.change import (
     find_record,
@@ -23,27 +22,16 @@ from bunqueue_py.engines.memory.ops.locking import after_change, changing, check
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.query import snapshot_now
 from bunqueue_py.engines.memory.shard.deadlines import DEAD_EXPIRY
-from bunqueue_py.engines.memory.shard.finished import dead_letter_info
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.values import LetterStats
 from bunqueue_py.errors import JobStateError
-from bunqueue_py.model.job import FAILED, JobRecord
-from bunqueue_py.model.rows import JobSnapshot
+from bunqueue_py.job import Job
+from bunqueue_py.model.job import FAILED, JobRecord, dead_letter_info
 from bunqueue_py.model.search import CauseCount, count_causes
 from bunqueue_py.model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings
 
 _LETTERS_AT_ONCE = 256
-
-
-class LetterStats(NamedTuple):
-    """The number of dead letters by reason, and more figures. Moments are in milliseconds of the
-    timeline."""
-
-    by_reason: Counter[str]
-    retriable: int
-    retried: int
-    oldest_ms: int | None
-    newest_ms: int | None
 
 
 # -- settings ------------------------------------------------------------------------------------
@@ -79,7 +67,7 @@ def get_dlq_settings(state: State, queue_name: str) -> DlqSettings:
 
 def list_dead_letters(
     state: State, queue_name: str, wanted: DeadLetterFilter, offset: int, limit: int
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """A page of the matching dead letters, in the order in which the jobs failed. O(offset + limit)
     without a filter, otherwise O(dead letters) in batches."""
     queue = state.queues.get(queue_name)
@@ -91,7 +79,7 @@ def list_dead_letters(
             check_gate(state, queue.shard)
             records = islice(queue.dead.records.values(), offset, offset + limit)
             return [snapshot_now(state, queue, record) for record in records]
-    views: list[JobSnapshot] = []
+    views: list[Job] = []
     for batch in _letter_batches(state, queue, wanted):
         with queue.lock:
             check_gate(state, queue.shard)

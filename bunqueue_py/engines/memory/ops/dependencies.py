@@ -12,7 +12,6 @@ from collections import deque
 from typing import NamedTuple
 
 from bunqueue_py.engines.memory.ops.dependents import (
-    links_of,
     mark_edges,
     note_effect,
     pin_proof,
@@ -39,7 +38,16 @@ from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.failure import MAX_ERROR_CHARACTERS, Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, REMOVED, JobRecord
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    GATED,
+    PENDING,
+    REMOVED,
+    JobRecord,
+    links_of,
+)
 from bunqueue_py.model.links import (
     CONTINUE,
     FAIL,

@@ -15,9 +15,10 @@ from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord
+from bunqueue_py.model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord, links_of
 from bunqueue_py.model.links import (
     EDGES_A_ROW,
+    EDGES_KIND,
     INLINE_EDGES,
     MET,
     UNMET,
@@ -27,7 +28,6 @@ from bunqueue_py.model.links import (
 )
 from bunqueue_py.storage.base import longest_in_json
 
-EDGES_KIND = "edges"
 PROOF_KIND = "proof"
 _effect = Effect._make
 _MOST_AT_ONCE = 16
@@ -121,12 +121,6 @@ def note_effect(state: State, shard: Shard, effect: Effect, now: int | None = No
     due = (state.now() if now is None else now) + state.periods.dependency_fallback
     if due < state.alarm.due_ms:
         state.alarm.set(due)
-
-
-def links_of(record: JobRecord) -> Links | None:
-    """The record's links to other jobs; `None` if it has none."""
-    extras = record.extras
-    return None if extras is None else extras.links
 
 
 def in_retry_order(records: Iterable[JobRecord]) -> list[JobRecord]:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bunqueue_py.engines.memory.registries.results import LINES, LogLine
+from bunqueue_py.engines.memory.registries.results import LINES
 from bunqueue_py.engines.memory.registries.schedules import Schedule
 from bunqueue_py.engines.memory.shard.dirty import (
     GROUP_KIND,
@@ -16,13 +16,13 @@ from bunqueue_py.engines.memory.shard.dirty import (
 )
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, group_body, settings_body
-from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, seq_of
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
-from bunqueue_py.model.checks import LOG_LEVELS, MAX_LOG_TEXT
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import COMPLETED, Delivery, JobRecord
+from bunqueue_py.model.logs import LOG_KIND, LogLine
 from bunqueue_py.model.options import KeyTerms
 from bunqueue_py.model.rows import INLINE_BYTES, stored_row
 from bunqueue_py.model.schedule import (
@@ -175,9 +175,6 @@ def mark_rewritten(state: State, queue: QueueState, record: JobRecord) -> None:
 # -- marks of job logs -----------------------------------------------------------------------------
 
 
-LOG_KIND = "log"
-
-
 def delete_log(state: State, shard: Shard, job_id: str) -> None:
     """Deletes the log of a deleted job. Called only if it has one."""
     delete_log_lines(shard, job_id, 0, state.logs.drop(job_id))
@@ -228,26 +225,6 @@ def _last_written(entry: tuple[str, list[LogLine]]) -> int:
 def _row_name(job_id: str, number: int) -> str:
     # the newest lines replace the oldest
     return f"{job_id}\0{number % LINES}"
-
-
-def read_log_line(key: str, body: object) -> tuple[str, LogLine]:
-    """The job and the log line of a row. Raises `ValueError`."""
-    job_id, _, _ = key.partition("\0")
-    if not isinstance(body, list) or len(body) != 4:
-        raise ValueError("a line of a log has four parts")
-    number, level, at_ms, text = body
-    right = (
-        number.__class__ is int
-        and number >= 0
-        and at_ms.__class__ is int
-        and 0 <= at_ms < LIMIT
-        and level in LOG_LEVELS
-        and isinstance(text, str)
-        and len(text) <= MAX_LOG_TEXT
-    )
-    if not right:
-        raise ValueError("a part of a log's line is not of its kind")
-    return job_id, LogLine(number, level, at_ms, text)
 
 
 # -- marks of schedulers ---------------------------------------------------------------------------

@@ -27,6 +27,7 @@ from bunqueue_py.engines.memory.shard.deadlines import (
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.leases import MAX_EXTENSIONS, MIN_LEFT_MS
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
 from bunqueue_py.model.settings import StallSettings
@@ -213,15 +214,10 @@ def _delete_if_too_old(
 
 
 RUNS_AT_ONCE = 64
-MIN_LEFT_MS = 5_000
-"""After a delay, every lease and timeout has at least this time left, so that heartbeats which were
-delayed too arrive in time."""
 
 STALL_CHECK_MS = 5_000
 """The precision of the stall check. A pass that comes later than half of this is late."""
 
-MAX_EXTENSIONS = 3
-"""How often in a row a delay extends the same lease."""
 
 RENEWALS_PER_LEASE = 3
 """How often a worker renews a lease while it lasts, by default."""

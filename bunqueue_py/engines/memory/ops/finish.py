@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, leave_to_file
-from bunqueue_py.engines.memory.ops.counters import note_run, record_minute
-from bunqueue_py.engines.memory.ops.dependents import links_of, note_deletion, note_end, settle_met
+from bunqueue_py.engines.memory.ops.counters import record_minute
+from bunqueue_py.engines.memory.ops.dependents import note_deletion, note_end, settle_met
 from bunqueue_py.engines.memory.ops.effects import (
     cancel_reason,
     delete_log,
@@ -20,9 +20,19 @@ from bunqueue_py.engines.memory.shard.deadlines import RETENTION
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.diagnostics import note_run
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, AttemptRow, JobRecord
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    GATED,
+    PENDING,
+    AttemptRow,
+    JobRecord,
+    links_of,
+)
 from bunqueue_py.model.options import Keep
 from bunqueue_py.model.tracebacks import trimmed
 from bunqueue_py.types import JobState

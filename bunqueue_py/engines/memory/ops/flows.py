@@ -6,20 +6,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any
 
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.ack import NO_JOB, judge_token, outcome_or_lock_error
 from bunqueue_py.engines.memory.ops.admit import admit, first_unknown_error, group_full_error
-from bunqueue_py.engines.memory.ops.archive import missing_job_error, not_found_error
+from bunqueue_py.engines.memory.ops.archive import missing_job_error
 from bunqueue_py.engines.memory.ops.change import find_record, require_present
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status, settle_gated
-from bunqueue_py.engines.memory.ops.dependents import (
-    drop_edges,
-    links_of,
-    mark_edges,
-    unpin_outcome,
-)
+from bunqueue_py.engines.memory.ops.dependents import drop_edges, mark_edges, unpin_outcome
 from bunqueue_py.engines.memory.ops.effects import mark
 from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import (
@@ -31,21 +26,27 @@ from bunqueue_py.engines.memory.ops.locking import (
     wait_for_commit,
     wait_for_writer,
 )
-from bunqueue_py.engines.memory.ops.push import completed_on_file, draft, ensure_queue
-from bunqueue_py.engines.memory.ops.query import decode
+from bunqueue_py.engines.memory.ops.push import completed_on_file, ensure_queue
 from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, Shard
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.errors import expired_dependency_error, not_found_error
+from bunqueue_py.engines.rules.flows import (
+    FlowDraft,
+    draft_flow,
+    link_flow,
+    outside_dependencies,
+)
+from bunqueue_py.engines.runtime.context import decode
+from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import (
     BunqueueError,
     FlowError,
     GroupFullError,
     JobStateError,
-    ResultExpiredError,
-    SerializationError,
-    ValidationError,
 )
+from bunqueue_py.job import Job
 from bunqueue_py.model.flow_node import MAX_LEVELS, FlowPlan
 from bunqueue_py.model.job import (
     ACTIVE,
@@ -53,9 +54,8 @@ from bunqueue_py.model.job import (
     GATED,
     PENDING,
     REMOVED,
-    JobExtras,
     JobRecord,
-    extras_row,
+    links_of,
 )
 from bunqueue_py.model.links import (
     FAILED_CHILD,
@@ -65,138 +65,15 @@ from bunqueue_py.model.links import (
     UNLINKED,
     UNMET,
     Links,
-    checked_policy,
-    edge,
     is_child,
-    policy_of,
     status_of,
 )
-from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
-from bunqueue_py.model.rows import JobSnapshot
-
-
-class FlowDraft(NamedTuple):
-    """The records of a new flow, in the order of the plan. `special` has the indexes of those with
-    options."""
-
-    plan: FlowPlan
-    records: list[JobRecord]
-    owns: list[PerJobOptions]
-    special: list[int]
-
-
-def draft_flow(state: State, plan: FlowPlan) -> FlowDraft:
-    """Makes a record for each node. Errors name the node's path."""
-    records: list[JobRecord] = []
-    owns: list[PerJobOptions] = []
-    special: list[int] = []
-    queues = state.queues
-    try:
-        for node in plan.nodes:
-            options = node.options
-            if "deduplication" in options or "repeat" in options:
-                raise ValidationError("a flow's jobs can have neither deduplication nor repeat")
-            record, own = draft(state, queues.get(node.queue), node.name, node.data, dict(options))
-            for job_id in () if own is None else own.depends_on:
-                if not isinstance(job_id, str):
-                    raise ValidationError("depends_on: a flow's jobs are its children")
-            if options:
-                special.append(len(records))
-            records.append(record)
-            owns.append(own or ONLY_NAMES)
-    except ValidationError as error:
-        raise ValidationError(f"{plan.path(len(records))}: {error}") from error
-    except SerializationError as error:
-        path = plan.path(len(records))
-        raise SerializationError(f"{path}: {error}", path=error.path) from error
-    except TypeError as error:
-        raise TypeError(f"{plan.path(len(records))}: {error}") from error
-    return FlowDraft(plan, records, owns, special)
-
-
-def outside_dependencies(flow: FlowDraft, i: int) -> list[str]:
-    """The ids of the jobs outside the flow that this one depends on."""
-    return [str(job_id) for job_id in flow.owns[i].depends_on]
-
-
-def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
-    """Links the records: children to parents, in a chain each root to the one before, and the last
-    root to the existing job `parent_id`."""
-    plan, records, owns = flow.plan, flow.records, flow.owns
-    for policy in {plan.nodes[root].on_failure for root in plan.roots}:
-        checked_policy(policy)
-    all_links: dict[int, Links] = {}
-    for number, children in plan.children.items():
-        links = all_links[number] = Links()
-        _link_children(flow, all_links, children, records[number].id, links)
-    if parent_id is not None:
-        _link_children(flow, all_links, plan.roots, parent_id, None)
-    for i in flow.special:
-        if owns[i].depends_on:
-            links = all_links.get(i) or all_links.setdefault(i, _own_links(records[i]))
-            for job_id in outside_dependencies(flow, i):
-                links.add(job_id, owns[i].on_dependency_failure, child=False)
-    if chain:
-        for before, i in zip(plan.roots, plan.roots[1:], strict=False):
-            links = all_links.get(i) or all_links.setdefault(i, Links())
-            on_failure = checked_policy(plan.nodes[before].on_failure)
-            links.add(records[before].id, on_failure, child=False)
-    for i, links in all_links.items():
-        records[i].need_extras().links = links
-
-
-def _own_links(record: JobRecord) -> Links:
-    """Links for this record alone, with the parent that it has."""
-    links = links_of(record)
-    return Links() if links is None else Links(links.parent_id, links.on_failure)
-
-
-def _link_children(
-    flow: FlowDraft,
-    all_links: dict[int, Links],
-    children: Sequence[int],
-    parent_id: str,
-    links: Links | None,
-) -> None:
-    """Links the children to their parent, and the parent's `links` to its children. Children that
-    depend on nothing share one `JobExtras`, because a parent may have very many of them."""
-    nodes, records = flow.plan.nodes, flow.records
-    common: dict[str, tuple[int, JobExtras]] = {}
-    edges: dict[str, int] = {} if links is None else links.edges
-    for number in children:
-        record, text = records[number], nodes[number].on_failure
-        known = common.get(text)
-        if known is None:
-            known = common[text] = _shared_link(parent_id, checked_policy(text))
-        code, record.extras = known
-        edges[record.id] = code
-        own = all_links.get(number)
-        if own is not None:
-            own.parent_id, own.on_failure = parent_id, policy_of(code)
-    if links is not None:
-        links.unmet = len(edges)
-
-
-def _shared_link(parent_id: str, policy: int) -> tuple[int, JobExtras]:
-    """The edge to a child with that policy, and the `JobExtras` that such children share."""
-    extras = JobExtras()
-    extras.links = Links(parent_id, policy)
-    extras.common = extras_row(extras)
-    return edge(policy, child=True), extras
-
-
-class FlowParent(NamedTuple):
-    """The existing job to which a flow is added as a child. `held`: its handler asks for this, with
-    the token of its run."""
-
-    job_id: str
-    token: str | None
-    held: bool
+from bunqueue_py.model.options import PerJobOptions
 
 
 def add_flows(
     state: State, plan: FlowPlan, *, chain: bool = False, parent: FlowParent | None = None
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """Adds all jobs of the plan in one unit, and returns them in its order. `chain`: each root
     waits for the one before. Raises `FlowError`, `GroupFullError`, and the errors of a push;
     nothing has changed then."""
@@ -225,7 +102,7 @@ def add_flows(
             # a cycle through the parent can only be found while no link can change
             shards.update(state.shards.shards)
 
-    def add(held: Sequence[Shard]) -> tuple[list[JobSnapshot], int]:
+    def add(held: Sequence[Shard]) -> tuple[list[Job], int]:
         added = add_drafts(state, flow, parent_record, parent, held, done_on_file)
         return added, storage.next_commit if durable and storage is not None else 0
 
@@ -244,7 +121,7 @@ def add_drafts(
     parent: FlowParent | None,
     held: Sequence[Shard],
     done_on_file: frozenset[str],
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """Adds all or none. The locks of all their shards are held, and that of the parent's shard."""
     records = flow.records
     for shard in held:
@@ -413,9 +290,7 @@ def _path_between(state: State, start: str, goal: str) -> list[str] | None:
     return None
 
 
-def _admit_all(
-    state: State, flow: FlowDraft, now: int, done_on_file: frozenset[str]
-) -> list[JobSnapshot]:
+def _admit_all(state: State, flow: FlowDraft, now: int, done_on_file: frozenset[str]) -> list[Job]:
     """Admits the records in their order, in which each job comes after those that it depends on."""
     jobs = []
     for record, own in zip(flow.records, flow.owns, strict=True):
@@ -528,13 +403,6 @@ def _dependency_result(state: State, job_id: str, other: str) -> Any:
     if data is not None:
         return decode(state, data, f"the result of job {other}")
     raise expired_dependency_error(job_id, other)
-
-
-def expired_dependency_error(job_id: str, other: str) -> ResultExpiredError:
-    return ResultExpiredError(
-        f"job {job_id} waited for job {other}, whose result was evicted (keep_results) before the "
-        "wait began or after the waiting job finished, or which was retried and then removed"
-    )
 
 
 # -- removing dependencies -------------------------------------------------------------------------

@@ -6,10 +6,9 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Sequence
 from operator import attrgetter
 
-from bunqueue_py.engines.memory.ops.dependents import links_of, mark_edges, note_effect
+from bunqueue_py.engines.memory.ops.dependents import mark_edges, note_effect
 from bunqueue_py.engines.memory.ops.effects import (
     mark,
     mark_deleted,
@@ -34,11 +33,10 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_si
 from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key, seq_of
 from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, OldestCompleted, Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord, links_of
 from bunqueue_py.model.links import Links
 from bunqueue_py.model.options import Keep
-from bunqueue_py.model.rows import JobSnapshot
 
 _log = logging.getLogger("bunqueue_py.recover")
 _REBUILT = "an exception interrupted a call; shard %d was rebuilt from its records"
@@ -409,20 +407,6 @@ def wait_for_writer(state: State) -> None:
     write."""
     if state.storage is not None:
         state.storage.wait_for_writer()
-
-
-def bulk_add_error(
-    refused: BunqueueError,
-    jobs: Sequence[JobSnapshot],
-    problem: StorageError | None,
-    index: int,
-) -> BulkAddError:
-    """The error of a batch whose job `index` was refused. `jobs` were added before it; `problem` is
-    why they could not be committed yet, if so."""
-    text = f"jobs[{index}]: {refused}. The {len(jobs)} before it were added (accepted)"
-    if problem is not None:
-        text += f", and: {problem}"
-    return BulkAddError(text, accepted=jobs, index=index)
 
 
 def commit_to_await(state: State, record: JobRecord) -> int:

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import json
 import os
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 from bunqueue_py.engines.memory.ops.admit import admission_error, admit
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status
-from bunqueue_py.engines.memory.ops.flows import FlowDraft, add_drafts
+from bunqueue_py.engines.memory.ops.flows import add_drafts
 from bunqueue_py.engines.memory.ops.locking import after_lock, changing, check_open, refuse_push
 from bunqueue_py.engines.memory.ops.push import completed_on_file, ensure_queue, rename_dependencies
 from bunqueue_py.engines.memory.registries.dependencies import GONE
@@ -26,28 +26,16 @@ from bunqueue_py.engines.memory.registries.outboxes import (
 )
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.outbox import FORMAT
+from bunqueue_py.engines.rules.flows import FlowDraft
 from bunqueue_py.errors import SerializationError, StorageError, ValidationError
-from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.codec import row_from_parts
 from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job import JobRecord
-from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
-from bunqueue_py.model.rows import DATA, QUEUE, JobRow, record_from
+from bunqueue_py.model.options import PerJobOptions
+from bunqueue_py.model.rows import QUEUE, record_from
 
-FORMAT = 1
 MAX_ALIASES = 10_000
-
-
-def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -> str:
-    """The body of a row with one job, or with the jobs of a flow."""
-    described = [
-        {
-            "job": row_parts(row),
-            "options": {k: v for k, v in own._asdict().items() if v != getattr(ONLY_NAMES, k)},
-            "data": b64encode(row[DATA] or b"").decode(),
-        }
-        for row, own in jobs
-    ]
-    return json.dumps({"format": FORMAT, "flow": flow, "jobs": described}, separators=(",", ":"))
 
 
 def _read_jobs(state: State, body: str) -> tuple[list[tuple[JobRecord, PerJobOptions]], bool]:

@@ -20,21 +20,10 @@ from bunqueue_py.engines.memory.ops.ack import (
     wait_before_retry,
 )
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
-from bunqueue_py.engines.memory.ops.counters import (
-    MINUTES_KIND,
-    begin_tally,
-    mark_last_counts,
-    restore_minutes,
-)
+from bunqueue_py.engines.memory.ops.counters import begin_tally, mark_last_counts, restore_minutes
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
-from bunqueue_py.engines.memory.ops.dependents import (
-    EDGES_KIND,
-    PROOF_KIND,
-    links_of,
-    mark_changed_edges,
-)
+from bunqueue_py.engines.memory.ops.dependents import PROOF_KIND, mark_changed_edges
 from bunqueue_py.engines.memory.ops.effects import (
-    LOG_KIND,
     QUEUE_KIND,
     mark,
     mark_group,
@@ -42,7 +31,6 @@ from bunqueue_py.engines.memory.ops.effects import (
     mark_history,
     mark_new,
     mark_queue,
-    read_log_line,
     restore_logs,
 )
 from bunqueue_py.engines.memory.ops.finish import fail_for_good
@@ -52,28 +40,39 @@ from bunqueue_py.engines.memory.ops.locking import (
     rebuild,
     rebuild_indexes,
 )
-from bunqueue_py.engines.memory.ops.schedule import LATE_MS, progress_moments, restore_schedule
+from bunqueue_py.engines.memory.ops.schedule import progress_moments, restore_schedule
 from bunqueue_py.engines.memory.registries.outboxes import (
     ALIAS_KIND,
     DELETED_BY_ADDS,
     OUTBOX_KIND,
     RECEIPT_KIND,
 )
-from bunqueue_py.engines.memory.registries.results import LogLine, Proof
+from bunqueue_py.engines.memory.registries.results import Proof
 from bunqueue_py.engines.memory.shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, restore_group, restore_settings
 from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key
 from bunqueue_py.engines.memory.shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
 from bunqueue_py.engines.memory.shard.unique_keys import terms_apply
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
 from bunqueue_py.errors import StorageError, ValidationError
 from bunqueue_py.model.checks import checked_int, checked_name, checked_queue_name
 from bunqueue_py.model.events import STORAGE_FAILING, STORAGE_RECOVERED
 from bunqueue_py.model.failure import Failure, bounded
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord, new_delivery
+from bunqueue_py.model.job import (
+    ACTIVE,
+    COMPLETED,
+    FAILED,
+    PENDING,
+    JobRecord,
+    links_of,
+    new_delivery,
+)
 from bunqueue_py.model.limits import RateWindow
-from bunqueue_py.model.links import put_edges, read_chunk
+from bunqueue_py.model.links import EDGES_KIND, put_edges, read_chunk
+from bunqueue_py.model.logs import LOG_KIND, LogLine, read_log_line
+from bunqueue_py.model.minutes import MINUTES_KIND
 from bunqueue_py.model.options import REPLACE, SKIP, KeyTerms, is_held
 from bunqueue_py.model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
 from bunqueue_py.model.schedule import (

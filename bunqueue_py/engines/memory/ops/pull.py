@@ -21,8 +21,8 @@ from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.diagnostics import SAMPLED
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
+from bunqueue_py.job import Job
 from bunqueue_py.model.job import Delivery, JobRecord, new_delivery
-from bunqueue_py.model.rows import JobSnapshot
 from bunqueue_py.types import ANY, GroupChoice, JobState
 
 _ACTIVE = JobState.ACTIVE
@@ -38,7 +38,7 @@ def pull(
     group: GroupChoice = ANY,
     waiter: Waiter | None = None,
     prefetch: bool = False,
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """Hands out up to `limit` jobs. Waits for the first up to `timeout_ms` (`None`: without limit).
 
     `group`: the groups whose jobs are wanted. With `prefetch`, all jobs but the first are handed
@@ -90,7 +90,7 @@ def _wait_for_job(
     waiter: Waiter,
     *,
     prefetch: bool,
-) -> list[JobSnapshot]:
+) -> list[Job]:
     deadline = None if timeout_ms is None else state.now() + timeout_ms
     try:
         while True:
@@ -114,7 +114,7 @@ def take_or_join_line(
     owner: str | None,
     waiter: Waiter,
     prefetch: bool,
-) -> tuple[list[JobSnapshot] | None, int | None]:
+) -> tuple[list[Job] | None, int | None]:
     """Takes jobs, or puts the waiter into the queue's line.
 
     Returns the jobs and `None` if the wait is over; the list is empty if the time is up or the
@@ -202,7 +202,7 @@ def _take_jobs(
     owner: str | None,
     group: GroupChoice,
     prefetch: bool,
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """Starts up to `limit` jobs. The shard's lock is held."""
     if queue.paused:
         return []
@@ -218,7 +218,7 @@ def _take_jobs(
         if prefetch and (queue.limits is not None or (groups is not None and groups.limited)):
             # jobs that a thread holds and has not started would count as running
             limit = min(limit, 1)
-    views: list[JobSnapshot] = []
+    views: list[Job] = []
     ungrouped = group is ANY and groups is None
     guard_ms = queue.shard.guard_until_ms
     # one object for all, which the heap of deadlines compares faster than equal ones
@@ -295,7 +295,7 @@ def start_run(
     expires_ms: int | None,
     owner: str | None,
     begun: bool,
-) -> JobSnapshot:
+) -> Job:
     """Makes the record active, with a new delivery. The caller has taken it out of the ready jobs.
     `expires_ms`: the end of its lease. `begun`: its handler starts now."""
     shard, new_token, snapshot = queue.shard, state.new_token, state.snapshot
@@ -364,7 +364,7 @@ async def pull_async(
     owner: str | None,
     waiter: LoopWaiter,
     off_loop: OffLoop,
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """`pull` for a coroutine. If it is cancelled, the jobs that it got are given back without
     charging an attempt.
 
@@ -394,7 +394,7 @@ async def pull_async(
 
 
 async def _hand_over_async(
-    state: State, queue: QueueState, views: list[JobSnapshot], off_loop: OffLoop
+    state: State, queue: QueueState, views: list[Job], off_loop: OffLoop
 ) -> None:
     held = [(view._id, view.token) for view in views]
     try:

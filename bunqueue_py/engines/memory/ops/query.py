@@ -29,23 +29,15 @@ from bunqueue_py.engines.memory.shard.pages import (
 )
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.errors import ResultExpiredError, SerializationError
+from bunqueue_py.engines.runtime.context import decode
+from bunqueue_py.errors import ResultExpiredError
+from bunqueue_py.job import Job
 from bunqueue_py.model.job import COMPLETED, JobRecord
-from bunqueue_py.model.rows import RESULT_SIZE, JobSnapshot
+from bunqueue_py.model.rows import RESULT_SIZE
 from bunqueue_py.types import JobCounts, JobState
 
-ALL_STATES = (
-    JobState.WAITING,
-    JobState.PRIORITIZED,
-    JobState.DELAYED,
-    JobState.WAITING_CHILDREN,
-    JobState.ACTIVE,
-    JobState.COMPLETED,
-    JobState.FAILED,
-)
 
-
-def get_job(state: State, job_id: str) -> JobSnapshot | None:
+def get_job(state: State, job_id: str) -> Job | None:
     """A snapshot of the job; `None` if there is none. Reads the disk if only the file has the
     job."""
     while True:
@@ -66,7 +58,7 @@ def get_job(state: State, job_id: str) -> JobSnapshot | None:
             return None
 
 
-def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> JobSnapshot | None:
+def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | None:
     """A snapshot of the queue's newest job with that custom id; `None` if there is none."""
     if state.outboxes.databases:
         check_open(state)
@@ -82,7 +74,7 @@ def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> JobSnapsh
         return snapshot_now(state, queue, record)
 
 
-def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> JobSnapshot:
+def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> Job:
     """A snapshot with the job's present state. The shard's lock is held."""
     judged = queue.state_of(record, state.now(), state.wall())
     return state.snapshot(record, judged).detach()
@@ -137,16 +129,6 @@ def decode_result(state: State, job_id: str) -> Any:
     return decode(state, data, f"the result of job {job_id}")
 
 
-def decode(state: State, data: bytes, what: str) -> Any:
-    """Decodes the value. Any error of the serializer becomes a `SerializationError`."""
-    try:
-        return state.loads(data)
-    except (SerializationError, MemoryError):
-        raise
-    except Exception as error:  # the application's serializer may raise anything
-        raise SerializationError(f"{what} cannot be decoded: {error!r}") from error
-
-
 def get_jobs(
     state: State,
     queue_name: str,
@@ -156,7 +138,7 @@ def get_jobs(
     *,
     newest_first: bool,
     with_data: bool,
-) -> list[JobSnapshot]:
+) -> list[Job]:
     """A page of the jobs in those states, in the order in which they entered them."""
     queue = state.queues.get(queue_name)
     if queue is None:
@@ -231,7 +213,7 @@ _SHELVES = {
 }
 
 
-def iter_jobs(state: State, queue_name: str, states: Sequence[JobState]) -> Iterator[JobSnapshot]:
+def iter_jobs(state: State, queue_name: str, states: Sequence[JobState]) -> Iterator[Job]:
     """Every job of the queue in those states, page by page. No lock is held between pages, and
     memory is needed for one page only. No job comes twice. A job that keeps its state and place
     comes once; one that changes or is added meanwhile may be missing."""
@@ -265,7 +247,7 @@ def _first_cursor(state: State, queue: QueueState) -> Cursor:
 
 def _read_page(
     state: State, queue: QueueState, at: Cursor, states: Sequence[JobState]
-) -> tuple[list[JobSnapshot], Cursor]:
+) -> tuple[list[Job], Cursor]:
     with queue.lock, changing(state, queue.shard):
         now, wall = state.now(), state.wall()
         records, after = next_page(queue, at, PAGE)

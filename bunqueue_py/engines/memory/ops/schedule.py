@@ -10,9 +10,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import Any
 
-from bunqueue_py._util.durations import shown
 from bunqueue_py.engines.memory.ops.admit import NOTHING, admission_error, admit, group_full_error
 from bunqueue_py.engines.memory.ops.effects import (
     arm_schedule,
@@ -32,11 +31,22 @@ from bunqueue_py.engines.memory.ops.locking import (
     refuse_push,
     wait_for_writer,
 )
-from bunqueue_py.engines.memory.ops.push import encode, ensure_queue
-from bunqueue_py.engines.memory.registries.schedules import Schedule, Staged, Template
+from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.registries.schedules import Schedule, Staged
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.schedules import (
+    LATE_MS,
+    MAX_COUNTED,
+    changed_progress,
+    define_schedule,
+    first_progress,
+    paused_progress,
+    plan_firing,
+    scheduled_record,
+    template_of,
+)
 from bunqueue_py.errors import (
     CronError,
     ManagerClosedError,
@@ -44,19 +54,15 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
+from bunqueue_py.job import Job
 from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.job import ACTIVE, JobRecord
 from bunqueue_py.model.options import (
     ONLY_NAMES,
-    AnyTerms,
     JobSpec,
-    KeyTerms,
-    Options,
     PerJobOptions,
-    StoredTags,
 )
-from bunqueue_py.model.rows import JobSnapshot
 from bunqueue_py.model.schedule import (
     Definition,
     Progress,
@@ -64,8 +70,6 @@ from bunqueue_py.model.schedule import (
     Scheduler,
     definition_from,
     history_view,
-    option_parts,
-    options_of,
     planned_moments,
     progress_from,
     scheduler_view,
@@ -77,51 +81,20 @@ from bunqueue_py.types import JobState
 _log = logging.getLogger("bunqueue_py.schedules")
 
 
-def define_schedule(
+def upsert_schedule(
     state: State,
+    queue_name: str,
+    schedule_id: str,
     timing: Timing,
     limit: int | None,
     flags: tuple[bool, bool, bool, bool],
     job: JobSpec,
-) -> tuple[Definition, Template]:
-    """The checked definition, and the template of its jobs. `flags`: see `Definition`. Raises
-    `ValidationError` or `SerializationError`."""
-    if not isinstance(job, JobSpec):
-        raise ValidationError(f"job must be a JobSpec, not {shown(job)}")
-    try:
-        name = state.options.name(job.name)
-        given = _resolve_options(state, job.options)
-        parts = option_parts(job.options)
-        storage = state.storage
-        bound = None if storage is None else longest_in_json(storage)
-        data = encode(state, job.data, "data", bound)
-    except ValidationError as error:
-        raise ValidationError(f"job: {error}") from error
-    except SerializationError as error:
-        raise SerializationError(f"job: {error}", path=error.path) from error
-    return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *given)
-
-
-def template_of(state: State, definition: Definition) -> Template:
-    """The template of a stored definition."""
-    options = options_of(definition.options)
-    if "tags" in options:
-        options = {**options, "tags": StoredTags(options["tags"])}
-    given = _resolve_options(state, options)
-    return Template(state.options.name(definition.name), definition.data, *given)
-
-
-def _resolve_options(
-    state: State, options: dict[str, Any]
-) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyTerms]:
-    return state.options.resolve(dict(options), state.wall)
-
-
-def upsert_schedule(
-    state: State, queue_name: str, schedule_id: str, definition: Definition, template: Template
 ) -> Scheduler:
     """Adds the scheduler, or changes it. One with the same definition stays as it is. With another
     one it goes on from the next run, and keeps its count."""
+    check_open(state)
+    bound = None if state.storage is None else longest_in_json(state.storage)
+    definition, template = define_schedule(state, timing, limit, flags, job, bound)
     if state.storage is not None and state.storage.troubled:
         refuse_push(state, durable=False)
     queue = ensure_queue(state, queue_name)
@@ -150,51 +123,6 @@ def _next_progress(state: State, schedule: Schedule | None, definition: Definiti
     if schedule is None:
         return first_progress(definition, now)
     return changed_progress(schedule.definition, schedule.progress, definition, now)
-
-
-def changed_progress(
-    old: Definition, progress: Progress, definition: Definition, now: int
-) -> Progress:
-    """The progress of a scheduler that gets another definition."""
-    timing = definition.timing
-    if timing != old.timing:
-        first = first_progress(definition, now)
-        last, before = progress.last_ms, old.timing
-        planned = first.planned_ms
-        by_wall = timing.by_wall or before.by_wall
-        if last is not None and last <= now and not (definition.immediately or by_wall):
-            # keeps the phase. A moment ahead of now comes from the wall clock, of a cron expression
-            # that the scheduler had before
-            planned = timing.following(last, now)
-        progress = progress._replace(planned_ms=planned, resume_ms=first.resume_ms)
-    elif progress.planned_ms is None:
-        progress = progress._replace(planned_ms=timing.next_ms(now))
-    return _unless_stopped(definition, progress)
-
-
-def paused_progress(definition: Definition, progress: Progress, paused: bool, now: int) -> Progress:
-    """The progress of a scheduler that is paused, or goes on from now."""
-    planned = None if paused else definition.timing.next_ms(now)
-    return _unless_stopped(definition, progress._replace(paused=paused, planned_ms=planned))
-
-
-def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
-    """The progress, without a next run if the scheduler is paused or has reached its limit."""
-    if progress.paused or (definition.limit is not None and progress.runs >= definition.limit):
-        return progress._replace(planned_ms=None, resume_ms=None)
-    return progress
-
-
-def first_progress(definition: Definition, now: int) -> Progress:
-    timing = definition.timing
-    first = timing.next_ms(now)
-    if not definition.immediately:
-        return Progress(first)
-    second = None if first is None or not timing.by_wall else timing.next_ms(first)
-    if first is not None and second is not None and (first - now) * 2 < second - first:
-        # the next planned run is so near that the run of now takes its place
-        return Progress(now, first)
-    return Progress(now, now)
 
 
 def remove_schedule(state: State, queue_name: str, schedule_id: str) -> bool:
@@ -237,7 +165,7 @@ def set_schedule_paused(
     return True
 
 
-def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> JobSnapshot | None:
+def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> Job | None:
     """Adds the scheduler's job outside its plan, and waits until that is on disk. Returns `None` if
     there is no such scheduler."""
     check_open(state)
@@ -371,25 +299,8 @@ def restore_schedule(
 # -- firing ----------------------------------------------------------------------------------------
 
 
-LATE_MS = 60_000
-"""A run that comes later than this, because the process was frozen or the clock jumped, counts as
-missed."""
-
-MAX_COUNTED = 100
-"""Maximum number of missed runs of a cron expression that are counted."""
-
 POSTPONED_MS = 60_000
 _tuple = tuple.__new__
-
-
-class Firing(NamedTuple):
-    """What a scheduler does at its time. `missed`: the number of planned times without a job, from
-    `planned_ms` on. `fires`: whether a job comes in. `next_ms`: the next planned time."""
-
-    planned_ms: int
-    missed: int
-    fires: bool
-    next_ms: int | None
 
 
 def check_clocks(state: State, late_ms: int) -> None:
@@ -500,25 +411,6 @@ def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -
         after_lock(state, shard)
 
 
-def plan_firing(
-    definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
-) -> Firing | None:
-    """What the scheduler does at that moment of its clock; `None` if its time has not come."""
-    timing, planned, resume = definition.timing, progress.planned_ms, progress.resume_ms
-    if planned is None or planned > clock:
-        return None
-    missed = resume is None and planned < missed_until
-    begin = planned if resume is None else resume
-    first = planned if missed else timing.next_ms(begin)
-    if not missed and (first is None or first > clock):
-        # in time, which is the usual case: `first` is the next planned time
-        return _tuple(Firing, (planned, 0, True, first))
-    assert first is not None
-    count = timing.count(first, clock, max_counted)
-    next_ms = timing.following(begin, clock)
-    return Firing(planned, count, not missed or definition.catch_up, next_ms)
-
-
 def _storage_problem(state: State) -> str | None:
     try:
         assert state.storage is not None
@@ -567,21 +459,6 @@ def _add_job(
         Progress, (next_ms, None, runs, skipped, planned_ms, now, record.id, False)
     )
     return next_ms
-
-
-def scheduled_record(
-    job_id: str, queue: QueueState | None, template: Template
-) -> tuple[JobRecord, PerJobOptions | None]:
-    name, data, options, priority, own, custom_id, key, terms = template
-    record = JobRecord(job_id, queue, name, options, priority, data)
-    if own is None:
-        return record, None
-    record.custom_id, record.unique_key = custom_id, key
-    # each job needs terms of its own, since they have moments
-    record.key_terms = (
-        KeyTerms(terms.ttl_ms, terms.mode, terms.held) if isinstance(terms, KeyTerms) else terms
-    )
-    return record, own
 
 
 def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> bool:

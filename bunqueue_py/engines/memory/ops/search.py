@@ -10,20 +10,19 @@ from itertools import islice
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.locking import check_gate, check_open
 from bunqueue_py.engines.memory.ops.query import snapshot_now
-from bunqueue_py.engines.memory.shard.counters import last_hour
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import merged
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.values import Found
+from bunqueue_py.job import Job
 from bunqueue_py.model.figures import QueueOverview, queue_overview
 from bunqueue_py.model.job import JobRecord
-from bunqueue_py.model.rows import INLINE_BYTES, JobSnapshot
+from bunqueue_py.model.minutes import last_hour
+from bunqueue_py.model.rows import INLINE_BYTES
 from bunqueue_py.model.search import ALL_JOBS, JobFilter, flow_roots
 from bunqueue_py.types import JobState
 
 GROUPS_AT_ONCE = 32
-
-Found = tuple[list[JobSnapshot], int, int, int]
-"""The fields of a `SearchResult`."""
 
 
 def overview(state: State) -> list[QueueOverview]:
@@ -105,7 +104,7 @@ def recent_flows(state: State, limit: int, look_at: int) -> Found:
     return _snapshots(state, roots[:limit]), len(roots), len(records), max(total, len(records))
 
 
-def _snapshots(state: State, records: Iterable[JobRecord]) -> list[JobSnapshot]:
+def _snapshots(state: State, records: Iterable[JobRecord]) -> list[Job]:
     """Snapshots of the jobs that still exist. Long data is left out."""
     jobs = []
     for record in records:

@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.locking import check_gate, look_up
 from bunqueue_py.engines.memory.ops.push import ensure_queue
-from bunqueue_py.engines.memory.ops.query import decode, decode_result
+from bunqueue_py.engines.memory.ops.query import decode_result
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Watcher
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.engines.runtime.waiters import Waiter
 from bunqueue_py.errors import (
     JobFailedError,

@@ -7,7 +7,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bunqueue_py.engines.memory.ops.ack import (
-    NOT_ISSUED,
     give_back,
     give_back_unstarted,
     judge_token,
@@ -31,15 +30,17 @@ from bunqueue_py.engines.memory.ops.locking import (
     wait_for_writer,
 )
 from bunqueue_py.engines.memory.ops.push import ensure_queue
-from bunqueue_py.engines.memory.registries.results import LogLine
 from bunqueue_py.engines.memory.shard.deadlines import LEASE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.errors import cancel_text, looked_up_error
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+from bunqueue_py.engines.values import NOT_ISSUED
 from bunqueue_py.errors import JobNotFoundError, JobStateError, LockError, ManagerClosedError
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
-from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
+from bunqueue_py.model.logs import LogLine
 from bunqueue_py.types import FailureReason
 
 # -- workers start and leave -----------------------------------------------------------------------
@@ -322,10 +323,6 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
     return True
 
 
-def cancel_text(why: str | None) -> str:
-    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
-
-
 def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellation:
     """The `Cancellation` of the run with that token, already set if the run has ended. Raises
     `LockError` for a token that is missing or was never issued."""
@@ -347,14 +344,6 @@ def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellatio
                 f"job {job_id} is not held by this token: it was never issued for it", job_id=job_id
             )
         return Cancellation(state.clock, _reason_of_past_run(record, token))
-
-
-def looked_up_error(job_id: str) -> LockError:
-    return LockError(
-        f"this Job {job_id} was only looked up: only a Job that was passed to a handler or "
-        "returned by pull() has a run that can be cancelled",
-        job_id=job_id,
-    )
 
 
 def announce_closing(state: State, job_id: str, token: str | None) -> None:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.logs import LogLine
 
 
 class ResultStore:
@@ -172,15 +173,6 @@ class ProofStore:
 LINES = 100
 """Maximum number of lines that are kept of each job, the newest ones."""
 MAX_BYTES = 64 * 1024 * 1024
-
-
-class LogLine(NamedTuple):
-    """One line of a job's log. `number` counts the job's lines from 0."""
-
-    number: int
-    level: str
-    at_ms: int
-    text: str
 
 
 class LogStore:

@@ -8,25 +8,13 @@ from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py.model.options import AnyTerms, Options, PerJobOptions
+from bunqueue_py.engines.rules.schedules import Template
+from bunqueue_py.model.options import PerJobOptions
 from bunqueue_py.model.schedule import MAX_HISTORY, Definition, History, Progress
 from bunqueue_py.types import JobState
 
 SWEEP_AT = 64
 """An index with fewer stale entries than this is not swept."""
-
-
-class Template(NamedTuple):
-    """What every job of a scheduler is made from. Without `own` it has no id, key or terms."""
-
-    name: str
-    data: bytes
-    options: Options
-    priority: int
-    own: PerJobOptions | None
-    custom_id: str | None
-    key: str | None
-    terms: AnyTerms
 
 
 _UNPLANNED = Progress(None)

@@ -8,26 +8,26 @@ comparison.
 
 from __future__ import annotations
 
-import binascii
-import struct
-import zlib
-
+from bunqueue_py.engines.rules.stats import RATE_WEIGHT
 from bunqueue_py.model.figures import Throughput, Totals
+from bunqueue_py.model.minutes import (
+    HOUR_MINUTES,
+    HOUR_MS,
+    MINUTE_MS,
+    last_two_hours,
+    minute_points,
+    packed,
+    unpacked,
+)
 
-MINUTE_MS = 60_000
 TICK_MS = 1_000
-FACTOR = 0.3
-_MINUTES = 60
-_HOUR_MS = MINUTE_MS * _MINUTES
-_PACKED = struct.Struct("<120I")
-_MAX_COUNT = 0xFFFFFFFF
 COMPLETED, FAILED = 0, 1
 """Positions in the two counts of a minute."""
 
 
 _NO_RATES = Throughput()
 _tuple = tuple.__new__
-_REMAINING = [(1 - FACTOR) ** n for n in range(2_000)]
+_REMAINING = [(1 - RATE_WEIGHT) ** n for n in range(2_000)]
 """By number of idle seconds, the share of a rate that is left. After more seconds it is 0."""
 
 
@@ -42,7 +42,7 @@ class Tally:
         self.updated_ms = now
         #: when the second of the last update is over
         self.next_ms = (now // TICK_MS + 1) * TICK_MS
-        self.hour = now // MINUTE_MS // _MINUTES
+        self.hour = now // MINUTE_MS // HOUR_MINUTES
         #: of the current hour; empty until a job ends in it
         self.minutes: list[int] = []
         #: hour number -> `packed` counts
@@ -58,7 +58,7 @@ class Tally:
         self.rates = self.rates_at(totals, now)
         self.base, self.updated_ms = totals, now
         self.next_ms = now - now % TICK_MS + TICK_MS
-        hour = now // _HOUR_MS
+        hour = now // HOUR_MS
         if hour == self.hour:
             return None
         over, self.hour = self.hour, hour
@@ -73,8 +73,8 @@ class Tally:
         completed, failed = totals[1] - completed, totals[2] - failed
         if completed or failed:
             if not minutes:
-                minutes += [0] * (2 * _MINUTES)
-            at = 2 * (self.updated_ms // MINUTE_MS % _MINUTES)
+                minutes += [0] * (2 * HOUR_MINUTES)
+            at = 2 * (self.updated_ms // MINUTE_MS % HOUR_MINUTES)
             minutes[at] += completed
             minutes[at + 1] += failed
 
@@ -93,9 +93,9 @@ class Tally:
         return _tuple(
             Throughput,
             (
-                even + (added - even) * rest * (1 - FACTOR),
-                (completed + (ended - ended_before - completed) * FACTOR) * rest,
-                (failed + (lost - lost_before - failed) * FACTOR) * rest,
+                even + (added - even) * rest * (1 - RATE_WEIGHT),
+                (completed + (ended - ended_before - completed) * RATE_WEIGHT) * rest,
+                (failed + (lost - lost_before - failed) * RATE_WEIGHT) * rest,
             ),
         )
 
@@ -129,7 +129,7 @@ class Tally:
         """`points_of` the current hour, with what was counted since the last update."""
         minutes = list(self.minutes)
         self._count(minutes, totals)
-        return _points(kind, self.hour, minutes)
+        return minute_points(kind, self.hour, minutes)
 
     def recent_hours(self, totals: Totals, now: int) -> dict[int, list[int]]:
         """The counts that `last_hour` needs, by the number of their hour."""
@@ -142,45 +142,10 @@ class Tally:
     def points_of(kind: int, hour: int, text: str) -> list[tuple[int, int]]:
         """Returns (start in ms, count) of each minute in which jobs ended, for an hour that is
         over. Needs no lock."""
-        return _points(kind, hour, unpacked(text))
+        return minute_points(kind, hour, unpacked(text))
 
     def check(self) -> None:
         """Asserts its invariants."""
-        assert len(self.minutes) in (0, 2 * _MINUTES), "an open hour"
+        assert len(self.minutes) in (0, 2 * HOUR_MINUTES), "an open hour"
         assert all(n >= 0 for n in self.minutes), "a negative count"
         assert self.hour not in self.closed, "an hour both open and over"
-
-
-def last_two_hours(now: int) -> tuple[int, int]:
-    """The numbers of the previous and the current hour."""
-    return now // _HOUR_MS - 1, now // _HOUR_MS
-
-
-def last_hour(hours: dict[int, list[int]], now: int) -> list[int]:
-    """Returns the two counts of each of the last 60 minutes, those of the current one last."""
-    before, current = [hours.get(hour) or [0] * (2 * _MINUTES) for hour in last_two_hours(now)]
-    end = 2 * (now // MINUTE_MS % _MINUTES + 1)
-    return before[end:] + current[:end]
-
-
-def _points(kind: int, hour: int, minutes: list[int]) -> list[tuple[int, int]]:
-    return [
-        ((hour * _MINUTES + i) * MINUTE_MS, minutes[2 * i + kind])
-        for i in range(len(minutes) // 2)
-        if minutes[2 * i + kind]
-    ]
-
-
-def packed(minutes: list[int]) -> str:
-    """Packs the counts of an hour into a short text, because hundreds of hours of many queues are
-    kept."""
-    bounded = minutes if max(minutes) <= _MAX_COUNT else [min(n, _MAX_COUNT) for n in minutes]
-    return binascii.b2a_base64(zlib.compress(_PACKED.pack(*bounded), 1), newline=False).decode()
-
-
-def unpacked(text: str) -> list[int]:
-    """Reverses `packed`. Raises `ValueError` if the text is damaged."""
-    try:
-        return list(_PACKED.unpack(zlib.decompress(binascii.a2b_base64(text))))
-    except (zlib.error, struct.error) as error:
-        raise ValueError(f"the counts of an hour are damaged: {error}") from error

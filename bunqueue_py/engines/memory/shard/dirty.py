@@ -34,11 +34,6 @@ def held_key_name(queue: str, key: str) -> str:
     return f"{queue}\0{key}"
 
 
-def minutes_name(queue: str, hour: int) -> str:
-    """Returns the key in the storage of the tallies of one hour."""
-    return f"{queue}\0{hour}"
-
-
 MAX_CHANGED = 2500
 """Maximum number of rows that are made at once. It takes a few milliseconds, and holds the lock."""
 

@@ -10,7 +10,7 @@ from itertools import chain, islice
 
 from bunqueue_py._util.durations import MAX_DURATION_MS
 from bunqueue_py.engines.memory.shard.deadlines import DEAD_EXPIRY, DEAD_RETRY, Deadlines
-from bunqueue_py.model.job import COMPLETED, FAILED, DeadLetterInfo, JobRecord
+from bunqueue_py.model.job import COMPLETED, FAILED, DeadLetterInfo, JobRecord, dead_letter_info
 from bunqueue_py.model.settings import DlqSettings
 from bunqueue_py.types import FailureReason
 
@@ -218,9 +218,3 @@ class DeadLetters:
             planned = dead_letter.next_retry_ms is not None
             assert planned is self._may_retry(record, dead_letter), "retry against the settings"
             assert dead_letter.since_ms <= record.entered_ms, "failed again before it failed first"
-
-
-def dead_letter_info(record: JobRecord) -> DeadLetterInfo:
-    """Returns the information on a record that is a dead letter."""
-    assert record.extras is not None and record.extras.dead_letter is not None
-    return record.extras.dead_letter

@@ -12,8 +12,9 @@ from bunqueue_py._util.sync import SHARD, make_lock
 from bunqueue_py.engines.memory.shard.deadlines import CONFIRM_MS, Deadlines
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.runtime.diagnostics import RunTimes
 from bunqueue_py.errors import ForkedManagerError, ManagerClosedError
-from bunqueue_py.model.figures import Histogram, Totals
+from bunqueue_py.model.figures import Totals
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.memory.shard.counters import Tally
@@ -112,20 +113,6 @@ class Shard:
             )
         if self.gate == CLOSED:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
-
-
-class RunTimes:
-    """How long finished runs had waited and how long they took, in milliseconds.
-
-    `at_once` counts runs that did both within one millisecond. With many small jobs, most do.
-    """
-
-    __slots__ = ("at_once", "runs", "waits")
-
-    def __init__(self) -> None:
-        self.at_once = 0
-        self.waits = Histogram()
-        self.runs = Histogram()
 
 
 class OldestCompleted:

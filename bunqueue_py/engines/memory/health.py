@@ -1,0 +1,137 @@
+"""What the memory engine contributes to `health()` and to the health checks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+
+from bunqueue_py._util.durations import ms_to_moment, optional_moment
+from bunqueue_py.engines.memory.ops.locking import check_gate
+from bunqueue_py.engines.memory.ops.workers import held_by
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.health import (
+    Checks,
+    OverdueRun,
+    QueueFigures,
+    overdue_runs,
+    report_from,
+)
+from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
+from bunqueue_py.model.figures import (
+    HealthReport,
+    StorageStatus,
+    WorkerInfo,
+)
+from bunqueue_py.model.job import COMPLETED
+
+
+def _lasts(state: State, run: RunningHandler) -> bool:
+    record = state.index.get(run.job_id)
+    if record is None:
+        return state.proofs.get(run.job_id) is not None
+    delivery = record.delivery
+    return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
+
+
+def worker_infos(state: State) -> list[WorkerInfo]:
+    """Every worker that has started and not left."""
+    return [_worker_info(state, entry) for entry in state.workers.entries()]
+
+
+def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
+    now, card = state.now(), entry.status
+    seen_ms = entry.seen_ms(now)
+    queue = state.queues.get(entry.queue)
+    runs = [] if queue is None else held_by(queue, card.name)
+    return WorkerInfo(
+        id=entry.id,
+        name=card.name,
+        queues=(entry.queue,),
+        concurrency=card.concurrency,
+        host=entry.host,
+        pid=entry.pid,
+        active=card.active,
+        processed=card.processed,
+        failed=card.failed,
+        started_at=ms_to_moment(entry.started_ms),
+        last_seen=ms_to_moment(seen_ms),
+        stale=now - seen_ms >= state.periods.worker_stale_after,
+        job_ids=tuple(run.record.id for run in runs if run.begun),
+    )
+
+
+def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthReport:
+    """What `health()` returns. `behind_ms`: how late the scheduler's next pass is; `known`: the
+    problems that the checks have found and that still exist."""
+    overdue = overdue_runs(state, state.now(), partial(_lasts, state))
+    schedulers = [
+        f"scheduler {schedule.id!r} of queue {schedule.queue.name!r} does not run: {problem}"
+        for schedule, problem in state.schedules.problems()
+    ]
+    return report_from(
+        state,
+        _storage_status(state),
+        worker_infos(state),
+        overdue,
+        behind_ms,
+        [*schedulers, *known],
+    )
+
+
+def _storage_status(state: State) -> StorageStatus:
+    storage = state.storage
+    if storage is None:
+        return StorageStatus(persistent=False)
+    found = storage.health()
+    return StorageStatus(
+        persistent=storage.persistent,
+        failing_since=optional_moment(found.failing_since_ms),
+        error=None if found.error is None else str(found.error),
+        rows_waiting=found.rows_waiting,
+        lag=found.lag_ms / 1000,
+    )
+
+
+class MemoryChecks(Checks):
+    """Looks only at the queues in which something has happened."""
+
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._state = state
+
+    def overdue(self, now: int) -> list[OverdueRun]:
+        return overdue_runs(self._state, now, partial(_lasts, self._state))
+
+    def _queues_to_check(self) -> list[str]:
+        state = self._state
+        # before the queues are read: an event from now on is either seen here or causes a new round
+        state.events.touch_at_next_event()
+        for shard in state.shards.shards:
+            with shard.lock:
+                pass  # waits for a thread that publishes an event and has not seen that
+        again_here, self._again = self._again, {}
+        seen, self._seen = self._seen, {}
+        for name, queue in list(state.queues.items()):
+            self._seen[name] = number = queue.event_seq
+            if seen.pop(name, None) != number:
+                again_here[name] = None
+        # what is left in `seen` are queues that were deleted
+        return list(again_here | dict.fromkeys(seen))
+
+    def _read_queue(self, name: str) -> QueueFigures | None:
+        state = self._state
+        queue = state.queues.get(name)
+        if queue is None:
+            return None
+        with queue.lock:
+            check_gate(state, queue.shard)
+            now, wall = state.now(), state.wall()
+            counts = queue.counts(now, wall)
+            return QueueFigures(
+                pending=queue.pending,
+                ready=counts.waiting + counts.prioritized,
+                active=len(queue.active),
+                may_start=queue.room(now) > 0,
+                next_ms=queue.next_due(now, wall),
+                started_ms=queue.started_ms,
+            )

@@ -1,0 +1,359 @@
+"""Webhooks whose registry and pending deliveries are in the memory of this process."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from heapq import heappop, heappush
+from itertools import count
+from typing import Any
+
+from bunqueue_py._util.sync import LEAF, MANAGER, join_thread, make_lock, spawn
+from bunqueue_py.clock import Clock
+from bunqueue_py.engines.memory.ops.locking import changing, check_open, wait_for_writer
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
+from bunqueue_py.engines.runtime.webhooks import (
+    CLOSE_MS,
+    SENDERS,
+    SENDERS_PER_WEBHOOK,
+    WebhookDelivery,
+    Webhooks,
+    wait_after,
+)
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.events import WEBHOOK_DISABLED, Inbox, LogThrottle, Mailbox, RawEvent
+from bunqueue_py.model.webhooks import (
+    WEBHOOK_EVENTS,
+    Webhook,
+    WebhookSpec,
+)
+
+_log = logging.getLogger("bunqueue_py.webhooks")
+
+MAX_DELIVERIES = 1_000
+
+QueuedTry = tuple[int, int, int, WebhookDelivery]
+"""When it is due, a running number, which try of the delivery it is, and the delivery."""
+
+
+class DeliveryQueue:
+    """At most 1,000 deliveries that wait to be sent. Further ones are dropped, counted and logged.
+
+    `wanted(hook_id)` is asked before each try: deliveries to a webhook that was disabled or removed
+    are deleted, since they would keep senders from the others. `send(delivery)` returns an error or
+    `None`. `ended(delivery, error)` is called after the last try. These run on a sender's thread,
+    or in `step` where there are no threads, and never under the lock.
+    """
+
+    def __init__(
+        self,
+        clock: Clock,
+        wanted: Callable[[str], bool],
+        send: Callable[[WebhookDelivery], str | None],
+        ended: Callable[[WebhookDelivery, str | None], None],
+        *,
+        threaded: bool,
+    ) -> None:
+        self._clock = clock
+        self._wanted = wanted
+        self._send = send
+        self._ended = ended
+        self._threaded = threaded
+        self._lock = make_lock("webhook outbox", LEAF)
+        self._due: list[QueuedTry] = []
+        #: how many tries of each webhook are running, and what waits for one of these to end
+        self._busy: Counter[str] = Counter()
+        self._held_back: dict[str, deque[QueuedTry]] = {}
+        self._numbers = count(1)
+        self._idle: list[threading.Lock] = []
+        self._threads: list[threading.Thread] = []
+        self._started = 0
+        self._closing = False
+        self._throttle = LogThrottle("bunqueue_py.webhooks", clock.timeline_ms)
+        self.dropped = 0
+
+    def __len__(self) -> int:
+        return len(self._due) + sum(map(len, self._held_back.values()))
+
+    def put(self, delivery: WebhookDelivery) -> None:
+        """Queues the first try of a delivery."""
+        with self._lock:
+            full = len(self) >= MAX_DELIVERIES
+            if full or self._closing:
+                self.dropped += 1
+        if full:
+            self._throttle.warning(
+                f"the queue of webhook deliveries is full: {self.dropped:,} were dropped"
+            )
+        elif not self._closing:
+            self._schedule(self._clock.timeline_ms(), 1, delivery)
+
+    def _schedule(self, due_ms: int, attempt: int, delivery: WebhookDelivery) -> None:
+        starts = False
+        with self._lock:
+            heappush(self._due, (due_ms, next(self._numbers), attempt, delivery))
+            if self._idle:
+                self._idle.pop().release()
+            elif self._threaded and self._started < SENDERS and not self._closing:
+                self._started += 1
+                starts = True
+        if starts:
+            self._start()
+
+    def _start(self) -> None:
+        try:
+            thread = spawn("webhooks", self._run)
+        except BaseException:  # the system has no more threads now: the next delivery tries again
+            with self._lock:
+                self._started -= 1
+            raise
+        with self._lock:
+            self._threads.append(thread)
+
+    def step(self) -> int:
+        """Makes the tries that are due on the calling thread; returns how many."""
+        made = 0
+        while (item := self._next()) is not None:
+            try:
+                self._try(*item)
+            finally:
+                self._release(item[1].hook_id)
+            made += 1
+        return made
+
+    def _next(self) -> tuple[int, WebhookDelivery] | None:
+        """The next try that is due and whose webhook has a sender left."""
+        with self._lock:
+            return self._take_due()
+
+    def _take_due(self) -> tuple[int, WebhookDelivery] | None:
+        while self._due and self._due[0][0] <= self._clock.timeline_ms():
+            item = heappop(self._due)
+            _, _, attempt, delivery = item
+            if self._busy[delivery.hook_id] < SENDERS_PER_WEBHOOK:
+                self._busy[delivery.hook_id] += 1
+                return attempt, delivery
+            self._held_back.setdefault(delivery.hook_id, deque()).append(item)
+        return None
+
+    def _release(self, hook_id: str) -> None:
+        """Ends a try of that webhook. If another one was held back for it, that is due again."""
+        with self._lock:
+            self._busy[hook_id] -= 1
+            if not self._busy[hook_id]:
+                del self._busy[hook_id]
+            waiting = self._held_back.get(hook_id)
+            if waiting:
+                heappush(self._due, waiting.popleft())
+                if not waiting:
+                    del self._held_back[hook_id]
+
+    def _try(self, attempt: int, delivery: WebhookDelivery) -> None:
+        if not self._wanted(delivery.hook_id):
+            return
+        try:
+            error = self._send(delivery)
+        except Exception as problem:  # whatever it is, the sender must go on
+            self._throttle.error("a delivery of a webhook", problem)
+            error = type(problem).__name__
+        if error is not None and (wait_ms := wait_after(attempt)) is not None and not self._closing:
+            self._schedule(self._clock.timeline_ms() + wait_ms, attempt + 1, delivery)
+        else:
+            self._ended(delivery, error)
+
+    def _run(self) -> None:
+        while True:
+            self.step()
+            bell = threading.Lock()
+            bell.acquire()
+            with self._lock:
+                if self._closing:
+                    return
+                now = self._clock.timeline_ms()
+                wait_ms = max(0, self._due[0][0] - now) if self._due else None
+                if wait_ms != 0:
+                    self._idle.append(bell)
+            if wait_ms == 0:
+                continue
+            self._clock.wait(bell, wait_ms)
+            with self._lock:
+                if bell in self._idle:
+                    self._idle.remove(bell)
+
+    def close(self, timeout: float | None = None) -> bool:
+        """Takes no more deliveries. First tries that wait are still made, for 5 s at most; retries
+        are not. Returns whether the threads have ended in time."""
+        with self._lock:
+            first = not self._closing
+            # a retry is later than now, a first try is not
+            now = self._clock.timeline_ms()
+            given_up = sum(item[0] > now for item in self._due)
+            self._due = sorted(item for item in self._due if item[0] <= now)
+            self._closing = True
+            for bell in self._idle:
+                bell.release()
+            self._idle.clear()
+            threads = list(self._threads)
+        if not self._threaded and first:
+            self.step()
+        limit_ms = CLOSE_MS if timeout is None else min(CLOSE_MS, round(timeout * 1000))
+        until = self._clock.timeline_ms() + limit_ms
+        ended = True
+        for thread in threads:
+            if thread is threading.current_thread():
+                continue
+            seconds = max(0, until - self._clock.timeline_ms()) / 1000
+            ended = join_thread(thread, seconds) and ended
+        with self._lock:
+            given_up += len(self)
+            self._due.clear()
+            self._held_back.clear()
+        if given_up:
+            self._throttle.warning(
+                f"{given_up:,} webhook deliveries were abandoned because the manager is closing"
+            )
+        return ended
+
+
+class LocalWebhooks(Webhooks):
+    """Webhooks whose registry and deliveries are in the memory of this process."""
+
+    def __init__(self, state: State, *, threaded: bool) -> None:
+        super().__init__(state, partial(check_open, state))
+        self._state = state
+        self._threaded = threaded
+        self._outbox = DeliveryQueue(
+            state.clock, state.webhooks.is_enabled, self._send, self._ended, threaded=threaded
+        )
+        state.webhooks.waiting = self._outbox.__len__
+        self._shared = Mailbox("webhook-events", self._deliver, state.clock.timeline_ms)
+        self._listening = False
+        # held during each change, so that registry, storage and subscriptions agree
+        self._order = make_lock("webhook changes", MANAGER)
+        self._subscriptions: dict[str, Callable[[], None]] = {}
+        for hook in state.webhooks.views():
+            if hook.enabled:
+                self._listen(hook)
+
+    def _views(self) -> Sequence[Webhook]:
+        return self._state.webhooks.views()
+
+    def _spec(self, hook_id: str) -> WebhookSpec | None:
+        return self._state.webhooks.spec(hook_id)
+
+    def _add(self, hook_id: str, spec: WebhookSpec) -> None:
+        with self._order:
+            self._state.webhooks.add(hook_id, spec)
+            self._changed(hook_id)
+
+    def _remove(self, hook_id: str) -> bool:
+        with self._order:
+            removed = self._state.webhooks.remove(hook_id)
+            if removed:
+                self._changed(hook_id)
+        return removed
+
+    def _set_enabled(self, hook_id: str, enabled: bool) -> bool | None:
+        with self._order:
+            changed = self._state.webhooks.set_enabled(hook_id, enabled)
+            if changed:
+                self._changed(hook_id)
+        return changed
+
+    # -- listening ---------------------------------------------------------------------------
+
+    def _changed(self, hook_id: str) -> None:
+        """Subscribes or unsubscribes the webhook as its state now demands, and stores that state.
+        Called under `_order`."""
+        end = self._subscriptions.pop(hook_id, None)
+        if end is not None:
+            end()
+        for hook in self._state.webhooks.views():
+            if hook.id == hook_id and hook.enabled:
+                self._listen(hook)
+        with suppress(ManagerClosedError):
+            self._store(hook_id)
+
+    def _store(self, hook_id: str) -> None:
+        """Has the file store the webhook as it is now, or delete it."""
+        shard = self._state.shards.shards[0]
+        with shard.lock, changing(self._state, shard):
+            # read under the lock, so that the last mark is the last change
+            if shard.dirty is not None:
+                shard.dirty.mark_rest(WEBHOOK_KIND, hook_id, self._state.webhooks.body(hook_id))
+        wait_for_writer(self._state)
+
+    def _listen(self, hook: Webhook) -> None:
+        kinds = frozenset(WEBHOOK_EVENTS[name] for name in hook.events)
+        end = self._state.events.add(_WebhookInbox(hook.id, self._shared), hook.queue, kinds)
+        if end is not None:
+            self._subscriptions[hook.id] = end
+            if self._threaded and not self._listening:
+                self._listening = True
+                self._shared.start()
+
+    def _deliver(self, item: tuple[str, RawEvent]) -> None:
+        """Turns an event into a delivery. Runs on the mailbox's thread."""
+        self._outbox.put(self._delivery(self._state.new_id(), *item))
+
+    # -- sending -----------------------------------------------------------------------------
+
+    def _send(self, delivery: WebhookDelivery) -> str | None:
+        return self._post(delivery)[1]
+
+    def _ended(self, delivery: WebhookDelivery, error: str | None) -> None:
+        hook_id = delivery.hook_id
+        if error is not None:
+            _log.info("a delivery of %s to webhook %s failed: %s", delivery.event, hook_id, error)
+        if not self._state.webhooks.note(hook_id, error):
+            return
+        text = f"webhook {hook_id} is disabled, after its last deliveries all failed: {error}"
+        _log.warning("%s", text)
+        with self._order:
+            self._changed(hook_id)
+        if self._state.events.any:
+            carried = {"reason": WEBHOOK_DISABLED, "error": text}
+            self._state.events.publish_health(self._state.now(), carried)
+
+    # -- life --------------------------------------------------------------------------------
+
+    def step(self) -> int:
+        """Makes the tries that are due on this thread; for `background=False`."""
+        return 0 if self._threaded else self._outbox.step()
+
+    def close(self, timeout: float | None = None) -> bool:
+        """Sends the deliveries that wait for their first try, then ends the threads; returns
+        whether they ended in time."""
+        self._shared.close(timeout)
+        return self._outbox.close(timeout)
+
+
+class _WebhookInbox(Mailbox):
+    """The inbox of one webhook. It passes its events, with the webhook's id, to the mailbox that
+    all webhooks share, and which has the thread."""
+
+    def __init__(self, hook_id: str, shared: Mailbox) -> None:
+        super().__init__("webhook", lambda item: None, lambda: 0)
+        self._hook_id = hook_id
+        self._shared = shared
+
+    @property
+    def buffer(self) -> Inbox | None:
+        return self._shared
+
+    def offer(self, item: Any) -> bool:
+        return self._shared.offer((self._hook_id, item))
+
+    def report(self) -> None:
+        self._shared.report()
+
+    def drain(self) -> int:
+        return self._shared.drain()
+
+    def close(self, timeout: float | None = None) -> bool:
+        return self._shared.close(timeout)

@@ -1,0 +1,184 @@
+"""Drafts: the checked and encoded records of new jobs, before an engine stores them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from heapq import heappop, heappush
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py.engines.rules.repeats import first_run
+from bunqueue_py.engines.runtime.context import Context, not_bytes_error
+from bunqueue_py.errors import (
+    FlowError,
+    SerializationError,
+    ValidationError,
+)
+from bunqueue_py.model.checks import read_past
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.links import Links
+from bunqueue_py.model.options import MAX_BATCH, JobSpec, PerJobOptions
+from bunqueue_py.serializers import too_large_error
+
+
+def draft_batch(
+    context: Context, queue: Any, specs: Iterable[JobSpec | tuple[str, Any]]
+) -> tuple[list[tuple[JobRecord, PerJobOptions | None]], BatchDependencies | None]:
+    """Makes the records of a whole batch, and the order in which they must come in if some depend
+    on others. Errors name the entry, as `jobs[i]`."""
+    drafts: list[tuple[JobRecord, PerJobOptions | None]] = []
+    given = read_past(MAX_BATCH, specs, "jobs")
+    linked = False
+    for i, spec in enumerate(given):
+        if i == MAX_BATCH:
+            raise ValidationError(f"a batch takes at most {MAX_BATCH:,} jobs")
+        try:
+            if spec.__class__ is JobSpec or isinstance(spec, JobSpec):
+                options = spec.options
+                if options:
+                    linked = linked or "depends_on" in options
+                    if len(options) > 1:
+                        options = options.copy()
+                drafts.append(draft(context, queue, spec.name, spec.data, options))
+            elif isinstance(spec, tuple) and len(spec) == 2:
+                drafts.append(draft(context, queue, spec[0], spec[1], {}))
+            else:
+                raise ValidationError(
+                    f"must be a JobSpec or a (name, data) pair, not {shown(spec)}"
+                )
+        except ValidationError as error:
+            raise ValidationError(f"jobs[{i}]: {error}") from error
+        except SerializationError as error:
+            raise SerializationError(f"jobs[{i}]: {error}", path=error.path) from error
+        except TypeError as error:
+            raise TypeError(f"jobs[{i}]: {error}") from error
+    return drafts, _link_batch(drafts, given) if linked else None
+
+
+def draft(
+    context: Context, queue: Any, name: str, data: Any, options: dict[str, Any]
+) -> tuple[JobRecord, PerJobOptions | None]:
+    """Makes a record that is in no index yet. Everything that can be checked without a lock has
+    been checked."""
+    cache, own = context.options, None
+    shared, priority = cache.default, 0
+    if options:
+        shared, priority, own, custom_id, key, terms = cache.resolve(options, context.wall)
+        if shared.repeat is not None:
+            shared, own = first_run(context, shared, own, terms)
+    try:
+        name = cache.names[name]
+    except (KeyError, TypeError):
+        name = cache.name(name)
+    dumps, new_id = context.dumps, context.new_id
+    encoded = dumps(data)
+    if encoded.__class__ is not bytes:
+        raise not_bytes_error(context, encoded)
+    if len(encoded) > context.max_data_bytes:
+        raise too_large_error("data", len(encoded), context.max_data_bytes)
+    record = JobRecord(new_id(), queue, name, shared, priority, encoded)
+    if own is not None:
+        record.custom_id, record.unique_key, record.key_terms = custom_id, key, terms
+        if own.depends_on:
+            own = context.resolve_dependencies(own)
+    return record, own
+
+
+class BatchDependencies(NamedTuple):
+    """How the jobs of one batch depend on each other. `order` is the order in which they must come
+    in. `outside` has the ids of the dependencies that are not in the batch."""
+
+    order: Sequence[int]
+    outside: list[str]
+
+
+def link_dependencies(record: JobRecord, own: PerJobOptions) -> list[str]:
+    """Notes in a new record which jobs it depends on, and returns their ids."""
+    for value in own.depends_on:
+        if not isinstance(value, str):
+            raise ValidationError(
+                "depends_on: a JobSpec can be a dependency only in the call that also adds it "
+                "(add_bulk, push_batch); here, pass the Job that its add() returned"
+            )
+    return _link_named(record, own, {})
+
+
+def _link_batch(
+    drafts: Sequence[tuple[JobRecord, PerJobOptions | None]], specs: Sequence[Any]
+) -> BatchDependencies:
+    """Like `link_dependencies` for a batch, whose jobs may also name each other by `JobSpec`.
+    Raises `FlowError` for a cycle, `ValidationError` for a spec that is not in the batch."""
+    places: dict[int, int] = {}
+    for i, spec in enumerate(specs):
+        for known in (spec, spec.origin if isinstance(spec, JobSpec) else None):
+            if known is not None and places.setdefault(id(known), i) != i:
+                places[id(known)] = -1
+    before: list[list[int]] = []
+    outside: list[str] = []
+    for i, (record, own) in enumerate(drafts):
+        inside: dict[int, int] = {}
+        for n, value in enumerate(() if own is None else own.depends_on):
+            if isinstance(value, str):
+                continue
+            place = places.get(id(value))
+            if place is None or place < 0:
+                what = "is not in this call" if place is None else "is in this call twice"
+                raise ValidationError(f"jobs[{i}]: depends_on[{n}] is a JobSpec that {what}")
+            inside[id(value)] = place
+        before.append(list(inside.values()))
+        if own is not None and own.depends_on:
+            named = {key: drafts[place][0].id for key, place in inside.items()}
+            outside += _link_named(record, own, named)
+    return BatchDependencies(_sorted_by_dependency(before), outside)
+
+
+def _link_named(record: JobRecord, own: PerJobOptions, named: dict[int, str]) -> list[str]:
+    extras = record.need_extras()
+    links = extras.links = Links()
+    outside: list[str] = []
+    for value in own.depends_on:
+        if isinstance(value, str):
+            outside.append(value)
+            links.add(value, own.on_dependency_failure, child=False)
+        else:
+            links.add(named[id(value)], own.on_dependency_failure, child=False)
+    return outside
+
+
+def _sorted_by_dependency(before: list[list[int]]) -> Sequence[int]:
+    """Sorts the indexes so that each comes after those in `before[i]`, and otherwise keeps their
+    order. Raises `FlowError` for a cycle."""
+    if all(all(place < i for place in places) for i, places in enumerate(before)):
+        return range(len(before))
+    left = [len(places) for places in before]
+    after: list[list[int]] = [[] for _ in before]
+    for i, places in enumerate(before):
+        for place in places:
+            after[place].append(i)
+    ready = [i for i, count in enumerate(left) if not count]  # sorted, so it is a heap
+    order: list[int] = []
+    while ready:
+        i = heappop(ready)
+        order.append(i)
+        for later in after[i]:
+            left[later] -= 1
+            if not left[later]:
+                heappush(ready, later)
+    if len(order) < len(before):
+        raise FlowError(f"jobs depend on each other in a cycle: {_describe_cycle(before, left)}")
+    return order
+
+
+def _describe_cycle(before: list[list[int]], left: list[int]) -> str:
+    at = next(i for i, count in enumerate(left) if count)
+    path: list[int] = []
+    seen: dict[int, int] = {}
+    while at not in seen:
+        seen[at] = len(path)
+        path.append(at)
+        at = next(place for place in before[at] if left[place])
+    cycle = [*path[seen[at] :], at]
+    shown = [f"jobs[{i}]" for i in cycle]
+    if len(shown) > 20:
+        shown = [*shown[:10], f"({len(shown) - 20} more)", *shown[-10:]]
+    return " -> ".join(shown)

@@ -1,0 +1,79 @@
+"""Errors and failure texts that all engines word alike."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from bunqueue_py.errors import (
+    BulkAddError,
+    BunqueueError,
+    JobNotFoundError,
+    JobStateError,
+    LockError,
+    ResultExpiredError,
+    StorageError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.types import FailureReason
+
+
+def not_found_error(job_id: str) -> JobNotFoundError:
+    return JobNotFoundError(
+        f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
+    )
+
+
+def not_issued_error(job_id: str) -> LockError:
+    return LockError(
+        f"job {job_id} is not held by this token: it is missing or was never issued for it. Use "
+        "the Job that pull() returned, or give its token",
+        job_id=job_id,
+    )
+
+
+CHILDLESS = Failure(
+    FailureReason.UNRECOVERABLE,
+    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
+    "run forever; call add_child() first",
+)
+
+
+def active_jobs_error(queue_name: str, active: int) -> JobStateError:
+    return JobStateError(
+        f"queue {queue_name!r} has {active} active jobs; wait for them, "
+        "close its workers, or obliterate(force=True)"
+    )
+
+
+def cancel_text(why: str | None) -> str:
+    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
+
+
+def looked_up_error(job_id: str) -> LockError:
+    return LockError(
+        f"this Job {job_id} was only looked up: only a Job that was passed to a handler or "
+        "returned by pull() has a run that can be cancelled",
+        job_id=job_id,
+    )
+
+
+def expired_dependency_error(job_id: str, other: str) -> ResultExpiredError:
+    return ResultExpiredError(
+        f"job {job_id} waited for job {other}, whose result was evicted (keep_results) before the "
+        "wait began or after the waiting job finished, or which was retried and then removed"
+    )
+
+
+def bulk_add_error(
+    refused: BunqueueError,
+    jobs: Sequence[Job],
+    problem: StorageError | None,
+    index: int,
+) -> BulkAddError:
+    """The error of a batch whose job `index` was refused. `jobs` were added before it; `problem` is
+    why they could not be committed yet, if so."""
+    text = f"jobs[{index}]: {refused}. The {len(jobs)} before it were added (accepted)"
+    if problem is not None:
+        text += f", and: {problem}"
+    return BulkAddError(text, accepted=jobs, index=index)

@@ -1,0 +1,126 @@
+"""The drafts of a flow, and the links between them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from bunqueue_py.engines.rules.drafts import draft
+from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.errors import (
+    SerializationError,
+    ValidationError,
+)
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import JobExtras, JobRecord, extras_row, links_of
+from bunqueue_py.model.links import Links, checked_policy, edge, policy_of
+from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
+
+
+class FlowDraft(NamedTuple):
+    """The records of a new flow, in the order of the plan. `special` has the indexes of those with
+    options."""
+
+    plan: FlowPlan
+    records: list[JobRecord]
+    owns: list[PerJobOptions]
+    special: list[int]
+
+
+def draft_flow(context: Context, plan: FlowPlan) -> FlowDraft:
+    """Makes a record for each node. Errors name the node's path."""
+    records: list[JobRecord] = []
+    owns: list[PerJobOptions] = []
+    special: list[int] = []
+    try:
+        for node in plan.nodes:
+            options = node.options
+            if "deduplication" in options or "repeat" in options:
+                raise ValidationError("a flow's jobs can have neither deduplication nor repeat")
+            record, own = draft(context, None, node.name, node.data, dict(options))
+            for job_id in () if own is None else own.depends_on:
+                if not isinstance(job_id, str):
+                    raise ValidationError("depends_on: a flow's jobs are its children")
+            if options:
+                special.append(len(records))
+            records.append(record)
+            owns.append(own or ONLY_NAMES)
+    except ValidationError as error:
+        raise ValidationError(f"{plan.path(len(records))}: {error}") from error
+    except SerializationError as error:
+        path = plan.path(len(records))
+        raise SerializationError(f"{path}: {error}", path=error.path) from error
+    except TypeError as error:
+        raise TypeError(f"{plan.path(len(records))}: {error}") from error
+    return FlowDraft(plan, records, owns, special)
+
+
+def outside_dependencies(flow: FlowDraft, i: int) -> list[str]:
+    """The ids of the jobs outside the flow that this one depends on."""
+    return [str(job_id) for job_id in flow.owns[i].depends_on]
+
+
+def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
+    """Links the records: children to parents, in a chain each root to the one before, and the last
+    root to the existing job `parent_id`."""
+    plan, records, owns = flow.plan, flow.records, flow.owns
+    for policy in {plan.nodes[root].on_failure for root in plan.roots}:
+        checked_policy(policy)
+    all_links: dict[int, Links] = {}
+    for number, children in plan.children.items():
+        links = all_links[number] = Links()
+        _link_children(flow, all_links, children, records[number].id, links)
+    if parent_id is not None:
+        _link_children(flow, all_links, plan.roots, parent_id, None)
+    for i in flow.special:
+        if owns[i].depends_on:
+            links = all_links.get(i) or all_links.setdefault(i, _own_links(records[i]))
+            for job_id in outside_dependencies(flow, i):
+                links.add(job_id, owns[i].on_dependency_failure, child=False)
+    if chain:
+        for before, i in zip(plan.roots, plan.roots[1:], strict=False):
+            links = all_links.get(i) or all_links.setdefault(i, Links())
+            on_failure = checked_policy(plan.nodes[before].on_failure)
+            links.add(records[before].id, on_failure, child=False)
+    for i, links in all_links.items():
+        records[i].need_extras().links = links
+
+
+def _own_links(record: JobRecord) -> Links:
+    """Links for this record alone, with the parent that it has."""
+    links = links_of(record)
+    return Links() if links is None else Links(links.parent_id, links.on_failure)
+
+
+def _link_children(
+    flow: FlowDraft,
+    all_links: dict[int, Links],
+    children: Sequence[int],
+    parent_id: str,
+    links: Links | None,
+) -> None:
+    """Links the children to their parent, and the parent's `links` to its children. Children that
+    depend on nothing share one `JobExtras`, because a parent may have very many of them."""
+    nodes, records = flow.plan.nodes, flow.records
+    common: dict[str, tuple[int, JobExtras]] = {}
+    edges: dict[str, int] = {} if links is None else links.edges
+    for number in children:
+        record, text = records[number], nodes[number].on_failure
+        known = common.get(text)
+        if known is None:
+            known = common[text] = _shared_link(parent_id, checked_policy(text))
+        code, record.extras = known
+        edges[record.id] = code
+        own = all_links.get(number)
+        if own is not None:
+            own.parent_id, own.on_failure = parent_id, policy_of(code)
+    if links is not None:
+        links.unmet = len(edges)
+
+
+def _shared_link(parent_id: str, policy: int) -> tuple[int, JobExtras]:
+    """The edge to a child with that policy, and the `JobExtras` that such children share."""
+    extras = JobExtras()
+    extras.links = Links(parent_id, policy)
+    extras.common = extras_row(extras)
+    return edge(policy, child=True), extras

@@ -1,0 +1,88 @@
+"""Jobs with `repeat`: when the first one runs, and which job follows a finished one."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+
+from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.errors import (
+    CronError,
+    ValidationError,
+)
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import (
+    ONLY_NAMES,
+    AnyTerms,
+    KeyTerms,
+    Options,
+    PerJobOptions,
+    is_held,
+)
+
+_log = logging.getLogger("bunqueue_py.schedules")
+
+
+def first_run(
+    context: Context, options: Options, own: PerJobOptions | None, terms: AnyTerms
+) -> tuple[Options, PerJobOptions | None]:
+    """The options of a new job with `repeat`, with its first run planned. Raises `ValidationError`,
+    also for a key that outlives its job: the next run would be a duplicate."""
+    plan = options.repeat
+    assert plan is not None
+    if is_held(terms):
+        raise ValidationError(
+            "repeat cannot be combined with hold='ttl': the next run would be a duplicate of the "
+            "last"
+        )
+    now, wall = context.now(), context.wall()
+    given = ONLY_NAMES if own is None else own
+    moment = wall + given.delay_ms if given.run_at_wall_ms is None else given.run_at_wall_ms
+    if plan.start_ms is not None and moment < plan.start_ms:
+        moment = plan.start_ms
+        own = given._replace(delay_ms=0, run_at_wall_ms=moment)
+    if plan.end_ms is not None and moment > plan.end_ms:
+        raise ValidationError("repeat: end must not be before the first run")
+    moment = max(moment, wall)
+    planned = moment if plan.timing.by_wall else now + moment - wall
+    return replace(options, repeat=plan._replace(run=1, planned_ms=planned)), own
+
+
+def next_run(
+    context: Context, record: JobRecord, now: int, later: Callable[[Callable[[], None]], object]
+) -> tuple[JobRecord, PerJobOptions] | None:
+    """The job that follows one with `repeat`, if any. `later` makes a call when no lock is held."""
+    plan = record.options.repeat
+    assert plan is not None
+    if plan.limit is not None and plan.run >= plan.limit:
+        return None
+    wall = context.wall()
+    try:
+        moment = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
+    except (CronError, ValidationError) as error:
+        text = f"job {record.id} no longer repeats: {error}"
+        later(lambda: _log.error("%s", text))
+        return None
+    if moment is None:
+        return None
+    by_wall = plan.timing.by_wall
+    if plan.end_ms is not None and (moment if by_wall else wall + moment - now) > plan.end_ms:
+        return None
+    options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=moment))
+    successor = JobRecord(
+        context.new_id(), record.queue, record.name, options, record.priority, record.data
+    )
+    successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
+    terms = record.key_terms
+    successor.key_terms = (
+        KeyTerms(terms.ttl_ms, terms.mode) if isinstance(terms, KeyTerms) else terms
+    )
+    extras = record.extras
+    own = PerJobOptions(
+        0 if by_wall else moment - now,
+        moment if by_wall else None,
+        () if extras is None else extras.tags,
+        None if extras is None else extras.group,
+    )
+    return successor, own

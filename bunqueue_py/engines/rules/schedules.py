@@ -1,0 +1,177 @@
+"""What a scheduler's jobs are made from, and when it fires."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py.engines.runtime.context import Context, encode
+from bunqueue_py.errors import (
+    SerializationError,
+    ValidationError,
+)
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import (
+    AnyTerms,
+    JobSpec,
+    KeyTerms,
+    Options,
+    PerJobOptions,
+    StoredTags,
+)
+from bunqueue_py.model.schedule import (
+    Definition,
+    Progress,
+    option_parts,
+    options_of,
+)
+from bunqueue_py.model.timing import Timing
+
+LATE_MS = 60_000
+"""A run that comes later than this, because the process was frozen or the clock jumped, counts as
+missed."""
+
+MAX_COUNTED = 100
+"""Maximum number of missed runs of a cron expression that are counted."""
+
+
+class Template(NamedTuple):
+    """What every job of a scheduler is made from. Without `own` it has no id, key or terms."""
+
+    name: str
+    data: bytes
+    options: Options
+    priority: int
+    own: PerJobOptions | None
+    custom_id: str | None
+    key: str | None
+    terms: AnyTerms
+
+
+def define_schedule(
+    context: Context,
+    timing: Timing,
+    limit: int | None,
+    flags: tuple[bool, bool, bool, bool],
+    job: JobSpec,
+    bound: int | None = None,
+) -> tuple[Definition, Template]:
+    """The checked definition, and the template of its jobs. `flags`: see `Definition`. `bound`: a
+    lower limit than `max_data_bytes` for the job's data. Raises `ValidationError` or
+    `SerializationError`."""
+    if not isinstance(job, JobSpec):
+        raise ValidationError(f"job must be a JobSpec, not {shown(job)}")
+    try:
+        name = context.options.name(job.name)
+        given = _resolve_options(context, job.options)
+        parts = option_parts(job.options)
+        data = encode(context, job.data, "data", bound)
+    except ValidationError as error:
+        raise ValidationError(f"job: {error}") from error
+    except SerializationError as error:
+        raise SerializationError(f"job: {error}", path=error.path) from error
+    return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *given)
+
+
+def template_of(context: Context, definition: Definition) -> Template:
+    """The template of a stored definition."""
+    options = options_of(definition.options)
+    if "tags" in options:
+        options = {**options, "tags": StoredTags(options["tags"])}
+    given = _resolve_options(context, options)
+    return Template(context.options.name(definition.name), definition.data, *given)
+
+
+def _resolve_options(
+    context: Context, options: dict[str, Any]
+) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyTerms]:
+    return context.options.resolve(dict(options), context.wall)
+
+
+def changed_progress(
+    old: Definition, progress: Progress, definition: Definition, now: int
+) -> Progress:
+    """The progress of a scheduler that gets another definition."""
+    timing = definition.timing
+    if timing != old.timing:
+        first = first_progress(definition, now)
+        last, before = progress.last_ms, old.timing
+        planned = first.planned_ms
+        by_wall = timing.by_wall or before.by_wall
+        if last is not None and last <= now and not (definition.immediately or by_wall):
+            # keeps the phase. A moment ahead of now comes from the wall clock, of a cron expression
+            # that the scheduler had before
+            planned = timing.following(last, now)
+        progress = progress._replace(planned_ms=planned, resume_ms=first.resume_ms)
+    elif progress.planned_ms is None:
+        progress = progress._replace(planned_ms=timing.next_ms(now))
+    return _unless_stopped(definition, progress)
+
+
+def paused_progress(definition: Definition, progress: Progress, paused: bool, now: int) -> Progress:
+    """The progress of a scheduler that is paused, or goes on from now."""
+    planned = None if paused else definition.timing.next_ms(now)
+    return _unless_stopped(definition, progress._replace(paused=paused, planned_ms=planned))
+
+
+def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
+    """The progress, without a next run if the scheduler is paused or has reached its limit."""
+    if progress.paused or (definition.limit is not None and progress.runs >= definition.limit):
+        return progress._replace(planned_ms=None, resume_ms=None)
+    return progress
+
+
+def first_progress(definition: Definition, now: int) -> Progress:
+    timing = definition.timing
+    first = timing.next_ms(now)
+    if not definition.immediately:
+        return Progress(first)
+    second = None if first is None or not timing.by_wall else timing.next_ms(first)
+    if first is not None and second is not None and (first - now) * 2 < second - first:
+        # the next planned run is so near that the run of now takes its place
+        return Progress(now, first)
+    return Progress(now, now)
+
+
+class Firing(NamedTuple):
+    """What a scheduler does at its time. `missed`: the number of planned times without a job, from
+    `planned_ms` on. `fires`: whether a job comes in. `next_ms`: the next planned time."""
+
+    planned_ms: int
+    missed: int
+    fires: bool
+    next_ms: int | None
+
+
+def plan_firing(
+    definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
+) -> Firing | None:
+    """What the scheduler does at that moment of its clock; `None` if its time has not come."""
+    timing, planned, resume = definition.timing, progress.planned_ms, progress.resume_ms
+    if planned is None or planned > clock:
+        return None
+    missed = resume is None and planned < missed_until
+    begin = planned if resume is None else resume
+    first = planned if missed else timing.next_ms(begin)
+    if not missed and (first is None or first > clock):
+        # in time, which is the usual case: `first` is the next planned time
+        return tuple.__new__(Firing, (planned, 0, True, first))
+    assert first is not None
+    count = timing.count(first, clock, max_counted)
+    next_ms = timing.following(begin, clock)
+    return Firing(planned, count, not missed or definition.catch_up, next_ms)
+
+
+def scheduled_record(
+    job_id: str, queue: Any, template: Template
+) -> tuple[JobRecord, PerJobOptions | None]:
+    name, data, options, priority, own, custom_id, key, terms = template
+    record = JobRecord(job_id, queue, name, options, priority, data)
+    if own is None:
+        return record, None
+    record.custom_id, record.unique_key = custom_id, key
+    # each job needs terms of its own, since they have moments
+    record.key_terms = (
+        KeyTerms(terms.ttl_ms, terms.mode, terms.held) if isinstance(terms, KeyTerms) else terms
+    )
+    return record, own

@@ -1,0 +1,61 @@
+"""The parts of `stats()` that do not depend on where the jobs are."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.engines.runtime.diagnostics import RunTimes
+from bunqueue_py.model.figures import (
+    Distribution,
+    Latency,
+    ListenerBuffer,
+    ListenerStats,
+    QueueStats,
+    Throughput,
+    distribution,
+    sum_totals,
+)
+from bunqueue_py.types import JobCounts
+
+WAIT_BUCKETS = 32
+RATE_WEIGHT = 0.3
+"""The weight of the last second in the moving average of a throughput."""
+
+COUNTED = tuple(JobCounts.__dataclass_fields__)
+
+
+def listener_stats(context: Context) -> ListenerStats:
+    each = tuple(
+        ListenerBuffer(box.name, box.backlog, box.lost) for box in context.events.buffers()
+    )
+    return ListenerStats(len(each), sum(one.backlog for one in each), context.events.lost, each)
+
+
+def latency_of(found: Distribution) -> Latency:
+    count = found.count
+    mean = found.total / count if count else 0.0
+    return Latency(count, mean, *(found.quantile(share) for share in (0.5, 0.95, 0.99)))
+
+
+def summed(queues: list[QueueStats]) -> QueueStats:
+    first = queues[0]
+    counts = type(first.counts)(
+        **{name: sum(getattr(q.counts, name) for q in queues) for name in COUNTED}
+    )
+    totals = sum_totals(*(q.totals for q in queues))
+    rates = Throughput(*(sum(part) for part in zip(*(q.throughput for q in queues), strict=True)))
+    return QueueStats(counts, False, totals, rates)
+
+
+def time_distributions(context: Context, runs: Iterable[RunTimes]) -> dict[str, Distribution]:
+    """The measured times by name; empty if `measure_times` is off. `runs` must not change."""
+    if context.timings is None:
+        return {}
+    found = context.timings.read()
+    pairs = [
+        [(h.counts_with(each.at_once), h.total) for h in (each.waits, each.runs)] for each in runs
+    ]
+    for i, name in enumerate(("wait", "run")):
+        found[name] = distribution((pair[i] for pair in pairs), 0.001, WAIT_BUCKETS)
+    return found

@@ -1,0 +1,136 @@
+"""`Context`: the settings, clock and registries that every engine has in its own process."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig, Periods
+from bunqueue_py.engines.runtime.alarms import Alarm, DueTime, TaskRegistry
+from bunqueue_py.engines.runtime.diagnostics import FailureLog, Timings
+from bunqueue_py.engines.runtime.faults import Faults
+from bunqueue_py.engines.runtime.subscriptions import Subscriptions
+from bunqueue_py.engines.runtime.worker_registry import WorkerRegistry
+from bunqueue_py.errors import (
+    SerializationError,
+)
+from bunqueue_py.model.events import LogThrottle
+from bunqueue_py.model.options import OptionsCache, PerJobOptions
+from bunqueue_py.serializers import bounded_dumps, too_large_error
+
+
+class _WeaklyReferable:
+    """Base class that allows weak references to a dataclass with slots."""
+
+    __slots__ = ("__weakref__",)
+
+
+@dataclass(frozen=True, slots=True)
+class Context(_WeaklyReferable):
+    """What an engine has apart from its jobs. The functions in `rules` need nothing else."""
+
+    config: ManagerConfig
+    periods: Periods
+    clock: Clock
+    ids: Ids
+
+    # Functions of `clock`, `ids` and the serializer, looked up once for speed. Hot code copies them
+    # to a local first: Python treats `context.now()` as a method, and searches the class each time.
+    now: Callable[[], int]
+    wall: Callable[[], int]
+    new_id: Callable[[], str]
+    new_token: Callable[[], str]
+    dumps: Callable[[Any], bytes]
+    loads: Callable[[bytes], Any]
+
+    manager: Any
+    """The manager that new `Job` objects refer to. Engines do not call it."""
+    options: OptionsCache
+    max_data_bytes: int
+
+    events: Subscriptions
+    workers: WorkerRegistry
+    tasks: TaskRegistry
+    alarm: Alarm
+    """Wakes the thread of the maintenance tasks."""
+    beat: Alarm
+    """Wakes the thread of the heartbeats."""
+    timings: Timings | None
+    """How long calls take; `None` if that is not measured."""
+    failures: FailureLog
+    faults: Faults
+    waits: LogThrottle
+    """Logs waits that may never end."""
+
+    def resolve_dependencies(self, own: PerJobOptions) -> PerJobOptions:
+        """The options of a new job, with the ids under which this engine knows its dependencies."""
+        return own
+
+
+def build_context(
+    config: ManagerConfig,
+    clock: Clock,
+    ids: Ids,
+    manager: Any,
+    *,
+    persistent: bool,
+    max_data_bytes: int,
+) -> Context:
+    """`persistent`: refuses job options that cannot be stored. `max_data_bytes`: the limit that
+    applies, which depends on the storage as well as on `config`."""
+    alarm = Alarm()
+    return Context(
+        config=config,
+        periods=config.periods(),
+        clock=clock,
+        ids=ids,
+        now=clock.timeline_ms,
+        wall=clock.wall_ms,
+        new_id=ids.job_id,
+        new_token=ids.token,
+        dumps=bounded_dumps(config.serializer, config.max_data_bytes),
+        loads=config.serializer.loads,
+        manager=manager,
+        options=OptionsCache(config.max_timeline, persistent=persistent),
+        max_data_bytes=max_data_bytes,
+        events=Subscriptions(),
+        workers=WorkerRegistry(),
+        tasks=TaskRegistry(config.circuit_failures),
+        alarm=alarm,
+        beat=Alarm(),
+        timings=Timings(clock.elapsed_ns) if config.measure_times else None,
+        failures=FailureLog(DueTime(alarm), clock.timeline_ms),
+        faults=Faults(),
+        waits=LogThrottle("bunqueue_py.jobs", clock.timeline_ms),
+    )
+
+
+def encode(
+    context: Context, data: Any, what: str = "the result", bound: int | None = None
+) -> bytes:
+    """Encodes the value. Refuses more than `max_data_bytes`, or than `bound` if that is less."""
+    encoded = context.dumps(data)
+    if encoded.__class__ is not bytes:
+        raise not_bytes_error(context, encoded)
+    bound = context.max_data_bytes if bound is None else min(bound, context.max_data_bytes)
+    if len(encoded) > bound:
+        raise too_large_error(what, len(encoded), bound)
+    return encoded
+
+
+def not_bytes_error(context: Context, encoded: Any) -> SerializationError:
+    name = context.config.serializer.name
+    return SerializationError(f"serializer {name!r} returned {shown(encoded)} instead of bytes")
+
+
+def decode(context: Context, data: bytes, what: str) -> Any:
+    """Decodes the value. Any error of the serializer becomes a `SerializationError`."""
+    try:
+        return context.loads(data)
+    except (SerializationError, MemoryError):
+        raise
+    except Exception as error:  # the application's serializer may raise anything
+        raise SerializationError(f"{what} cannot be decoded: {error!r}") from error

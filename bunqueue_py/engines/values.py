@@ -1,0 +1,101 @@
+"""The values that operations take and return, apart from those of `model` and `types`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple
+
+from bunqueue_py.engines.runtime.alarms import TaskStats
+from bunqueue_py.job import Job
+from bunqueue_py.model.figures import (
+    Distribution,
+    ManagerStats,
+    Totals,
+)
+from bunqueue_py.types import JobState, Outcome
+
+ALL_STATES = (
+    JobState.WAITING,
+    JobState.PRIORITIZED,
+    JobState.DELAYED,
+    JobState.WAITING_CHILDREN,
+    JobState.ACTIVE,
+    JobState.COMPLETED,
+    JobState.FAILED,
+)
+
+CLEANABLE = (
+    JobState.WAITING,
+    JobState.PRIORITIZED,
+    JobState.DELAYED,
+    JobState.COMPLETED,
+    JobState.FAILED,
+)
+
+
+class LimitsView(NamedTuple):
+    """The limits of a queue, in milliseconds. Users get it as `LimitStatus`."""
+
+    concurrency: int | None
+    active: int
+    max: int | None
+    per_ms: int
+    ends_ms: int | None
+    used: int
+    cool_until_ms: int | None
+    opens_ms: int | None
+
+
+class GroupView(NamedTuple):
+    """A group: its waiting jobs by priority, its number of active jobs, and whether it is
+    paused."""
+
+    pending: dict[int, int]
+    active: int
+    paused: bool
+
+
+APPLIED = Outcome(True)
+
+NOT_ISSUED = Outcome(False, "not_issued")
+
+
+class FailResult(NamedTuple):
+    """The outcome of `fail`, and whether the job will run again."""
+
+    outcome: Outcome
+    will_retry: bool
+
+
+class LetterStats(NamedTuple):
+    """The number of dead letters by reason, and more figures. Moments are in milliseconds of the
+    timeline."""
+
+    by_reason: Counter[str]
+    retriable: int
+    retried: int
+    oldest_ms: int | None
+    newest_ms: int | None
+
+
+Found = tuple[list[Job], int, int, int]
+"""The fields of a `SearchResult`."""
+
+
+class FlowParent(NamedTuple):
+    """The existing job to which a flow is added as a child. `held`: its handler asks for this, with
+    the token of its run."""
+
+    job_id: str
+    token: str | None
+    held: bool
+
+
+class Figures(NamedTuple):
+    """What the families are made from. `deleted`: the totals of deleted queues, by shard."""
+
+    stats: ManagerStats
+    times: dict[str, Distribution]
+    tasks: tuple[TaskStats, ...]
+    workers: int
+    deleted: list[Totals]
