@@ -6,7 +6,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
-from importlib import import_module
 from typing import Any
 
 from bunqueue_py import BunqueueError
@@ -71,16 +70,6 @@ def sweep_deadlines(manager: Any) -> None:
         _, left = cleanup.sweep_deadlines(manager._state, shard, begin=True)
         while left:
             _, left = cleanup.sweep_deadlines(manager._state, shard, begin=False)
-
-
-def engine_verb(name: str) -> Any:
-    """What `manager.backend.do` runs under that name ("leases.release"): for what workers ask of
-    the engine, and users have no call for."""
-    module, function = name.split(".")
-    return getattr(
-        import_module(f"bunqueue_py.engines.memory.ops.{module.replace('run_end', 'ack')}"),
-        function,
-    )
 
 
 def next_wake(manager: Any) -> int | None:

@@ -1,5 +1,5 @@
-"""`ManagerCalls`: the calls of a manager. Each checks its arguments, has the engine run one verb of
-`ops`, and converts the result."""
+"""`ManagerCalls`: the calls of a manager. Each checks its arguments, calls one operation of the
+engine, and converts the result."""
 
 from __future__ import annotations
 
@@ -16,20 +16,6 @@ from bunqueue_py._util.durations import ms_to_moment, shown, timeout_to_ms, to_m
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.client.queue_operations import PartCalls, identify, name_of_queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
-from bunqueue_py.engines.memory.ops import ack as run_end
-from bunqueue_py.engines.memory.ops import (
-    change,
-    control,
-    flows,
-    locking,
-    query,
-    search,
-    wait,
-    workers,
-)
-from bunqueue_py.engines.memory.ops.push import push_batch
-from bunqueue_py.engines.memory.stats import manager_stats, minute_counts
-from bunqueue_py.engines.runtime.context import encode
 from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
 from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Ack, Job, SearchResult
@@ -172,7 +158,7 @@ class ManagerCalls(PartCalls):
         added; the error names it as `jobs[i]`."""
         if transaction := self._transaction():
             return transaction.push_batch(name_of_queue(queue), specs)
-        return self._do(push_batch, name_of_queue(queue), specs)
+        return self._engine.push_batch(name_of_queue(queue), specs)
 
     def pull(
         self,
@@ -269,7 +255,7 @@ class ManagerCalls(PartCalls):
                     broken.append((len(settled), job_id, token, raised))
                     continue
             settled.append((job_id, token, data))
-        outcomes, problem = self._do(run_end.ack_batch, settled)
+        outcomes, problem = self._engine.ack_batch(settled)
         for shift, (i, job_id, token, error) in enumerate(broken):
             try:
                 outcome = self._unserializable_in_batch(job_id, token, error)
@@ -282,8 +268,7 @@ class ManagerCalls(PartCalls):
 
     def _unserializable(self, job_id: str, token: str | None, error: Exception) -> Outcome:
         text, stack = describe(error)
-        outcome, _ = self._do(
-            run_end.fail,
+        outcome, _ = self._engine.fail(
             job_id,
             token,
             text,
@@ -318,8 +303,7 @@ class ManagerCalls(PartCalls):
         checked_bool(unrecoverable, "unrecoverable")
         unrecoverable = unrecoverable or isinstance(error, UnrecoverableError)
         text, stack = describe(error)
-        return self._do(
-            run_end.fail,
+        return self._engine.fail(
             job_id,
             token,
             text,
@@ -333,28 +317,28 @@ class ManagerCalls(PartCalls):
         """Requeues a pulled job: at its previous position in the queue, or to run after `delay`.
         Does not count as an attempt. Returns False if the lock was lost."""
         job_id, token = identify(job, token)
-        return self._do(workers.release, job_id, token, to_ms(delay, "delay"))
+        return self._engine.release(job_id, token, to_ms(delay, "delay"))
 
     def release_owner(self, owner: str) -> int:
         """Requeues all active jobs that were pulled with that `owner`. For a worker's jobs, the
         owner is the worker's name. The handlers lose their locks, and the runs do not count as
         attempts. Returns the number of requeued jobs."""
-        return self._do(workers.release_owner, checked_name(owner, "owner"))
+        return self._engine.release_owner(checked_name(owner, "owner"))
 
     def heartbeat(self, job: Job | str, *, token: str | None = None) -> bool:
         """Renews the lock of a pulled job, or shows that a run without a lock is still alive.
         Returns False if the lock was lost."""
-        return self._do(workers.renew, *identify(job, token), None)
+        return self._engine.renew(*identify(job, token), None)
 
     def heartbeat_batch(self, jobs: Iterable[Job | str]) -> list[bool]:
         """`heartbeat` for up to 100,000 pulled jobs."""
-        return self._do(workers.renew_batch, [identify(job, None) for job in _checked_items(jobs)])
+        return self._engine.renew_batch([identify(job, None) for job in _checked_items(jobs)])
 
     def extend_lock(self, job: Job | str, duration: Duration, *, token: str | None = None) -> bool:
         """Locks a pulled job for `duration` from now, and again for that long at each heartbeat.
         Returns False if the lock was lost."""
         job_id, token = identify(job, token)
-        return self._do(workers.renew, job_id, token, to_ms(duration, "duration", zero=False))
+        return self._engine.renew(job_id, token, to_ms(duration, "duration", zero=False))
 
     def update_progress(
         self,
@@ -373,7 +357,7 @@ class ManagerCalls(PartCalls):
             if not isinstance(message, str):
                 raise ValidationError(f"message must be text, not {shown(message)}")
             message = bounded(message)
-        self._do(workers.update_progress, job_id, token, percent, message)
+        self._engine.update_progress(job_id, token, percent, message)
 
     def add_log(
         self, job: Job | str, text: str, level: str = "info", *, token: str | None = None
@@ -381,12 +365,12 @@ class ManagerCalls(PartCalls):
         """Adds a line to the log of a pulled job; see `Job.log`. Raises `LockError` if its lock was
         lost, `JobNotFoundError`, `ValidationError`."""
         job_id, token = identify(job, token)
-        self._do(workers.add_log, job_id, token, *checked_log_line(text, level))
+        self._engine.add_log(job_id, token, *checked_log_line(text, level))
 
     def flush(self, timeout: Duration | None = None) -> None:
         """Waits until everything accepted so far is on disk; in memory mode returns at once. Raises
         `WaitTimeoutError`, and `StorageError` if a write has failed; the write is retried later."""
-        self._do_if_open(locking.flush, timeout_to_ms(timeout))
+        self._engine.flush(timeout_to_ms(timeout))
 
     # -- reading -----------------------------------------------------------------------------
 
@@ -402,36 +386,32 @@ class ManagerCalls(PartCalls):
         if (job_id is None) == (custom_id is None) or (job_id is None) == (queue is None):
             raise ValidationError("give job_id alone, or queue and custom_id")
         if job_id is not None:
-            found = self._do(query.get_job, identify(job_id, None)[0])
+            found = self._engine.get_job(identify(job_id, None)[0])
         else:
             name, known = name_of_queue(queue), checked_name(custom_id, "custom_id")
-            found = self._do_if_open(query.get_by_custom_id, name, known)
+            found = self._engine.get_by_custom_id(name, known)
         if found is None:
             self._engine.check_open()
         return found
 
     def get_state(self, job_id: Job | str) -> JobState:
         """Returns the job's state; `JobState.UNKNOWN` if there is no such job."""
-        return self._do_if_open(query.get_state, identify(job_id, None)[0])
+        return self._engine.get_state(identify(job_id, None)[0])
 
     def get_result(self, job_id: Job | str) -> Any:
         """Returns the result of a completed job; `None` in any other state. Raises
         `ResultExpiredError` if the result was deleted."""
-        return self._do_if_open(query.get_result, identify(job_id, None)[0])
+        return self._engine.get_result(identify(job_id, None)[0])
 
     def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """Waits until the job has completed, and returns its result. Raises `JobFailedError`,
         `JobNotFoundError`, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`."""
-        return self._do_if_open(
-            wait.wait_for_result, identify(job_id, None)[0], timeout_to_ms(timeout)
-        )
+        return self._engine.wait_for_result(identify(job_id, None)[0], timeout_to_ms(timeout))
 
     async def wait_for_async(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """`wait_for` as a coroutine. `await job` calls it."""
         timeout_ms = timeout_to_ms(timeout)
-        return await self._do_if_open(
-            wait.wait_for_result_async, identify(job_id, None)[0], timeout_ms
-        )
+        return await self._engine.wait_for_result_async(identify(job_id, None)[0], timeout_ms)
 
     async def _pull_async(
         self,
@@ -458,7 +438,7 @@ class ManagerCalls(PartCalls):
         """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
         checked_int(offset, "offset", 0, 1 << 40)
         checked_int(limit, "limit", 0, 1_000_000)
-        lines, total = self._do(workers.log_page, identify(job_id, None)[0], offset, limit)
+        lines, total = self._engine.log_page(identify(job_id, None)[0], offset, limit)
         return LogPage([LogEntry(x.level, ms_to_moment(x.at_ms), x.text) for x in lines], total)
 
     def stats(self) -> ManagerStats:
@@ -473,13 +453,13 @@ class ManagerCalls(PartCalls):
         >>> stats.counts.waiting, stats.queues["sums"].totals.added
         (1, 1)
         """
-        return self._do(manager_stats)
+        return self._engine.manager_stats()
 
     def minute_counts(self, queue: Any, kind: str) -> list[MinuteCount]:
         """Returns how many jobs of the queue "completed" or "failed" in each minute; see
         `Queue.metrics`."""
         which = ending_index(kind)
-        return self._do(minute_counts, name_of_queue(queue), which)
+        return self._engine.minute_counts(name_of_queue(queue), which)
 
     def get_jobs(
         self,
@@ -495,8 +475,7 @@ class ManagerCalls(PartCalls):
         `Queue.get_jobs`."""
         checked_int(offset, "offset", 0, 1 << 40)
         checked_int(limit, "limit", 0, 1_000_000)
-        return self._do_if_open(
-            query.get_jobs,
+        return self._engine.get_jobs(
             name_of_queue(queue),
             _checked_states(states),
             offset,
@@ -516,8 +495,7 @@ class ManagerCalls(PartCalls):
         **terms: Unpack[SearchTerms],
     ) -> SearchResult:
         """Searches the queue's jobs; see `Queue.find`."""
-        found = self._do(
-            search.find_jobs,
+        found = self._engine.find_jobs(
             name_of_queue(queue),
             _checked_states(states),
             job_filter(terms),
@@ -535,22 +513,22 @@ class ManagerCalls(PartCalls):
         """Iterates over all jobs of the queue in those states (`None`: all); see
         `Queue.iter_jobs`."""
         name, wanted = name_of_queue(queue), _checked_states(states)
-        return self._do_if_open(query.iter_jobs, name, wanted)
+        return self._engine.iter_jobs(name, wanted)
 
     def counts_per_priority(self, queue: Any) -> dict[int, int]:
         """Returns the number of pending jobs by priority; see `Queue.counts_per_priority`."""
-        return self._do_if_open(query.counts_per_priority, name_of_queue(queue))
+        return self._engine.counts_per_priority(name_of_queue(queue))
 
     def queues(self) -> list[str]:
         """Returns the names of all queues, sorted."""
-        return self._do_if_open(query.queue_names)
+        return self._engine.queue_names()
 
     def counts(self, queue: Any = None) -> JobCounts:
         """Returns how many jobs are in each state, in one queue or in all. `completed` counts those
         in memory; with `keep_completed=None` the file may have more."""
         if queue is None:
-            return self._do_if_open(query.total_counts)
-        return self._do_if_open(query.counts, name_of_queue(queue))
+            return self._engine.total_counts()
+        return self._engine.counts(name_of_queue(queue))
 
     def overview(self) -> list[QueueOverview]:
         """Returns all queues, sorted by name: their counts, how long jobs have waited, when they
@@ -562,14 +540,14 @@ class ManagerCalls(PartCalls):
         ...     [(queue.name, queue.ready, queue.paused) for queue in manager.overview()]
         [('sums', 1, False)]
         """
-        return self._do(search.overview)
+        return self._engine.overview()
 
     def known_queue(self, name: str) -> str:
         """Creates the queue if it does not exist, and returns its name."""
         checked_queue_name(name)
         # not in a worker's process, which may import modules that create queues
         if not self._engine.is_inert:
-            self._do(query.make_queue, name)
+            self._engine.make_queue(name)
         return name
 
     # -- control: called by `Queue` ----------------------------------------------------------
@@ -577,42 +555,41 @@ class ManagerCalls(PartCalls):
 
     def pause(self, queue: Any) -> None:
         """See `Queue.pause`."""
-        self._do(control.set_paused, name_of_queue(queue), True)
+        self._engine.set_paused(name_of_queue(queue), True)
 
     def resume(self, queue: Any) -> None:
         """See `Queue.resume`."""
-        self._do(control.set_paused, name_of_queue(queue), False)
+        self._engine.set_paused(name_of_queue(queue), False)
 
     def is_paused(self, queue: Any) -> bool:
         """See `Queue.is_paused`."""
-        return self._do_if_open(query.is_paused, name_of_queue(queue))
+        return self._engine.is_paused(name_of_queue(queue))
 
     def drain(self, queue: Any, delayed: bool = True) -> int:
         """See `Queue.drain`."""
         checked_bool(delayed, "delayed")
-        return self._do(control.drain, name_of_queue(queue), delayed=delayed)
+        return self._engine.drain(name_of_queue(queue), delayed=delayed)
 
     def obliterate(self, queue: Any, force: bool = False) -> int:
         """See `Queue.obliterate`."""
         checked_bool(force, "force")
-        return self._do(control.obliterate, name_of_queue(queue), force=force)
+        return self._engine.obliterate(name_of_queue(queue), force=force)
 
     def remove(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.remove`."""
-        self._do(change.remove, identify(job, None)[0], queue)
+        self._engine.remove_job(identify(job, None)[0], queue)
         return True
 
     def retry(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.retry`."""
-        self._do(change.retry, identify(job, None)[0], queue)
+        self._engine.retry_job(identify(job, None)[0], queue)
         return True
 
     def clean(
         self, queue: Any, older_than: Duration, *, state: JobState | StateName, limit: int = 1000
     ) -> list[str]:
         """See `Queue.clean`."""
-        return self._do(
-            control.clean,
+        return self._engine.clean(
             name_of_queue(queue),
             to_ms(older_than, "older_than"),
             _checked_state(state, CLEANABLE),
@@ -624,34 +601,34 @@ class ManagerCalls(PartCalls):
     ) -> int:
         """See `Queue.retry_all`."""
         finished = _checked_state(state, (JobState.COMPLETED, JobState.FAILED))
-        return self._do(change.retry_all, name_of_queue(queue), finished, _checked_limit(limit))
+        return self._engine.retry_all(name_of_queue(queue), finished, _checked_limit(limit))
 
     def promote(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.promote`."""
-        return self._do(change.promote, identify(job, None)[0], queue)
+        return self._engine.promote(identify(job, None)[0], queue)
 
     def promote_all(self, queue: Any, limit: int | None = None) -> int:
         """See `Queue.promote_all`."""
-        return self._do(change.promote_all, name_of_queue(queue), _checked_limit(limit))
+        return self._engine.promote_all(name_of_queue(queue), _checked_limit(limit))
 
     def discard(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.discard`."""
-        return self._do(change.discard, identify(job, None)[0], queue)
+        return self._engine.discard(identify(job, None)[0], queue)
 
     def cancel(self, job: Job | str, reason: str | None = None, queue: str | None = None) -> bool:
         """Permanently fails an active job, whichever worker or process runs it; see
         `Worker.cancel`."""
         if reason is not None and not isinstance(reason, str):
             raise ValidationError(f"reason must be text, not {shown(reason)}")
-        return self._do(workers.cancel, identify(job, None)[0], queue, reason)
+        return self._engine.cancel(identify(job, None)[0], queue, reason)
 
     def update_data(
         self, job: Job | str, data: Any, queue: str | None = None, *, token: str | None = None
     ) -> bool:
         """See `Queue.update_data`. `token`: needed for an active job, if `job` is an id."""
         job_id, token = identify(job, token)
-        encoded = self._do(encode, data, "data")
-        return self._do(change.update_data, job_id, queue, token, encoded)
+        encoded = self._engine.encode(data, "data")
+        return self._engine.update_data(job_id, queue, token, encoded)
 
     def change_priority(
         self,
@@ -665,16 +642,16 @@ class ManagerCalls(PartCalls):
         if lifo is not None:
             checked_bool(lifo, "lifo")
         job_id, _ = identify(job, None)
-        return self._do(change.change_priority, job_id, queue, priority, lifo)
+        return self._engine.change_priority(job_id, queue, priority, lifo)
 
     def change_delay(self, job: Job | str, delay: Duration, queue: str | None = None) -> bool:
         """See `Queue.change_delay`."""
         job_id, _ = identify(job, None)
-        return self._do(change.change_delay, job_id, queue, to_ms(delay, "delay"))
+        return self._engine.change_delay(job_id, queue, to_ms(delay, "delay"))
 
     def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
         """See `Queue.wait_until_empty`."""
-        self._do(wait.wait_until_empty, name_of_queue(queue), timeout_to_ms(timeout))
+        self._engine.wait_until_empty(name_of_queue(queue), timeout_to_ms(timeout))
 
     @property
     def schedulers(self) -> ManagerSchedulers:
@@ -693,13 +670,13 @@ class ManagerCalls(PartCalls):
             return []
         if transaction := self._transaction():
             return transaction.add_flows(plan, chain=chain)
-        return self._do(flows.add_flows, plan, chain=chain)
+        return self._engine.add_flows(plan, chain=chain)
 
     def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
         """See `FlowProducer.recent`."""
         checked_int(limit, "limit", 0, 1_000_000)
         checked_int(look_at, "look_at", 1, 1_000_000)
-        return SearchResult(*self._do(search.recent_flows, limit, look_at))
+        return SearchResult(*self._engine.recent_flows(limit, look_at))
 
     def add_child(self, job: Job | str, node: FlowNode) -> Job:
         """See `Job.add_child`."""
@@ -711,7 +688,7 @@ class ManagerCalls(PartCalls):
             )
         job_id, token = identify(job, None)
         parent = FlowParent(job_id, token, token is not None)
-        found = self._do(flows.add_flows, plan_flow([node], "node"), parent=parent)
+        found = self._engine.add_flows(plan_flow([node], "node"), parent=parent)
         return found[-1]
 
     def children_values(
@@ -721,27 +698,27 @@ class ManagerCalls(PartCalls):
         checked_int(offset, "offset", 0, 1 << 40)
         if limit is not None:
             checked_int(limit, "limit", 0, 1 << 40)
-        return self._do(flows.dependency_results, identify(job, None)[0], offset, limit)
+        return self._engine.dependency_results(identify(job, None)[0], offset, limit)
 
     def failed_children(self, job: Job | str) -> dict[str, str]:
         """See `Job.failed_children`."""
-        return self._do(flows.failed_dependencies, identify(job, None)[0])
+        return self._engine.failed_dependencies(identify(job, None)[0])
 
     def ignored_failures(self, job: Job | str) -> dict[str, str]:
         """See `Job.ignored_failures`."""
-        return self._do(flows.ignored_failures, identify(job, None)[0])
+        return self._engine.ignored_failures(identify(job, None)[0])
 
     def unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.unprocessed_children`."""
-        return self._do(flows.unprocessed_children, identify(job, None)[0])
+        return self._engine.unprocessed_children(identify(job, None)[0])
 
     def remove_dependency(self, job: Job | str, other: Job | str) -> bool:
         """See `Job.remove_dependency`."""
-        return self._do(flows.remove_dependency, identify(job, None)[0], identify(other, None)[0])
+        return self._engine.remove_dependency(identify(job, None)[0], identify(other, None)[0])
 
     def remove_unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.remove_unprocessed_children`."""
-        return self._do(flows.remove_unprocessed_children, identify(job, None)[0])
+        return self._engine.remove_unprocessed_children(identify(job, None)[0])
 
 
 def _checked_group(group: GroupChoice) -> GroupChoice:

@@ -126,7 +126,11 @@ def _reset_in_child() -> None:
     one that shares its file or uses PostgreSQL goes on by itself."""
     global _lock, _manager
     _lock = threading.Lock()
-    if _manager is not None and _manager._sharing is None and _manager._postgres is None:
+    if (
+        _manager is not None
+        and _manager._sharing is None
+        and not _manager._current_engine.is_remote
+    ):
         _manager = None
 
 

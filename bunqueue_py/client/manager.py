@@ -33,13 +33,12 @@ from bunqueue_py._util.sync import (
 )
 from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.client.listeners import EventHub
-from bunqueue_py.client.outbox import OutboxTransaction, drafting_state
 from bunqueue_py.client.readonly import ReadonlyManager, open_readonly
 from bunqueue_py.clock import Clock, Ids, SystemClock, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import HOST
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.memory.engine import LocalEngine
-from bunqueue_py.engines.memory.health import worker_infos
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.loop import TaskLoop
 from bunqueue_py.engines.runtime.webhooks import Webhooks
@@ -59,7 +58,6 @@ from bunqueue_py.types import Report as FileReport
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
-    from bunqueue_py.engines.shared.engine import JoinedEngine, RemoteWebhooks
     from bunqueue_py.engines.shared.sharing import Sharing
 
 _log = logging.getLogger("bunqueue_py.manager")
@@ -147,7 +145,7 @@ class QueueManager(ManagerCalls):
             threaded = background and not inert
             return self._make_engine(config, clock, ids(), kept, threaded=threaded, **options)
 
-        engine: LocalEngine | JoinedEngine | PostgresEngine
+        engine: Engine
         if isinstance(kept, PostgresStorage):
             # a database is always shared, so a program may keep the `share` of its file
             if share != "join":
@@ -169,13 +167,12 @@ class QueueManager(ManagerCalls):
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         self._closed: threading.Event | None = None
         super().__init__(engine)
-        self._drafting = cache(lambda max_bytes: drafting_state(config, clock, ids(), max_bytes))
         self._events = EventHub(self)
         if config.tracing is not False:
             from bunqueue_py.observe import tracing
 
             tracing.instrument(self, config.tracing)
-        self.metrics = Metrics(self._do)
+        self.metrics = Metrics(lambda: self._engine.read_figures())
         self.workers = Workers(self)
         #: Blocking calls as coroutines.
         self.aio = AsyncCalls(self)
@@ -216,8 +213,8 @@ class QueueManager(ManagerCalls):
 
         return PostgresEngine(self, config, clock, ids, storage, threaded=threaded)
 
-    @property  # type: ignore[override]
-    def _engine(self) -> LocalEngine | JoinedEngine | PostgresEngine:
+    @property
+    def _engine(self) -> Engine:
         """Every call gets the engine here, so none uses a file or connection of the parent after a
         fork."""
         if self._in_memory is None:
@@ -225,10 +222,9 @@ class QueueManager(ManagerCalls):
         return self._current_engine
 
     @_engine.setter
-    def _engine(self, engine: Any) -> None:
-        self._current_engine: LocalEngine | JoinedEngine | PostgresEngine = engine
-        in_memory = isinstance(engine, LocalEngine) and engine.state.storage is None
-        self._in_memory = engine if in_memory else None
+    def _engine(self, engine: Engine) -> None:
+        self._current_engine = engine
+        self._in_memory = engine if engine.is_in_memory else None
 
     @property
     def events(self) -> EventHub:
@@ -244,19 +240,18 @@ class QueueManager(ManagerCalls):
     def events(self) -> None:
         del self._events  # `mock.patch.object` deletes its mock, then assigns the original
 
-    @property
-    def _postgres(self) -> PostgresEngine | None:
-        return cast("PostgresEngine", self._engine) if self._engine.is_remote else None
-
-    def _start_anew(self, engine: JoinedEngine | PostgresEngine) -> None:
+    def _start_anew(self, engine: Engine) -> None:
         """In a forked child: goes on with that engine. The workers, listeners and threads of the
         parent are not here, and may have held any lock."""
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         super().__init__(engine)
-        self._drafting.cache_clear()
         self._events = EventHub(self)
 
     # for the testing kit and the project's own tests
+
+    @property
+    def _postgres(self) -> PostgresEngine | None:
+        return cast("PostgresEngine", self._engine) if self._engine.is_remote else None
 
     @property
     def _state(self) -> State:
@@ -276,7 +271,7 @@ class QueueManager(ManagerCalls):
         return self._local.beats
 
     @property
-    def webhooks(self) -> Webhooks | RemoteWebhooks:
+    def webhooks(self) -> Webhooks:
         """Webhooks: HTTP requests that report events to other programs."""
         return self._engine.webhooks
 
@@ -327,8 +322,8 @@ class QueueManager(ManagerCalls):
             if self._closed is None:
                 self._closed = threading.Event()
             closed = self._closed
-        if first and (shared := self._sharing or self._postgres) is not None:
-            shared.begin_to_close()
+        if first:
+            (self._sharing or engine).begin_to_close()
         # a process that shares its file may have taken it over just now
         engine = self._engine
         now = engine.clock.timeline_ms
@@ -388,12 +383,7 @@ class QueueManager(ManagerCalls):
         {'order': 17}
         """
         self._engine.check_open()
-        if self._postgres is not None:
-            transaction = self._postgres.transaction(connection)
-        else:
-            drafting = self._drafting(self._engine.max_data_bytes)
-            transaction = OutboxTransaction(self, connection, drafting)
-        with self._adding_to(transaction):
+        with self._adding_to(self._engine.transaction(connection)):
             yield
 
     def backup(self, path: PathInput) -> None:
@@ -489,7 +479,7 @@ class Workers:
         ...         [(info.name, info.concurrency, info.stale) for info in manager.workers.list()]
         [('adder', 2, False)]
         """
-        return self._manager._do_if_open(worker_infos)
+        return self._manager.backend.worker_infos()
 
     def get(self, worker_id: str) -> WorkerInfo | None:
         """The worker with that id; `None` if there is none, or it has ended."""

@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 from typing_extensions import Unpack
 
 from bunqueue_py._util.durations import ms_to_moment, optional_moment, shown, to_ms
-from bunqueue_py.engines.memory.ops import admit, control, dead_letters, expiry, schedule
-from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import DlqEntry, Job, UncommittedJob, dlq_entry
 from bunqueue_py.model.limits import MAX_PER_WINDOW
@@ -56,18 +54,6 @@ class PartCalls:
 
     _engine: Engine
 
-    def _do(
-        self, verb: Callable[Concatenate[State, P], T], /, *args: P.args, **options: P.kwargs
-    ) -> T:
-        return self._engine.do(verb, *args, **options)
-
-    def _do_if_open(
-        self, verb: Callable[Concatenate[State, P], T], /, *args: P.args, **options: P.kwargs
-    ) -> T:
-        """`_do` for verbs that do not notice by themselves that the manager is closed."""
-        self._engine.check_open()
-        return self._engine.do(verb, *args, **options)
-
     def dlq_configure(
         self,
         queue: Any,
@@ -79,11 +65,11 @@ class PartCalls:
     ) -> None:
         """See `DeadLetterQueue.configure`."""
         given = dlq_settings(auto_retry, retry_interval, max_retries, max_age, max_entries)
-        self._do(dead_letters.configure_dead_letters, name_of_queue(queue), given)
+        self._engine.configure_dead_letters(name_of_queue(queue), given)
 
     def dlq_config(self, queue: Any) -> DlqConfig:
         """See `DeadLetterQueue.config`."""
-        return dlq_config(self._do_if_open(dead_letters.get_dlq_settings, name_of_queue(queue)))
+        return dlq_config(self._engine.get_dlq_settings(name_of_queue(queue)))
 
     def dlq_entries(
         self,
@@ -101,7 +87,7 @@ class PartCalls:
         checked_int(limit, "limit", 0, 1_000_000)
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
-        jobs = self._do(dead_letters.list_dead_letters, name_of_queue(queue), wanted, offset, limit)
+        jobs = self._engine.list_dead_letters(name_of_queue(queue), wanted, offset, limit)
         return [dlq_entry(job) for job in jobs]
 
     def dlq_causes(
@@ -126,16 +112,16 @@ class PartCalls:
                 newest_id=group.newest_id,
                 error=group.error,
             )
-            for group in self._do(dead_letters.dead_letter_causes, name_of_queue(queue), wanted)
+            for group in self._engine.dead_letter_causes(name_of_queue(queue), wanted)
         ]
 
     def dlq_len(self, queue: Any) -> int:
         """Returns how many dead letters the queue has."""
-        return self._do(dead_letters.count_dead_letters, name_of_queue(queue))
+        return self._engine.count_dead_letters(name_of_queue(queue))
 
     def dlq_stats(self, queue: Any) -> DlqStats:
         """See `DeadLetterQueue.stats`."""
-        found = self._do(dead_letters.dead_letter_stats, name_of_queue(queue))
+        found = self._engine.dead_letter_stats(name_of_queue(queue))
         return DlqStats(
             found.by_reason.total(),
             dict(found.by_reason.most_common()),
@@ -147,7 +133,7 @@ class PartCalls:
 
     def dlq_retry(self, queue: str, job: Job | str) -> bool:
         """See `DeadLetterQueue.retry`."""
-        self._do(dead_letters.retry_dead_letter, identify(job, None)[0], queue)
+        self._engine.retry_dead_letter(identify(job, None)[0], queue)
         return True
 
     def dlq_retry_all(
@@ -164,24 +150,24 @@ class PartCalls:
         """See `DeadLetterQueue.retry_all`."""
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
-        return self._do(
-            dead_letters.retry_dead_letters, name_of_queue(queue), wanted, to_ms(spread, "spread")
+        return self._engine.retry_dead_letters(
+            name_of_queue(queue), wanted, to_ms(spread, "spread")
         )
 
     def dlq_remove(self, queue: str, job: Job | str) -> bool:
         """See `DeadLetterQueue.remove`."""
-        self._do(dead_letters.remove_dead_letter, identify(job, None)[0], queue)
+        self._engine.remove_dead_letter(identify(job, None)[0], queue)
         return True
 
     def deduplication_owner(self, queue: Any, key: str) -> str | None:
         """See `DeduplicationKeys.owner`."""
         name = name_of_queue(queue)
-        return self._do(admit.key_owner, name, checked_name(key, "key"))
+        return self._engine.key_owner(name, checked_name(key, "key"))
 
     def deduplication_release(self, queue: Any, key: str) -> bool:
         """See `DeduplicationKeys.release`."""
         name = name_of_queue(queue)
-        return self._do(admit.release_key, name, checked_name(key, "key"))
+        return self._engine.release_key(name, checked_name(key, "key"))
 
     def dlq_purge(
         self,
@@ -195,7 +181,7 @@ class PartCalls:
         """See `DeadLetterQueue.purge`."""
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
-        return self._do(dead_letters.purge_dead_letters, name_of_queue(queue), wanted)
+        return self._engine.purge_dead_letters(name_of_queue(queue), wanted)
 
     def stalls_configure(
         self,
@@ -207,17 +193,17 @@ class PartCalls:
     ) -> None:
         """See `StallCheck.configure`."""
         given = stall_settings(enabled, interval, max_stalls, grace)
-        self._do(expiry.configure_stalls, name_of_queue(queue), given)
+        self._engine.configure_stalls(name_of_queue(queue), given)
 
     def stalls_config(self, queue: Any) -> StallConfig:
         """See `StallCheck.config`."""
-        return stall_config(self._do_if_open(expiry.get_stall_settings, name_of_queue(queue)))
+        return stall_config(self._engine.get_stall_settings(name_of_queue(queue)))
 
     def set_concurrency(self, queue: str, bound: int | None, group: str | None = None) -> None:
         """See `QueueLimits.set_concurrency` and `QueueGroup.set_concurrency`."""
         if bound is not None:
             bound = checked_int(bound, "concurrency", 1, MAX_PER_WINDOW)
-        self._do(control.set_concurrency, queue, group, bound)
+        self._engine.set_concurrency(queue, group, bound)
 
     def set_rate_limit(
         self,
@@ -231,19 +217,19 @@ class PartCalls:
         max = checked_int(max, "max", 1, MAX_PER_WINDOW)
         per_ms = to_ms(per, "per", zero=False)
         ttl_ms = None if ttl is None else to_ms(ttl, "ttl", zero=False)
-        self._do(control.set_rate, queue, group, max, per_ms, ttl_ms)
+        self._engine.set_rate(queue, group, max, per_ms, ttl_ms)
 
     def clear_rate_limit(self, queue: str, group: str | None = None) -> None:
         """See `QueueLimits.clear_rate_limit`."""
-        self._do(control.clear_rate, queue, group)
+        self._engine.clear_rate(queue, group)
 
     def cool_down(self, queue: str, duration: Duration, group: str | None = None) -> None:
         """See `QueueLimits.cool_down`."""
-        self._do(control.cool_down, queue, group, to_ms(duration, "duration"))
+        self._engine.cool_down(queue, group, to_ms(duration, "duration"))
 
     def limit_status(self, queue: str) -> LimitStatus:
         """See `QueueLimits.status`."""
-        view = self._do(control.limits_of, queue)
+        view = self._engine.limits_of(queue)
         return LimitStatus(
             concurrency=view.concurrency,
             active=view.active,
@@ -256,16 +242,16 @@ class PartCalls:
 
     def pause_group(self, queue: str, group: str, paused: bool) -> None:
         """See `QueueGroup.pause` and `QueueGroup.resume`."""
-        self._do(control.set_group_paused, queue, group, paused)
+        self._engine.set_group_paused(queue, group, paused)
 
     def group_view(self, queue: str, group: str) -> tuple[dict[int, int], int, bool]:
         """Returns the group's waiting jobs by priority, its number of active jobs, and whether it
         is paused."""
-        return self._do(control.group_of, queue, group)
+        return self._engine.group_of(queue, group)
 
     def group_names(self, queue: str) -> list[str]:
         """Returns the names of the queue's groups that have jobs or settings, sorted."""
-        return self._do(control.group_names, queue)
+        return self._engine.group_names(queue)
 
     def scheduler_upsert(
         self,
@@ -294,53 +280,55 @@ class PartCalls:
             limit = checked_int(limit, "limit", 1, MAX_RUNS)
         timing = checked_timing(every, cron, tz)
         spec = JobSpec(known) if job is None else job
-        return self._do(schedule.upsert_schedule, name, known, timing, limit, flags, spec)
+        return self._engine.upsert_schedule(name, known, timing, limit, flags, spec)
 
     def scheduler_get(self, queue: Any, schedule_id: str) -> Scheduler | None:
         """See `QueueSchedulers.get`."""
-        return self._do(
-            schedule.get_schedule, name_of_queue(queue), checked_name(schedule_id, "id")
-        )
+        return self._engine.get_schedule(name_of_queue(queue), checked_name(schedule_id, "id"))
 
     def scheduler_remove(self, queue: Any, schedule_id: str) -> bool:
         """See `QueueSchedulers.remove`."""
-        return self._do(
-            schedule.remove_schedule, name_of_queue(queue), checked_name(schedule_id, "id")
-        )
+        return self._engine.remove_schedule(name_of_queue(queue), checked_name(schedule_id, "id"))
 
     def scheduler_list(self, queue: Any = None, *, with_data: bool = True) -> list[Scheduler]:
         """See `ManagerSchedulers.list`. Without data, nothing has to be decoded."""
-        return self._do(
-            schedule.list_schedules, None if queue is None else name_of_queue(queue), with_data
+        return self._engine.list_schedules(
+            None if queue is None else name_of_queue(queue), with_data
         )
 
     def scheduler_preview(self, queue: Any, schedule_id: str, n: int) -> list[datetime]:
         """See `QueueSchedulers.preview`."""
         checked_int(n, "n", 0, MAX_PREVIEW)
-        return self._do_with_scheduler(schedule.preview_schedule, queue, schedule_id, n)
+        return _with_scheduler(self._engine.preview_schedule, queue, schedule_id, n)
 
     def scheduler_run_now(self, queue: Any, schedule_id: str) -> Job:
         """See `QueueSchedulers.run_now`."""
-        return self._do_with_scheduler(schedule.run_schedule_now, queue, schedule_id)
+        return _with_scheduler(self._engine.run_schedule_now, queue, schedule_id)
 
     def scheduler_pause(self, queue: Any, schedule_id: str, paused: bool) -> None:
         """See `QueueSchedulers.pause` and `QueueSchedulers.resume`."""
         checked_bool(paused, "paused")
-        self._do_with_scheduler(schedule.set_schedule_paused, queue, schedule_id, paused)
+        _with_scheduler(self._engine.set_schedule_paused, queue, schedule_id, paused)
 
     def scheduler_history(self, queue: Any, schedule_id: str) -> list[ScheduledJob]:
         """See `QueueSchedulers.history`."""
-        return self._do_with_scheduler(schedule.schedule_history, queue, schedule_id)
+        return _with_scheduler(self._engine.schedule_history, queue, schedule_id)
 
-    def _do_with_scheduler(
-        self, verb: Callable[..., T | None], queue: Any, schedule_id: str, *args: Any
-    ) -> T:
-        """Runs a verb that returns `None` if there is no such scheduler."""
-        name, known = name_of_queue(queue), checked_name(schedule_id, "id")
-        found = self._do(verb, name, known, *args)
-        if found is None:
-            raise ValidationError(f"queue {name!r} has no scheduler {known!r}")
-        return found
+
+def _with_scheduler(
+    operation: Callable[Concatenate[str, str, P], T | None],
+    queue: Any,
+    schedule_id: str,
+    /,
+    *args: P.args,
+    **options: P.kwargs,
+) -> T:
+    """Runs an operation that returns `None` if there is no such scheduler."""
+    name, known = name_of_queue(queue), checked_name(schedule_id, "id")
+    found = operation(name, known, *args, **options)
+    if found is None:
+        raise ValidationError(f"queue {name!r} has no scheduler {known!r}")
+    return found
 
 
 def name_of_queue(queue: Any) -> str:

@@ -5,15 +5,13 @@ from __future__ import annotations
 import logging
 import os
 import socket
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Callable
 from itertools import count
-from types import MethodType
 from typing import Any, TypeVar
 
 from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock
-from bunqueue_py.clock import Clock
-from bunqueue_py.engines.interface import ManagedWorker, WaitHandle
+from bunqueue_py.engines.interface import Engine, ManagedWorker, WaitHandle
 from bunqueue_py.engines.runtime.context import Context, encode
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
@@ -29,10 +27,9 @@ HOST = socket.gethostname()
 _log = logging.getLogger("bunqueue_py.manager")
 
 
-class EngineBase(ABC):
+class EngineBase(Engine):
     """Has the threads, workers and listeners of an `Engine`."""
 
-    crew_class: type[Any] | None = None
     #: how a background task or heartbeat that has failed is tried again
     retry: RetryPolicy
 
@@ -48,13 +45,9 @@ class EngineBase(ABC):
         self._courier_lock = make_lock("courier's start", LEAF)
         #: makes blocking calls for coroutines
         self._threads = ThreadPool()
-        self.clock: Clock = clock
+        self.clock = clock
         self.runs_threads = threaded
-        self.encode: Callable[[Any], bytes] = MethodType(encode, context)
-        self.decode: Callable[[bytes], Any] = context.loads
-
-    @abstractmethod
-    def check_open(self) -> None: ...
+        self.decode = context.loads
 
     @abstractmethod
     def _run_tasks(self) -> int:
@@ -98,6 +91,9 @@ class EngineBase(ABC):
         if self.runs_threads:
             return 0
         return sum(mailbox.drain() for mailbox in self.context.events.mailboxes())
+
+    def encode(self, value: Any, what: str = "the result", /) -> bytes:
+        return encode(self.context, value, what)
 
     @property
     def serializer(self) -> Serializer:
@@ -189,5 +185,4 @@ class EngineBase(ABC):
             )
 
     def attached(self) -> list[ManagedWorker]:
-        """The workers that run, which the manager closes before itself."""
         return [worker for worker, _, _ in list(self._attached.values())]

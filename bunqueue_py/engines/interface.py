@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Container, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from bunqueue_py.clock import Clock
+from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
+from bunqueue_py.errors import StorageError
+from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
 from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.serializers import Serializer
-from bunqueue_py.types import ANY, Duration, GroupChoice, Outcome
+from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.types import ANY, Duration, GroupChoice, Report
 
-if TYPE_CHECKING:
-    from bunqueue_py.engines.memory.state import State
-    from bunqueue_py.job import Job
-
-
-P = ParamSpec("P")
 _T = TypeVar("_T")
 
 
@@ -39,96 +39,135 @@ class EventSubscription(Protocol):
     def __call__(self) -> None: ...
 
 
-class Engine(Protocol):
-    """Holds the jobs and runs the verbs of `ops` on them.
+class Engine(Operations):
+    """Keeps the jobs. A manager, its workers and its listeners use nothing but this interface.
 
-    Its arguments are checked already: names are text, times are milliseconds of `clock`'s timeline,
-    data and results are encoded.
-
-    `do` runs any verb. `LocalEngine` has the jobs in memory; the engine of a `ReadonlyManager`
-    answers the reading verbs from a file; one in another process could be asked by messages. The
-    other methods exist because most jobs go through them (`push`, `pull`, `ack`), because they need
-    threads or an event loop of this process, or because they are called so often that they may not
-    send a message (`begin`, `watched`, `contended`).
+    The operations on jobs and queues are in `Operations`. This class adds what concerns the process
+    itself: opening and closing, claims, workers and listeners.
     """
 
-    # -- calls -------------------------------------------------------------------------------
+    # -- encoding ----------------------------------------------------------------------------
 
-    def do(
-        self, verb: Callable[Concatenate[State, P], _T], /, *args: P.args, **options: P.kwargs
-    ) -> _T:
-        """Runs the verb on the engine's state, or does the same in another way."""
+    @abstractmethod
+    def encode(self, value: Any, what: str = "the result", /) -> bytes:
+        """Encodes data or a result. Raises `SerializationError`, which calls the value `what`."""
 
-    push: Callable[[str, Any, str, dict[str, Any]], Job]
-    """Like `do(push.push, ...)`: queue, data, name and options of a new job."""
-
-    pull: Callable[[str, int, int | None, int | None, str | None, GroupChoice], list[Job]]
-    """Like `do(pull.pull, ...)`: queue, maximum number of jobs, timeout, lease, owner, group."""
-
-    ack: Callable[[str, str | None, bytes | None], Outcome]
-    """Like `do(ack.ack, ...)`: job id, token and encoded result."""
-
-    def encode(self, result: Any, /) -> bytes:
-        """Encodes a result. Raises `SerializationError`."""
-
-    def decode(self, data: bytes) -> Any:
-        """Decodes data or a result."""
+    decode: Callable[[bytes], Any]
+    """Decodes data or a result."""
 
     @property
+    @abstractmethod
     def serializer(self) -> Serializer:
         """Encodes and decodes data and results."""
 
     @property
+    @abstractmethod
     def max_data_bytes(self) -> int:
         """The maximum size of encoded data, or of a result."""
 
-    # -- life --------------------------------------------------------------------------------
+    # -- opening and closing -----------------------------------------------------------------
 
-    @property
-    def clock(self) -> Clock: ...
+    @abstractmethod
+    def open(self) -> None:
+        """Starts the engine's threads, once its manager is complete."""
 
+    @abstractmethod
+    def abort_open(self) -> None:
+        """Ends an engine that could not be opened completely."""
+
+    @abstractmethod
+    def begin_to_close(self) -> None:
+        """Called before the workers are closed: calls stop waiting for an outage to end."""
+
+    @abstractmethod
+    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
+        """Refuses all further calls, writes the last changes and ends the threads. Returns whether
+        all threads ended by the deadline, and the storage's error, if any."""
+
+    @abstractmethod
+    def close_storage(self, deadline: int | None) -> StorageError | None:
+        """Tries again to write the last changes if `close` could not, and returns the error."""
+
+    storage_is_open: bool
+    """Whether `close_storage` still has something to do."""
+
+    @abstractmethod
+    def check_not_forked(self) -> None:
+        """Raises `ForkedManagerError` in a forked child, unless the manager gets a new engine
+        there."""
+
+    @abstractmethod
     def check_open(self) -> None:
         """Raises `ManagerClosedError` if the manager is closed."""
 
-    def health(self) -> HealthReport:
-        """See `QueueManager.health`. Does not block."""
-
     @property
+    @abstractmethod
     def is_forked(self) -> bool:
         """Whether this process was forked from the one that opened the manager."""
 
     @property
+    @abstractmethod
     def is_inert(self) -> bool:
         """Whether this is a placeholder that refuses all calls. A worker's process gets one if it
         imports a module that opens a manager: only the parent process has the jobs."""
 
-    @property
-    def runs_threads(self) -> bool:
-        """Whether background threads may be started. Without them, `run_pending` does their
-        work."""
+    # -- threads and time --------------------------------------------------------------------
 
+    clock: Clock
+
+    runs_threads: bool
+    """Whether background threads may be started. Without them, `run_pending` does their work."""
+
+    @abstractmethod
     def run_pending(self) -> int:
         """Without threads: does the background work that is due; returns how much that was."""
 
+    @abstractmethod
     def next_due(self) -> int | None:
         """When `run_pending` will have something to do, even without further calls."""
 
-    @property
-    def may_block(self) -> bool:
-        """Whether a call may have to wait for a disk, or for another process."""
+    may_block: bool
+    """Whether a call may have to wait for a disk, or for another process."""
+
+    is_in_memory: bool
+    """Whether the engine uses no file and no connection."""
 
     is_remote: bool
     """Whether every call goes over a network. Then no event loop may make one, and a thread claims
     for all idle threads of its worker."""
 
+    @abstractmethod
     async def off_loop(self, fn: Callable[[], _T]) -> _T:
         """Calls `fn` on another thread and returns its result."""
 
+    # -- the storage as a whole --------------------------------------------------------------
+
+    @abstractmethod
+    def health(self) -> HealthReport:
+        """See `QueueManager.health`."""
+
+    @abstractmethod
+    def backup(self, path: PathInput) -> None:
+        """See `QueueManager.backup`."""
+
+    @abstractmethod
+    def verify(self) -> Report:
+        """See `QueueManager.verify`."""
+
+    @abstractmethod
+    def transaction(self, connection: Any) -> Transaction:
+        """Returns what adds jobs in the connection's transaction; see `QueueManager.joining`."""
+
+    webhooks: Webhooks
+    """See `QueueManager.webhooks`."""
+
     # -- how workers take jobs ---------------------------------------------------------------
 
+    @abstractmethod
     def wait_handle(self) -> WaitHandle:
         """Returns a new handle for `claim`."""
 
+    @abstractmethod
     def claim(
         self,
         queue: str,
@@ -144,9 +183,11 @@ class Engine(Protocol):
         is set. Blocks until there is a job, the timeout has passed (`None`: no timeout) or the
         handle is cancelled; then the list may be empty."""
 
+    @abstractmethod
     def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:
         """Returns a new handle for `claim_async`, for the running event loop."""
 
+    @abstractmethod
     async def claim_async(
         self,
         queue: str,
@@ -158,14 +199,17 @@ class Engine(Protocol):
     ) -> list[Job]:
         """`claim` for a coroutine. All jobs are marked as started."""
 
+    @abstractmethod
     def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
         """Ends the `claim` that waits with this handle, or the next one that would."""
 
+    @abstractmethod
     def begin(self, job_id: str, token: str | None) -> bool:
         """Marks a claimed job as started, for each but the first of a batch. Returns False if the
         job was taken away meanwhile. An engine in another process is not asked each time: it learns
         of the start together with the outcome, or by `mark_begun`."""
 
+    @abstractmethod
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         """Reports jobs (id and token) that still run `batch_ms` after their `begin`. If this
         process is killed, their runs count as attempts."""
@@ -179,27 +223,31 @@ class Engine(Protocol):
     """If the jobs that a thread has claimed at once take longer than this, those that it has not
     started go back to the queue."""
 
+    @abstractmethod
     def watched(self, queue: str) -> Container[str]:
         """Returns a live set of the jobs whose outcome some caller waits for. Workers report these
         outcomes at once. May always be empty."""
 
+    @abstractmethod
     def contended(self, queue: str) -> Callable[[], bool]:
         """Returns a function that says whether some thread of this process is changing the queue
         now. A worker then waits a moment. May always return False."""
 
     # -- workers -----------------------------------------------------------------------------
 
-    @property
-    def crew_class(self) -> type[Any] | None:
-        """The class of the crew that runs the jobs of its workers, if not the usual one. The
-        testing kit has one without threads."""
+    crew_class: type[Any] | None = None
+    """The class of the crew that runs the jobs of its workers, if not the usual one. The testing
+    kit has one without threads."""
 
+    @abstractmethod
     def new_worker_name(self) -> str:
         """Returns a name for a worker that was given none."""
 
+    @abstractmethod
     def worker_created(self, worker: ManagedWorker, queue: str) -> None:
         """Notes a new worker, so that the error of a timeout can say that it was never started."""
 
+    @abstractmethod
     def attach(
         self,
         worker: ManagedWorker,
@@ -210,35 +258,47 @@ class Engine(Protocol):
         """Adds a worker that starts: the manager lists it, calls `tick` when that is due, and
         closes the worker before itself."""
 
+    @abstractmethod
     def detach(self, worker: ManagedWorker) -> None:
         """Removes a worker that has ended. Jobs that it still holds go back to the queue; their
         runs do not count as attempts."""
 
+    @abstractmethod
+    def attached(self) -> list[ManagedWorker]:
+        """The running workers, which the manager closes before itself."""
+
+    @abstractmethod
     def died(self, status: WorkerStatus) -> None:
         """Called when all threads or processes of a worker have ended although it was not
         closed."""
 
+    @abstractmethod
     def beat_at(self, due_ms: int) -> None:
         """Has the heartbeat thread call the ticks at that time at the latest."""
 
+    @abstractmethod
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
         """Returns the object that tells a handler when its run is to end."""
 
     # -- listeners ---------------------------------------------------------------------------
 
+    @abstractmethod
     def listen(
         self, inbox: Inbox, queue: str | None, types: frozenset[str] | None
     ) -> EventSubscription:
         """Puts every event of the queue (`None`: all) and of those types (`None`: all) into the
         inbox, still encoded. Raises `ManagerClosedError`."""
 
+    @abstractmethod
     def deliver_events(self) -> int:
         """Without threads: calls the listeners with all buffered events; returns how many calls it
         made."""
 
+    @abstractmethod
     def start_courier(self) -> None:
         """Starts the thread that makes the calls of `post`, if it does not run yet."""
 
+    @abstractmethod
     def post(self, fn: Callable[[], None]) -> None:
         """Has `fn` called soon, on the courier thread. May be called under a lock."""
 
@@ -267,11 +327,11 @@ class ManagedWorker(Protocol):
 class Transaction(Protocol):
     """Takes the jobs that are added inside `manager.joining()`, in place of the engine."""
 
-    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        """See `ManagerCalls.push`."""
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any], /) -> Job:
+        """See `Operations.push`."""
 
-    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
-        """See `ManagerCalls.push_batch`."""
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]], /) -> list[Job]:
+        """See `Operations.push_batch`."""
 
-    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
-        """See `ManagerCalls.add_flows`."""
+    def add_flows(self, plan: FlowPlan, /, *, chain: bool) -> list[Job]:
+        """See `Operations.add_flows`."""

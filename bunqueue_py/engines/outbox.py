@@ -3,12 +3,35 @@
 from __future__ import annotations
 
 import json
+import logging
 from base64 import b64encode
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from types import SimpleNamespace
+from typing import Any
 
+from bunqueue_py.clock import Clock, Ids
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.operations import OutboxOperations
+from bunqueue_py.engines.rules.drafts import draft, draft_batch, link_dependencies
+from bunqueue_py.engines.rules.flows import draft_flow, link_flow
+from bunqueue_py.engines.runtime.context import build_context
+from bunqueue_py.errors import ManagerClosedError, StorageError
+from bunqueue_py.job import Job, UncommittedJob
+from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.codec import row_parts
-from bunqueue_py.model.options import ONLY_NAMES, PerJobOptions
-from bunqueue_py.model.rows import DATA, JobRow
+from bunqueue_py.model.events import log
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.job import JobRecord, links_of
+from bunqueue_py.model.options import ONLY_NAMES, JobSpec, PerJobOptions
+from bunqueue_py.model.rows import DATA, ID, JobRow, row_of
+from bunqueue_py.storage.outbox import (
+    begin_for_sqlalchemy,
+    database_of,
+    delete_rows,
+    insert_rows,
+    keeps_snapshots,
+)
+from bunqueue_py.types import JobState
 
 FORMAT = 1
 
@@ -24,3 +47,106 @@ def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -
         for row, own in jobs
     ]
     return json.dumps({"format": FORMAT, "flow": flow, "jobs": described}, separators=(",", ":"))
+
+
+_log = logging.getLogger("bunqueue_py.storage")
+
+_Drafted = tuple[JobRow, PerJobOptions]
+
+
+class OutboxTransaction:
+    """The `Transaction` that writes jobs into the outbox of the connection's database."""
+
+    def __init__(
+        self, manager: Any, connection: Any, config: ManagerConfig, clock: Clock, ids: Ids
+    ) -> None:
+        self._manager = manager
+        self._connection = connection
+        # not the engine's context: that may be in another process, or allow unstorable options
+        self._context = build_context(
+            config, clock, ids, None, persistent=True, max_data_bytes=manager.backend.max_data_bytes
+        )
+        self._database = database_of(connection)
+        self._target = self._engine.register_outbox(self._database)
+        if keeps_snapshots(connection):
+            self._engine.leave_deletion_to_adds(self._database)
+        begin_for_sqlalchemy(connection)
+
+    @property
+    def _engine(self) -> OutboxOperations:
+        """The manager's current engine, which changes at a takeover or a fork."""
+        engine: OutboxOperations = self._manager.backend
+        return engine
+
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
+        record, own = draft(self._context, None, name, data, options)
+        if own is not None and own.depends_on:
+            link_dependencies(record, own)
+        job = self._finish_draft(queue, record, own)
+        self._write([[job]], flow=False)
+        return self._job_of(job[0])
+
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        drafts, batch = draft_batch(self._context, None, specs)
+        jobs = []
+        for record, own in drafts:
+            links = links_of(record)
+            # ids in place of the specs that it depends on
+            named = own._replace(depends_on=tuple(links.edges)) if own and links else own
+            jobs.append(self._finish_draft(queue, record, named))
+        order = range(len(jobs)) if batch is None else batch.order
+        self._write([[jobs[i]] for i in order], flow=False)
+        return [self._job_of(row) for row, _ in jobs]
+
+    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
+        flow = draft_flow(self._context, plan)
+        link_flow(flow, chain=chain, parent_id=None)
+        queues = [node.queue for node in plan.nodes]
+        jobs = list(map(self._finish_draft, queues, flow.records, flow.owns))
+        self._write([jobs], flow=True)
+        return [self._job_of(row, flow=True) for row, _ in jobs]
+
+    def _finish_draft(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> _Drafted:
+        own = own or ONLY_NAMES
+        record.queue = SimpleNamespace(name=checked_queue_name(queue))
+        # for the `Job` that the caller gets; admission sets all these again
+        record.created_ms = record.entered_ms = now = self._context.now()
+        record.run_at_ms = own.run_at_wall_ms or now + own.delay_ms
+        if own.tags or own.group is not None:
+            extras = record.need_extras()
+            extras.tags, extras.group = own.tags, own.group
+        return row_of(record, 0), own
+
+    def _write(self, units: Sequence[Sequence[_Drafted]], *, flow: bool) -> None:
+        """Writes a row for each unit, with the id of its last job."""
+        self._manager.backend.check_open()
+        if not units:
+            return
+        rows = [(jobs[-1][0][ID], self._target, describe_jobs(jobs, flow=flow)) for jobs in units]
+        insert_rows(self._connection, rows)
+        try:
+            taken = self._engine.watch_outbox(self._database, rows[-1][0])
+        except (StorageError, ManagerClosedError) as error:
+            # not raised, because the rows are written
+            log(
+                _log,
+                logging.WARNING,
+                "the queue could not be notified of jobs in the outbox in %r, and takes them "
+                "after the next add to that outbox or at its next start: %s",
+                *(self._database, error),
+            )
+        else:
+            if taken:
+                delete_rows(self._connection, taken)
+
+    def _job_of(self, row: JobRow, *, flow: bool = False) -> Job:
+        job = UncommittedJob.written(
+            self._manager, row, lambda job_id: self._engine.id_in_queue(job_id), in_flow=flow
+        )
+        if job.depends_on or job.children_ids:
+            job._state = JobState.WAITING_CHILDREN
+        elif job._run_at_ms > job._created_ms:
+            job._state = JobState.DELAYED
+        elif job.priority > 0:
+            job._state = JobState.PRIORITIZED
+        return job

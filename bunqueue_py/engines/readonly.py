@@ -14,8 +14,7 @@ from typing import Any, TypeVar
 
 from bunqueue_py._util.durations import ms_to_moment, shown
 from bunqueue_py.clock import Clock
-from bunqueue_py.engines.memory.ops import dead_letters, query, schedule, search, workers
-from bunqueue_py.engines.memory.stats import minute_counts
+from bunqueue_py.engines.operations import Queries
 from bunqueue_py.engines.values import Found, LetterStats
 from bunqueue_py.errors import (
     ManagerClosedError,
@@ -133,8 +132,8 @@ class _QueueStub:
         self.name = name
 
 
-class ReadonlyEngine:
-    """An engine that answers the reading verbs of `ops` from the file; see `_ANSWERS`."""
+class ReadonlyEngine(Queries):
+    """Answers the `Queries` from the file. Its manager refuses all other calls."""
 
     is_inert = False
 
@@ -147,13 +146,13 @@ class ReadonlyEngine:
         self.clock = clock
         self.closed = False
 
-    def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        self.check_open()
-        return _ANSWERS[verb](self, *args, **options)
-
     def check_open(self) -> None:
         if self.closed:
             raise ManagerClosedError("this read-only view is closed; open another")
+
+    def _read(self, read: Callable[[Connection], T]) -> T:
+        self.check_open()
+        return self.reader.read(read)
 
     # -- jobs --------------------------------------------------------------------------------
 
@@ -163,6 +162,10 @@ class ReadonlyEngine:
 
     def make_queue(self, name: str) -> None:
         """Does nothing. `Queue(name, view)` also works for a queue that does not exist."""
+        self.check_open()
+
+    def total_counts(self) -> JobCounts:
+        return self.counts()
 
     def counts(self, queue: str | None = None) -> JobCounts:
         counts, settings = self._counts_and_settings(queue)
@@ -199,13 +202,13 @@ class ReadonlyEngine:
                 )
             return queues
 
-        return self.reader.read(read)
+        return self._read(read)
 
     def counts_per_priority(self, queue: str) -> dict[int, int]:
-        return self.reader.read(lambda connection: count_priorities(connection, queue))
+        return self._read(lambda connection: count_priorities(connection, queue))
 
     def is_paused(self, queue: str) -> bool:
-        return bool(self.reader.read(_settings).get(queue, {}).get("paused"))
+        return bool(self._read(_settings).get(queue, {}).get("paused"))
 
     def get_job(self, job_id: str) -> Job | None:
         row = self._row(job_id)
@@ -218,7 +221,7 @@ class ReadonlyEngine:
                     return find_job(connection, record.id)
             return None
 
-        raw, now = self.reader.read(find), self.clock.timeline_ms()
+        raw, now = self._read(find), self.clock.timeline_ms()
         return (
             None
             if raw is None
@@ -254,7 +257,7 @@ class ReadonlyEngine:
         with_data: bool,
     ) -> list[Job]:
         now = self.clock.timeline_ms()
-        rows = self.reader.read(
+        rows = self._read(
             lambda connection: list_jobs(
                 connection,
                 queue,
@@ -269,15 +272,18 @@ class ReadonlyEngine:
         return self._jobs(rows, now, with_data=with_data)
 
     def iter_jobs(self, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
+        self.check_open()
+        return self._pages(queue, states)
+
+    def _pages(self, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
         after = ""
         while True:
-            self.check_open()
             now, last = self.clock.timeline_ms(), after
 
             def page(connection: Connection, now: int = now, last: str = last) -> list[StoredRow]:
                 return jobs_after(connection, queue, states, now, after=last, limit=_PAGE)
 
-            rows = self.reader.read(page)
+            rows = self._read(page)
             yield from self._jobs(rows, now)
             # the id of a damaged row may not be text. Such ids come last
             after = next((row[0] for row in reversed(rows) if isinstance(row[0], str)), "")
@@ -308,7 +314,7 @@ class ReadonlyEngine:
             page = self._jobs(matches[offset : offset + limit], now, with_data=False)
             return [*page], len(matches), len(rows), total
 
-        return self.reader.read(read)
+        return self._read(read)
 
     def recent_flows(self, limit: int, look_at: int) -> Found:
         def read(connection: Connection) -> tuple[list[JobRecord], int]:
@@ -322,14 +328,14 @@ class ReadonlyEngine:
                     put_edges(links, edges)
             return flow_roots(records.values()), total
 
-        roots, total = self.reader.read(read)
+        roots, total = self._read(read)
         now = self.clock.timeline_ms()
         page = [self._job(row_of(root, 0), now, with_data=False) for root in roots[:limit]]
         return [*page], len(roots), min(total, look_at), total
 
     # -- dead letters ------------------------------------------------------------------------
 
-    def dlq_entries(
+    def list_dead_letters(
         self, queue: str, wanted: DeadLetterFilter, offset: int, limit: int
     ) -> list[Job]:
         def page(connection: Connection) -> list[StoredRow]:
@@ -338,21 +344,19 @@ class ReadonlyEngine:
             rows = [find_job(connection, job_id) for job_id in found]
             return [row for row in rows if row is not None]
 
-        return self._jobs(self.reader.read(page), self.clock.timeline_ms())
+        return self._jobs(self._read(page), self.clock.timeline_ms())
 
-    def dlq_causes(self, queue: str, wanted: DeadLetterFilter) -> list[CauseCount]:
-        return self.reader.read(
-            lambda connection: count_causes(_dead_letters(connection, queue, wanted))
-        )
+    def dead_letter_causes(self, queue: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+        return self._read(lambda connection: count_causes(_dead_letters(connection, queue, wanted)))
 
-    def dlq_len(self, queue: str) -> int:
+    def count_dead_letters(self, queue: str) -> int:
         return self.counts(queue).failed
 
-    def dlq_stats(self, queue: str) -> LetterStats:
+    def dead_letter_stats(self, queue: str) -> LetterStats:
         def look(connection: Connection) -> list[tuple[str, bool, bool, int]]:
             return [_figures(record) for record in _records(failed_jobs(connection, queue))]
 
-        found = self.reader.read(look)
+        found = self._read(look)
         moments = [since_ms for _, _, _, since_ms in found]
         return LetterStats(
             Counter(reason for reason, _, _, _ in found),
@@ -364,21 +368,21 @@ class ReadonlyEngine:
 
     # -- schedulers, logs, minutes -----------------------------------------------------------
 
-    def scheduler_get(self, queue: str, schedule_id: str) -> Scheduler | None:
+    def get_schedule(self, queue: str, schedule_id: str) -> Scheduler | None:
         found = self._schedules(queue, schedule_id)
         return scheduler_view(*found[0], self.decode) if found else None
 
-    def scheduler_list(self, queue: str | None, with_data: bool) -> list[Scheduler]:
+    def list_schedules(self, queue: str | None, with_data: bool) -> list[Scheduler]:
         loads = self.decode if with_data else None
         return [scheduler_view(*found, loads) for found in self._schedules(queue)]
 
-    def scheduler_preview(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
+    def preview_schedule(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
         found = self._schedules(queue, schedule_id)
         return planned_moments(found[0][2], found[0][3], n) if found else None
 
-    def scheduler_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
+    def schedule_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
         name = schedule_name(queue, schedule_id)
-        rows = self.reader.read(lambda connection: find_rest(connection, HISTORY_KIND, name))
+        rows = self._read(lambda connection: find_rest(connection, HISTORY_KIND, name))
         for history in self._parsed(rows, lambda _, body: history_from(body)):
             return history_view(history, self.get_state)
         return [] if self._schedules(queue, schedule_id) else None
@@ -392,7 +396,7 @@ class ReadonlyEngine:
             progress = dict(list_rest(connection, PROGRESS_KIND))
             return list_rest(connection, SCHEDULE_KIND), progress
 
-        schedules, progress = self.reader.read(look)
+        schedules, progress = self._read(look)
         found = []
         for key, body in schedules:
             try:
@@ -407,8 +411,8 @@ class ReadonlyEngine:
                 found.append((name, known, definition, runs))
         return found
 
-    def job_logs(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
-        found = self.reader.read(lambda connection: list_rest_of(connection, LOG_KIND, job_id))
+    def log_page(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
+        found = self._read(lambda connection: list_rest_of(connection, LOG_KIND, job_id))
         lines = sorted(line for _, line in self._parsed(found, read_log_line))
         # the newest lines without a gap, like a manager that opens the file
         first = max(0, len(lines) - 1)
@@ -417,7 +421,7 @@ class ReadonlyEngine:
         return lines[first:][offset : offset + limit], lines[-1].number + 1 if lines else 0
 
     def minute_counts(self, queue: str, which: int) -> list[MinuteCount]:
-        found = self.reader.read(lambda connection: list_rest_of(connection, MINUTES_KIND, queue))
+        found = self._read(lambda connection: list_rest_of(connection, MINUTES_KIND, queue))
         points: list[tuple[int, int]] = []
         for part in self._parsed(found, partial(read_hour, which)):
             points += part
@@ -436,12 +440,12 @@ class ReadonlyEngine:
         self, queue: str | None
     ) -> tuple[dict[str, JobCounts], dict[str, Any]]:
         now = self.clock.timeline_ms()
-        return self.reader.read(
+        return self._read(
             lambda connection: (count_jobs(connection, now, queue), _settings(connection))
         )
 
     def _row(self, job_id: str) -> JobRow | None:
-        raw = self.reader.read(lambda connection: find_job(connection, job_id))
+        raw = self._read(lambda connection: find_job(connection, job_id))
         return None if raw is None else RowDecoder(_OPTIONS).row(raw, with_payload=True)
 
     def _jobs(self, rows: list[StoredRow], now: int, *, with_data: bool = True) -> list[Job]:
@@ -464,35 +468,6 @@ class ReadonlyEngine:
         else:
             state = _STATES[record.state]
         return Job.of(self.manager, row_of(record, row[SEQ]), state).detach(with_data=with_data)
-
-
-_ANSWERS: dict[Callable[..., Any], Callable[..., Any]] = {
-    dead_letters.count_dead_letters: ReadonlyEngine.dlq_len,
-    dead_letters.list_dead_letters: ReadonlyEngine.dlq_entries,
-    dead_letters.dead_letter_stats: ReadonlyEngine.dlq_stats,
-    dead_letters.dead_letter_causes: ReadonlyEngine.dlq_causes,
-    search.overview: ReadonlyEngine.overview,
-    search.find_jobs: ReadonlyEngine.find_jobs,
-    search.recent_flows: ReadonlyEngine.recent_flows,
-    schedule.schedule_history: ReadonlyEngine.scheduler_history,
-    workers.log_page: ReadonlyEngine.job_logs,
-    minute_counts: ReadonlyEngine.minute_counts,
-    query.counts: ReadonlyEngine.counts,
-    query.counts_per_priority: ReadonlyEngine.counts_per_priority,
-    query.get_by_custom_id: ReadonlyEngine.get_by_custom_id,
-    query.get_job: ReadonlyEngine.get_job,
-    query.get_jobs: ReadonlyEngine.get_jobs,
-    query.get_result: ReadonlyEngine.get_result,
-    query.get_state: ReadonlyEngine.get_state,
-    query.is_paused: ReadonlyEngine.is_paused,
-    query.iter_jobs: ReadonlyEngine.iter_jobs,
-    query.make_queue: ReadonlyEngine.make_queue,
-    query.queue_names: ReadonlyEngine.queue_names,
-    query.total_counts: ReadonlyEngine.counts,
-    schedule.list_schedules: ReadonlyEngine.scheduler_list,
-    schedule.get_schedule: ReadonlyEngine.scheduler_get,
-    schedule.preview_schedule: ReadonlyEngine.scheduler_preview,
-}
 
 
 # -- rows ------------------------------------------------------------------------------------------

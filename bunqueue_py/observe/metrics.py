@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from bunqueue_py.engines.memory.stats import read_figures
 from bunqueue_py.engines.rules.stats import (
     COUNTED,
     summed,
@@ -55,9 +54,8 @@ class Family(NamedTuple):
 class Metrics:
     """`manager.metrics`: the manager's metrics for Prometheus."""
 
-    def __init__(self, do: Callable[..., Any]) -> None:
-        #: has the engine run a verb, here `read_figures`
-        self._do = do
+    def __init__(self, read: Callable[[], Figures]) -> None:
+        self._read = read
         #: for `_count_others`, from the last call: the totals of each queue with a label; what all
         #: such queues have counted while they had one; and the totals of `OTHERS`
         self._labelled: dict[str, Totals] | None = None
@@ -86,7 +84,7 @@ class Metrics:
 
     def families(self) -> list[Family]:
         """Reads all metrics and returns them as metric families."""
-        figures: Figures = self._do(read_figures)
+        figures = self._read()
         stats = figures.stats
         found = [
             *_queue_families(stats, self._count_others(stats, figures.deleted)),

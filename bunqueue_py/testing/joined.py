@@ -30,7 +30,7 @@ class SteppedJoinedEngine(JoinedEngine):
         # what its crews ask of a `SteppedEngine`
         self.has_job, self.ready_count = owner.has_job, owner.ready_count
         self.next_start_ms, self.lose = owner.next_start_ms, owner.lose
-        super().__init__(manager, owner.serializer, owner.clock, lambda _: None, threaded=False)
+        super().__init__(manager, owner.context.config, owner.clock, lambda _: None, threaded=False)
         self.link = MemoryLink(owner, self.take_notice)
         self.calls.use(self.link)
         self.alarm.sleeps = False

@@ -9,7 +9,6 @@ from typing import Any
 
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.engines.interface import ManagedWorker
-from bunqueue_py.engines.memory.ops import control, query
 from bunqueue_py.engines.runtime.alarms import NEVER
 from bunqueue_py.errors import (
     BunqueueError,
@@ -87,7 +86,7 @@ class Simulation:
 
     def queue_names(self) -> list[str]:
         """The sorted names of all queues."""
-        names: list[str] = self.manager.backend.do(query.queue_names)
+        names: list[str] = self.manager.backend.queue_names()
         return names
 
     @property
@@ -346,7 +345,7 @@ class Simulation:
             worker._ended.set()
         crew._engine.lose(worker)
         if worker._options.group_concurrency is not None:
-            crew._engine.do(control.set_worker_group_concurrency, crew.queue, crew, None)
+            crew._engine.set_worker_group_concurrency(crew.queue, crew, None)
 
     def crash(self) -> None:
         """Simulates that the process dies and is started again, with the workers that the harness

@@ -15,7 +15,6 @@ from typing import Any
 from bunqueue_py._util.sync import ExitForkedChild, ThreadPool, join_thread, spawn
 from bunqueue_py.clock import new_event_loop
 from bunqueue_py.engines.interface import Engine, WaitHandle
-from bunqueue_py.engines.memory.ops import workers
 from bunqueue_py.errors import (
     BunqueueError,
     ManagerClosedError,
@@ -427,7 +426,7 @@ class AsyncCrew(CrewBase):
         except BaseException:
             for token in list(waiting.left):
                 self._calls.pop(token, None)
-            self._engine.do(workers.release_unstarted, [(job.id, job.token) for job in jobs])
+            self._engine.release_unstarted([(job.id, job.token) for job in jobs])
             raise
         return [job for job in jobs if str(job.token) in waiting.left]
 
@@ -578,7 +577,7 @@ class AsyncCrew(CrewBase):
             # first, for a close on another thread
             self._given_back.append(job.id)
             try:
-                if self._engine.do(workers.release, job.id, token, 0):
+                if self._engine.release(job.id, token, 0):
                     return
             except ManagerClosedError:
                 return  # the manager gives back all active jobs when it closes

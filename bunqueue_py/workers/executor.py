@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, WaitHandle
-from bunqueue_py.engines.memory.ops import ack, control, workers
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.engines.values import APPLIED
 from bunqueue_py.errors import (
@@ -334,13 +333,13 @@ class CrewBase:
         """Sets `job.cancelled` for the handlers of those jobs, with the reason `closing`."""
         with suppress(ManagerClosedError):
             for job in jobs:
-                self._engine.do(workers.announce_closing, job.id, job.token)
+                self._engine.announce_closing(job.id, job.token)
 
     def _send_acks(self, batch: Sequence[Finished]) -> tuple[list[Outcome], StorageError | None]:
         """Completes the jobs. Returns the arguments for `_after_ack`."""
         items = [(job._id, job.token, data) for job, data in batch]
         try:
-            return self._engine.do(ack.ack_batch, items)
+            return self._engine.ack_batch(items)
         except StorageError as problem:
             if not problem.accepted:
                 raise
@@ -409,12 +408,15 @@ class CrewBase:
     def _requeue(self, jobs: Sequence[Job]) -> None:
         """Requeues started jobs. That does not count as an attempt."""
         for job in jobs:
-            self._deliver([job], partial(self._do, workers.release, job.id, job.token, 0))
+            self._deliver([job], partial(self._release_run, job))
 
-    def _do(self, verb: Callable[..., Any], *args: Any) -> None:
-        """Runs an operation on the current engine. One that is accepted for later is done."""
+    def _release_run(self, job: Job, delay_ms: int = 0) -> None:
+        self._send(lambda engine: engine.release(job.id, job.token, delay_ms))
+
+    def _send(self, call: Callable[[Engine], object]) -> None:
+        """Makes a call on the current engine. A call that is accepted for later counts as done."""
         try:
-            self._engine.do(verb, *args)
+            call(self._engine)
         except StorageError as problem:
             if not problem.accepted:
                 raise
@@ -440,8 +442,7 @@ class CrewBase:
             return
         unrecoverable = work_done or not self._retries(error)
         try:
-            outcome, will_retry = self._engine.do(
-                ack.fail,
+            outcome, will_retry = self._engine.fail(
                 job.id,
                 job.token,
                 *describe(error),
@@ -470,22 +471,22 @@ class CrewBase:
         # missing in a subclass that does not call our `__init__`
         delay_ms = plain_attribute(error, "delay_ms")
         if issubclass(cls, DelayJob) and delay_ms is not None:
-            self._do(workers.release, job.id, job.token, delay_ms)
+            self._release_run(job, delay_ms)
         elif issubclass(cls, RateLimited) and delay_ms is not None:
             # in this order, since otherwise the job itself could start again at once
-            self._do(control.cool_down, self._queue, job.group, delay_ms)
-            self._do(workers.release, job.id, job.token, 0)
+            self._send(lambda engine: engine.cool_down(self._queue, job.group, delay_ms))
+            self._release_run(job)
         elif (
             issubclass(cls, JobInterrupted)
             and plain_attribute(error, "reason") == CLOSING
             and self.stopping
         ):
-            self._do(workers.release, job.id, job.token, 0)
+            self._release_run(job)
         elif issubclass(cls, WaitForChildren):
-            self._do(ack.wait_for_children, job._id, job.token)
+            self._send(lambda engine: engine.wait_for_children(job._id, job.token))
         elif _lacks_threads(error):
             self._report(error)
-            self._do(workers.release, job.id, job.token, NO_THREADS_MS)
+            self._release_run(job, NO_THREADS_MS)
         else:
             return False
         return True
@@ -521,7 +522,7 @@ class CrewBase:
         now, renewed = self._engine.clock.timeline_ms(), 0
         if now >= self.status.next_beat_ms:
             unsent = [(job.id, job.token) for jobs in self._unsent.copy().values() for job in jobs]
-            self._engine.do(workers.renew_batch, [*held, *unsent])
+            self._engine.renew_batch([*held, *unsent])
             self.status.next_beat_ms = now + self._options.beat_ms
             renewed = len(held) + len(unsent)
         if self._unsent:

@@ -18,7 +18,6 @@ from typing import Any
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import CHILD_NAME, CONNECTION, make_lock
 from bunqueue_py.client.default_manager import declared_files
-from bunqueue_py.engines.memory.ops import workers
 from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, CLOSING
@@ -193,7 +192,7 @@ def _add_log(job: Job, values: Sequence[Any], blob: bytes) -> None:
 
 def _extend_lock(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
     engine = job._manager.backend
-    return _answer_of(lambda: [True, engine.do(workers.renew, job.id, job.token, values[0])])
+    return _answer_of(lambda: [True, engine.renew(job.id, job.token, values[0])])
 
 
 def _update_data(job: Job, values: Sequence[Any], blob: bytes) -> Answer:

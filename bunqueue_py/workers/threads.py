@@ -12,7 +12,6 @@ from typing import Any
 
 from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.engines.memory.ops import workers
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
@@ -293,7 +292,7 @@ class Crew(CrewBase):
         self._resend_at_close()
         self._flush(slot)
         job = slot.current
-        if job is not None and self._engine.do(workers.release, job.id, job.token, 0):
+        if job is not None and self._engine.release(job.id, job.token, 0):
             return [job.id]
         return []
 
@@ -552,11 +551,13 @@ class Crew(CrewBase):
                 break
         if back:
             items = [(job.id, job.token) for job in back]
-            do = self._do if engine is None else engine.do
-            # a worker that closes leaves them to their locks, rather than wait for an outage to end
-            self._deliver(
-                () if self.stopping else back, partial(do, workers.release_unstarted, items)
+            send = (
+                partial(self._send, lambda current: current.release_unstarted(items))
+                if engine is None
+                else partial(engine.release_unstarted, items)
             )
+            # a worker that closes leaves them to their locks, rather than wait for an outage to end
+            self._deliver(() if self.stopping else back, send)
 
     def _job_of(self, token: str) -> Job | None:
         for slot in self.slots:
@@ -762,9 +763,7 @@ class BatchCrew(Crew):
         back = []
         unfinished = self._unfinished[slot]
         for token, job in unfinished.copy().items():
-            if unfinished.pop(token, None) is not None and self._engine.do(
-                workers.release, job.id, token, 0
-            ):
+            if unfinished.pop(token, None) is not None and self._engine.release(job.id, token, 0):
                 back.append(job.id)
         return back
 

@@ -20,7 +20,6 @@ from bunqueue_py.client.base_manager import ManagerCalls
 from bunqueue_py.client.listeners import Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.engines.memory.ops import control
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import DirectMailbox, LogThrottle, log
@@ -229,9 +228,9 @@ class Worker(Emitter[WorkerEvent]):
     def _attach_to(self, engine: Engine) -> None:
         bound = self._options.group_concurrency
         if bound is not None:
-            engine.do(control.set_worker_group_concurrency, self._queue, self._crew, bound)
+            engine.set_worker_group_concurrency(self._queue, self._crew, bound)
             if self._ended.is_set():  # another thread has closed it meanwhile
-                engine.do(control.set_worker_group_concurrency, self._queue, self._crew, None)
+                engine.set_worker_group_concurrency(self._queue, self._crew, None)
         engine.attach(self, self._crew.beat, self._queue, self._crew.status)
 
     def __repr__(self) -> str:
@@ -481,7 +480,7 @@ class Worker(Emitter[WorkerEvent]):
             unsubscribe, self._unsubscribe = self._unsubscribe, None
         if self._options.group_concurrency is not None and self._started:
             with contextlib.suppress(ManagerClosedError):
-                self._engine.do(control.set_worker_group_concurrency, self._queue, self._crew, None)
+                self._engine.set_worker_group_concurrency(self._queue, self._crew, None)
         if unsubscribe is not None:
             unsubscribe()
         if self._started:

@@ -85,7 +85,9 @@ class JoinedForTests(JoinedEngine):
     def __init__(self, manager: Any, owner: LocalEngine) -> None:
         self.owner = owner
         threaded = owner.runs_threads
-        super().__init__(manager, owner.serializer, owner.clock, lambda _: None, threaded=threaded)
+        super().__init__(
+            manager, owner.context.config, owner.clock, lambda _: None, threaded=threaded
+        )
         self.connect()
 
     def connect(self) -> None:

@@ -26,7 +26,7 @@ from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check, engine_verb
+from tests.checks import check
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 
@@ -414,7 +414,7 @@ def test_a_job_with_a_ttl_released_many_times_has_few_deadlines() -> None:
         for _ in range(CYCLES):
             job = manager.pull("mail")
             assert job is not None
-            manager.backend.do(engine_verb("workers.release_unstarted"), [(job.id, job.token)])
+            manager.backend.release_unstarted([(job.id, job.token)])
         assert pending_entries(manager) <= ROOM
         check(manager)
 

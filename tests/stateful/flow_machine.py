@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from bunqueue_py import BunqueueError, FlowError, FlowNode, FlowProducer, JobStateError
 from bunqueue_py.testing import Harness
-from tests.checks import check, engine_verb
+from tests.checks import check
 from tests.model.flows import (
     ACTIVE,
     COMPLETED,
@@ -198,9 +198,7 @@ class FlowMachine(RuleBasedStateMachine):
         job = self.some(pick, ACTIVE)
         if job is not None:
             held = self.held.pop(job.id)
-            assert self.manager.backend.do(
-                engine_verb("run_end.wait_for_children"), job.id, held.token
-            )
+            assert self.manager.backend.wait_for_children(job.id, held.token)
             if job.edges:
                 self.model.park(job)
             else:

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import invariant, precondition, rule
 
 from bunqueue_py import ANY, Ack, BulkAddError, GroupFullError, Job, JobSpec, LockError, Outcome
-from tests.checks import engine_verb
 from tests.model.times import to_ms
 from tests.stateful.base import MOST, STATISTICS, Base, needs, seldom
 from tests.stateful.choices import (
@@ -366,7 +365,7 @@ class CancelRules(Base):
     def _cancel(self, job_id: str) -> None:
         self.both(
             "cancel",
-            lambda: self.manager.backend.do(engine_verb("workers.cancel"), job_id, None, "enough"),
+            lambda: self.manager.backend.cancel(job_id, None, "enough"),
             lambda: self.model.cancel(job_id),
         )
 

@@ -15,7 +15,7 @@ from bunqueue_py import (
     JobSpec,
     Queue,
 )
-from tests.checks import check, engine_verb
+from tests.checks import check
 from tests.threads.interrupted_jobs import one_owner
 from tests.threads.interruption import LEASE, SCENARIOS, Verb, World, scenario
 
@@ -211,13 +211,13 @@ def group_concurrency_of_a_worker(world: World) -> Verb:
     backend = world.manager.backend
 
     def verb() -> None:
-        backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "worker", 1)
-        backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "worker", None)
+        backend.set_worker_group_concurrency("q", "worker", 1)
+        backend.set_worker_group_concurrency("q", "worker", None)
 
     before = world.aftermath
 
     def aftermath() -> None:
-        backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "worker", None)
+        backend.set_worker_group_concurrency("q", "worker", None)
         before()
 
     world.aftermath = aftermath
@@ -502,9 +502,7 @@ def parking_of_a_parent(world: World) -> Verb:
     world.manager.fail(failing, "no", unrecoverable=True)
     parent.add_child(leaf(delay=5))
     world.pushed += parent.refresh().children_ids
-    return lambda: world.manager.backend.do(
-        engine_verb("run_end.wait_for_children"), parent.id, parent.token
-    )
+    return lambda: world.manager.backend.wait_for_children(parent.id, parent.token)
 
 
 OF_FLOWS = SCENARIOS.keys() - BEFORE_FLOWS

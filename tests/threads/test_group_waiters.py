@@ -26,7 +26,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check, engine_verb
+from tests.checks import check
 from tests.threads.waiting import TIMEOUT, until
 
 SOON = 0.15
@@ -222,7 +222,7 @@ def test_every_end_of_a_run_wakes_a_pull_for_its_freed_place(
     elif limited == "group":
         queue.groups["a"].set_concurrency(1)
     else:
-        manager.backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "w", 1)
+        manager.backend.set_worker_group_concurrency("q", "w", 1)
     timeout = 0.02 if end == "timeout" else None
     manager.push("q", "first", group="a", timeout=timeout, backoff=Backoff.fixed(60))
     first = manager.pull("q", lock_duration=TIMEOUT)
@@ -254,7 +254,7 @@ def test_a_job_that_goes_on_waiting_wakes_a_pull_that_has_an_earlier_timer(
         manager.release(first, delay=3600)
     else:
         first.add_child(FlowNode("children", "child"))
-        manager.backend.do(engine_verb("run_end.wait_for_children"), first.id, first.token)
+        manager.backend.wait_for_children(first.id, first.token)
     waiting.takes("second")
 
 
@@ -317,12 +317,8 @@ CHANGES: dict[str, tuple[Callable[[Queue], object], Callable[[Queue], object]]] 
         lambda q: q.groups["a"].cool_down(0.03),
     ),
     "close the worker that bounds": (
-        lambda q: q.manager.backend.do(
-            engine_verb("control.set_worker_group_concurrency"), "q", "w", 1
-        ),
-        lambda q: q.manager.backend.do(
-            engine_verb("control.set_worker_group_concurrency"), "q", "w", None
-        ),
+        lambda q: q.manager.backend.set_worker_group_concurrency("q", "w", 1),
+        lambda q: q.manager.backend.set_worker_group_concurrency("q", "w", None),
     ),
 }
 

@@ -19,8 +19,9 @@ from bunqueue_py import (
     Worker,
     get_default_manager,
 )
+from bunqueue_py.engines.memory.ops import expiry
 from bunqueue_py.testing import VirtualClock
-from tests.checks import SystemClock, check, engine_verb
+from tests.checks import SystemClock, check
 from tests.threads.waiting import TIMEOUT, until
 
 
@@ -187,7 +188,7 @@ def test_a_job_returned_before_its_second_start_keeps_its_first_start_time(how: 
         backend = manager.backend
         claimed = backend.claim("q", 2, 30_000, "ada", backend.wait_handle())[1]
         if how == "given back":
-            backend.do(engine_verb("workers.release_unstarted"), [(claimed.id, claimed.token)])
+            backend.release_unstarted([(claimed.id, claimed.token)])
         elif how == "paused":
             manager.pause("q")
             assert not backend.begin(claimed.id, claimed.token)
@@ -220,9 +221,7 @@ def test_jobs_returned_together_keep_their_order() -> None:
         manager.push_batch("q", [JobSpec("n", i, priority=i) for i in range(10)])
         backend = manager.backend
         jobs = backend.claim("q", 10, 30_000, "w", backend.wait_handle())
-        backend.do(
-            engine_verb("workers.release_unstarted"), [(job.id, job.token) for job in jobs[:0:-1]]
-        )
+        backend.release_unstarted([(job.id, job.token) for job in jobs[:0:-1]])
         order = [job.data for job in manager.pull_batch("q", 10)]
         assert order == list(range(8, -1, -1))
         check(manager)
@@ -377,8 +376,7 @@ def test_a_queue_that_is_empty_after_the_death_of_a_process_starts_the_backgroun
         manager.push("q", attempts=1, remove_on_fail=True)
         assert manager.pull("q", lock_duration=None) is not None
         assert "bunqueue-scheduler" not in [thread.name for thread in threading.enumerate()]
-        end_runs = engine_verb("expiry.end_runs_of_process")
-        assert manager.backend.do(end_runs, lambda token: True, "it died") == 1
+        assert expiry.end_runs_of_process(manager._state, lambda token: True, "it died") == 1
         assert "bunqueue-scheduler" in [thread.name for thread in threading.enumerate()]
 
 

@@ -349,7 +349,7 @@ def test_a_hanging_webhook_does_not_block_the_others(
 def test_requests_beyond_the_bound_are_dropped_and_counted(
     server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.MAX_DELIVERIES", 3)
+    monkeypatch.setattr("bunqueue_py.engines.memory.webhooks.MAX_DELIVERIES", 3)
     monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.5)
     monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.CLOSE_MS", 50)
     with QueueManager(config=PRIVATE) as manager:

@@ -12,7 +12,6 @@ from bunqueue_py import Job, JobEvent, KeepJobs, ManagerConfig, Queue, QueueMana
 from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime, TaskRegistry
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.testing import VirtualClock
-from tests.checks import engine_verb
 
 
 @pytest.fixture
@@ -377,7 +376,7 @@ def running(manager: QueueManager, lock: float = 100, **options: Any) -> Job:
 
 def returned_before_its_start(manager: QueueManager) -> None:
     job = running(manager, ttl=1)
-    manager.backend.do(engine_verb("workers.release_unstarted"), [(job.id, job.token)])
+    manager.backend.release_unstarted([(job.id, job.token)])
 
 
 def retried_automatically(manager: QueueManager) -> None:

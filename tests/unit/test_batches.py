@@ -25,7 +25,7 @@ from bunqueue_py import (
     Repeat,
 )
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.checks import break_off, check, engine_verb
+from tests.checks import break_off, check
 
 KINDS: list[dict[str, Any]] = [
     {"timeout": 9},
@@ -260,7 +260,7 @@ def test_a_claimed_job_that_is_released_before_it_starts_keeps_its_last_start_ti
     claimed = manager.backend.claim("q", 10, 30_000, "me", manager.backend.wait_handle())
     assert claimed == jobs[1:]
     unstarted = [(job.id, job.token) for job in claimed[1:]]
-    manager.backend.do(engine_verb("workers.release_unstarted"), unstarted)
+    manager.backend.release_unstarted(unstarted)
     assert claimed[1].refresh().started_at == clock.now - timedelta(seconds=1)
 
 

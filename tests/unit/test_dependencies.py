@@ -25,7 +25,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check, engine_verb, is_open, next_wake
+from tests.checks import check, is_open, next_wake
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
@@ -125,7 +125,7 @@ def test_a_dependency_that_can_no_longer_complete_is_handled_when_the_dependent_
             job.discard()
         elif ending == "cancelled":
             assert manager.pull(queue) == job
-            manager.backend.do(engine_verb("workers.cancel"), job.id, None, None)
+            manager.backend.cancel(job.id, None, None)
         else:
             kill(queue)
     if ending in ("unknown", "removed"):
@@ -251,7 +251,7 @@ def stall(manager: Any, queue: Queue, clock: VirtualClock, job: Job) -> None:
 
 def cancel(manager: Any, queue: Queue, clock: VirtualClock, job: Job) -> None:
     assert manager.pull(queue) == job
-    manager.backend.do(engine_verb("workers.cancel"), job.id, None, "no longer wanted")
+    manager.backend.cancel(job.id, None, "no longer wanted")
 
 
 def replace(manager: Any, queue: Queue, clock: VirtualClock, job: Job) -> None:

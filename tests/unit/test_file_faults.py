@@ -32,9 +32,10 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py.engines.memory.ops import expiry
 from bunqueue_py.testing import VirtualClock
 from bunqueue_py.testing.pytest_plugin import no_thread_left
-from tests.checks import check, engine_verb
+from tests.checks import check
 from tests.faulty_disk import Disk
 from tests.threads.waiting import TIMEOUT, until
 from tests.unit.sqlite_files import crash_copy, neighbour
@@ -208,7 +209,7 @@ def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
     path = None
     judged = 0
 
-    judge: Callable[..., Any] = engine_verb("expiry.fail_lost_run")
+    judge = expiry.fail_lost_run
 
     def judge_and_copy(*args: Any) -> Any:
         nonlocal path, judged

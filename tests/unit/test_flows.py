@@ -31,7 +31,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import Harness, VirtualClock
-from tests.checks import check, engine_verb, is_open
+from tests.checks import check, is_open
 from tests.threads.interruption import Trap
 
 POLICIES = [
@@ -667,10 +667,10 @@ def test_a_handler_that_lost_its_lock_cannot_wait_for_children(
     held.add_child(FlowNode("r", "x"))
     clock.advance(seconds=40)
     manager.run_pending()
-    assert manager.backend.do(engine_verb("run_end.wait_for_children"), job.id, held.token) is False
+    assert manager.backend.wait_for_children(job.id, held.token) is False
     with pytest.raises(LockError):
-        manager.backend.do(engine_verb("run_end.wait_for_children"), job.id, "forged")
-    assert manager.backend.do(engine_verb("run_end.wait_for_children"), "nobody", None) is False
+        manager.backend.wait_for_children(job.id, "forged")
+    assert manager.backend.wait_for_children("nobody", None) is False
     assert state(job) in ("delayed", "waiting")
 
 
@@ -682,7 +682,7 @@ def test_a_job_that_waits_for_children_frees_its_place_in_limits(manager: QueueM
     assert held == first
     assert manager.pull("q") is None
     held.add_child(FlowNode("r", "x"))
-    assert manager.backend.do(engine_verb("run_end.wait_for_children"), first.id, held.token)
+    assert manager.backend.wait_for_children(first.id, held.token)
     assert manager.pull("q") == second
 
 

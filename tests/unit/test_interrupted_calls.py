@@ -13,7 +13,7 @@ import pytest
 
 from bunqueue_py import Ack, Deduplication, Job, JobSpec, ManagerConfig, QueueManager
 from bunqueue_py.testing import VirtualClock
-from tests.checks import break_off, check, engine_verb
+from tests.checks import break_off, check
 
 Verb = Callable[[QueueManager, Job], Any]
 
@@ -88,8 +88,8 @@ OTHERS: dict[str, Verb] = {
     "ack": lambda manager, held: manager.ack(held),
     "ack_batch": lambda manager, held: manager.ack_batch([Ack(held)]),
     "fail": lambda manager, held: manager.fail(held, "broken"),
-    "a worker gives back": lambda manager, held: manager.backend.do(
-        engine_verb("workers.release_unstarted"), [(held.id, held.token)]
+    "a worker gives back": lambda manager, held: manager.backend.release_unstarted(
+        [(held.id, held.token)]
     ),
 }
 

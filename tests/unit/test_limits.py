@@ -13,7 +13,7 @@ import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager, RateLimit, ValidationError, Worker
 from bunqueue_py.testing import VirtualClock
-from tests.checks import SystemClock, check, engine_verb
+from tests.checks import SystemClock, check
 
 
 @pytest.fixture
@@ -486,9 +486,7 @@ def test_workers_prefetch_again_after_the_limits_have_expired(
         lambda queue: queue.limits.set_rate_limit(9, per=1),
         lambda queue: queue.groups["a"].set_concurrency(9),
         lambda queue: queue.groups["a"].set_rate_limit(9, per=1),
-        lambda queue: queue.manager.backend.do(
-            engine_verb("control.set_worker_group_concurrency"), "q", "w", 9
-        ),
+        lambda queue: queue.manager.backend.set_worker_group_concurrency("q", "w", 9),
     ],
 )
 def test_workers_do_not_prefetch_from_a_queue_with_limits(
@@ -544,19 +542,19 @@ def test_the_smallest_group_concurrency_of_all_running_workers_applies(queue: Qu
     for group in "ab":
         fill(queue, 20, group)
     queue.groups["b"].set_concurrency(5)
-    backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "one", 3)
-    backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "two", 2)
+    backend.set_worker_group_concurrency("q", "one", 3)
+    backend.set_worker_group_concurrency("q", "two", 2)
 
     def active() -> tuple[int, int]:
         take(queue)
         return queue.groups["a"].active(), queue.groups["b"].active()
 
     assert active() == (2, 5)
-    backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "two", None)
+    backend.set_worker_group_concurrency("q", "two", None)
     assert active() == (3, 5)
-    backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "one", None)
+    backend.set_worker_group_concurrency("q", "one", None)
     assert active() == (20, 5)
-    backend.do(engine_verb("control.set_worker_group_concurrency"), "q", "nobody", None)
+    backend.set_worker_group_concurrency("q", "nobody", None)
     queue.groups["b"].set_concurrency(None)
     assert active() == (20, 20)
 

@@ -35,7 +35,7 @@ from bunqueue_py import (
     StorageLockedError,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import SystemClock, check, engine_verb
+from tests.checks import SystemClock, check
 from tests.faulty_disk import Disk
 from tests.storage_check import check_storage
 from tests.unit.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
@@ -208,7 +208,7 @@ def test_a_prefetched_job_that_was_changed_or_returned_before_its_start_is_not_c
     ids = [manager.push("q", n, backoff=Backoff.fixed(0)).id for n in range(3)]
     _, second, third = claimed(manager, 3)
     manager.update_progress(second, 0.5)
-    manager.backend.do(engine_verb("workers.release_unstarted"), [(third.id, third.token)])
+    manager.backend.release_unstarted([(third.id, third.token)])
     check_storage(manager, str(bench.path))
     again = bench.reopen(manager)
     found = [again.get_job(job_id) for job_id in ids]
@@ -242,7 +242,7 @@ def test_a_job_still_waits_for_its_many_children_after_a_kill(bench: Bench) -> N
     parent = pulled(manager)
     for _ in range(40):
         parent.add_child(FlowNode("children", "child"))
-    manager.backend.do(engine_verb("run_end.wait_for_children"), parent.id, parent.token)
+    manager.backend.wait_for_children(parent.id, parent.token)
     again = bench.reopen(manager)
     for _ in range(40):
         assert again.get_state(parent.id) == "waiting-children"

@@ -26,7 +26,7 @@ from bunqueue_py.engines.memory.maintenance import LatePasses, judge_deadlines
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.checks import check, engine_verb
+from tests.checks import check
 
 NOW = Backoff.fixed(0)
 
@@ -666,9 +666,7 @@ def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: Vir
         claimed = manager.backend.claim("q", 1, 3_600_000, "me", handle)
         pass_by(10)
         pass_by(50)
-        manager.backend.do(
-            engine_verb("workers.release_unstarted"), [(claimed[0].id, claimed[0].token)]
-        )
+        manager.backend.release_unstarted([(claimed[0].id, claimed[0].token)])
         assert manager._state.alarm.due_ms == clock.timeline_ms()
         manager._loop.turn()
         assert job.refresh().failed_reason == "ttl_expired"

@@ -36,7 +36,7 @@ class Survivor(QueueManager):
         super().__init__(clock=clock, background=False)
 
     def _make_engine(self, config: Any, clock: Any, *args: Any, **options: Any) -> Any:
-        engine = JoinedEngine(self, config.serializer, clock, lambda _: None, threaded=False)
+        engine = JoinedEngine(self, config, clock, lambda _: None, threaded=False)
         engine.calls.use(MemoryLink(self._owner._local, engine.take_notice))
         return engine
 
@@ -288,7 +288,7 @@ def test_an_owner_that_ends_while_it_hears_of_listeners_is_given_up(sharers: Sha
 
 def test_a_repeated_batch_names_the_runs_that_were_handed_on(sharers: Sharers) -> None:
     job, calls = sharers.joined.push("q", 1), sharers.joined._engine.calls
-    batch = ["engines.memory.ops.ack:ack_batch", [[(job.id, "of an earlier run", None)]], {}]
+    batch = ["ack_batch", [[(job.id, "of an earlier run", None)]], {}]
     outcomes, _ = calls.ask(calls.link, "repeat", "", "do", *batch)
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
 
@@ -369,7 +369,7 @@ def test_iter_jobs_goes_on(sharers: Sharers) -> None:
 def test_a_newcomer_is_not_counted_as_a_process_that_has_reported(sharers: Sharers) -> None:
     owner = sharers.owner._local
     takeover = Takeover(owner.state, [], 1)
-    new = JoinedEngine(None, owner.serializer, owner.clock, lambda _: None, threaded=False)
+    new = JoinedEngine(None, owner.context.config, owner.clock, lambda _: None, threaded=False)
     new.calls.use(MemoryLink(owner, new.take_notice, takeover))
     assert not takeover._all_reported.is_set()
 

@@ -20,7 +20,7 @@ from bunqueue_py import (
     QueueManager,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check, engine_verb
+from tests.checks import check
 
 
 @pytest.fixture
@@ -70,7 +70,7 @@ def add_a_child(manager: QueueManager, job: Job) -> None:
 
 def wait_for_a_child(manager: QueueManager, job: Job) -> None:
     add_a_child(manager, job)
-    manager.backend.do(engine_verb("run_end.wait_for_children"), job.id, job.token)
+    manager.backend.wait_for_children(job.id, job.token)
 
 
 def waiting(manager: QueueManager) -> Job:
@@ -189,7 +189,7 @@ def test_a_closed_manager_refuses_a_wait_for_children_even_of_a_deleted_job() ->
         backend, job = manager.backend, running(manager)
         manager.obliterate("q", force=True)
     with pytest.raises(ManagerClosedError):
-        backend.do(engine_verb("run_end.wait_for_children"), job.id, job.token)
+        backend.wait_for_children(job.id, job.token)
 
 
 def test_the_handler_of_a_released_job_is_cancelled(manager: QueueManager) -> None:

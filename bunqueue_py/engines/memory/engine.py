@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
 from types import MethodType
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any
 
 from bunqueue_py._util import forks
 from bunqueue_py._util.sync import contention, in_daemonic_child
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import EngineBase
-from bunqueue_py.engines.interface import WaitHandle
+from bunqueue_py.engines.interface import Transaction, WaitHandle
 from bunqueue_py.engines.memory import maintenance
 from bunqueue_py.engines.memory.health import MemoryChecks, health_report
 from bunqueue_py.engines.memory.maintenance import Cleanup, LatePasses
+from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import (
     ack,
     dependencies,
@@ -33,23 +34,27 @@ from bunqueue_py.engines.memory.ops import (
 from bunqueue_py.engines.memory.ops.cleanup import clean_up_soon
 from bunqueue_py.engines.memory.relay import Relay
 from bunqueue_py.engines.memory.shard.shard import FORKED, INERT
-from bunqueue_py.engines.memory.state import State, build_state
+from bunqueue_py.engines.memory.state import build_state
 from bunqueue_py.engines.memory.webhooks import LocalWebhooks
+from bunqueue_py.engines.outbox import OutboxTransaction
 from bunqueue_py.engines.runtime.alarms import DueTime
+from bunqueue_py.engines.runtime.context import encode
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
+from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import ManagerClosedError, StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.events import Inbox, log
 from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.options import JobSpec
 from bunqueue_py.storage.base import Storage
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
-from bunqueue_py.types import Outcome
 from bunqueue_py.types import Report as FileReport
 
 _log = logging.getLogger("bunqueue_py.manager")
@@ -57,15 +62,11 @@ _log = logging.getLogger("bunqueue_py.manager")
 LAST_FLUSH_MS = 1_000
 """A close waits at least this long for the last jobs to be written."""
 
-_BULK_ADDS: Container[object] = frozenset({push.push_batch, flows.add_flows})
 
-P = ParamSpec("P")
-_T = TypeVar("_T")
-
-
-class LocalEngine(EngineBase):
+class LocalEngine(EngineBase, MemoryOperations):
     """The `Engine` whose jobs are in the memory of this process."""
 
+    webhooks: LocalWebhooks
     is_remote = False
     batch_ms = 5
     return_after_ms = 10
@@ -90,13 +91,12 @@ class LocalEngine(EngineBase):
         #: the processes that have joined this one
         self.joined: Callable[[], tuple[int, ...]] = lambda: ()
         self.retry = self._add_tasks()
-        # bound like methods, which Python calls faster than a `partial`
-        self.begin: Callable[[str, str | None], bool] = MethodType(pull.begin_handler, state)
-        self.push: Callable[..., Any] = (
-            MethodType(push.push, state) if storage is None else self._push_to_file
-        )
-        self.pull: Callable[..., Any] = MethodType(pull.pull, state)
-        self.ack: Callable[[str, str | None, bytes | None], Outcome] = MethodType(ack.ack, state)
+        self.is_in_memory = storage is None
+        self.may_block = storage is not None and threaded
+        # Every job passes through these, so they skip the methods that only forward the call.
+        self._bind(encode=encode, begin=pull.begin_handler, pull=pull.pull, ack=ack.ack)
+        if storage is None:
+            self._bind(push=push.push)
         #: False once the storage is closed, or if there is none
         self.storage_is_open = storage is not None
         self._writes = False
@@ -105,6 +105,10 @@ class LocalEngine(EngineBase):
             persist.open_storage(state, partial(before_judging, self))
         elif storage is not None:
             persist.open_storage(state)
+
+    def _bind(self, **functions: Callable[..., Any]) -> None:
+        for name, function in functions.items():
+            setattr(self, name, MethodType(function, self.state))
 
     def _add_tasks(self) -> RetryPolicy:
         """Adds the background tasks to their loop; returns how failed tasks are tried again."""
@@ -198,13 +202,13 @@ class LocalEngine(EngineBase):
             shard.gate = INERT
 
     def check_not_forked(self) -> None:
-        """Raises `ForkedManagerError` in a forked child."""
         if self.is_forked:
             self.state.shards.shards[0].refuse()
 
+    def begin_to_close(self) -> None:
+        """No call waits for an outage to end."""
+
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
-        """Refuses all further calls, writes the last changes and ends the threads. Returns whether
-        all threads ended by the deadline (timeline ms), and the storage's error, if any."""
         ended = True
         try:
             try:
@@ -229,7 +233,6 @@ class LocalEngine(EngineBase):
         return ended, problem
 
     def abort_open(self) -> None:
-        """Ends an engine that could not be opened completely."""
         try:
             self._seal()
         finally:
@@ -311,11 +314,9 @@ class LocalEngine(EngineBase):
         return replace(report, owner=os.getpid(), joined=self.joined())
 
     def backup(self, path: PathInput) -> None:
-        """See `QueueManager.backup`."""
         self._sqlite_storage("backup").backup(path)
 
     def verify(self) -> FileReport:
-        """See `QueueManager.verify`."""
         storage = self._sqlite_storage("verify")
         storage.flush()
         return storage.verify()
@@ -338,19 +339,31 @@ class LocalEngine(EngineBase):
 
     # -- calls -------------------------------------------------------------------------------
 
-    def do(
-        self, verb: Callable[Concatenate[State, P], _T], /, *args: P.args, **options: P.kwargs
-    ) -> _T:
-        found = verb(self.state, *args, **options)
-        if verb in _BULK_ADDS and self.state.storage is not None and in_daemonic_child():
-            self.state.storage.flush()
-        return found
-
-    def _push_to_file(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Any:
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any], /) -> Job:
         job = push.push(self.state, queue, data, name, options)
+        self._flush_in_daemonic_child()
+        return job
+
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]], /) -> list[Job]:
+        jobs = push.push_batch(self.state, queue, specs)
+        self._flush_in_daemonic_child()
+        return jobs
+
+    def add_flows(
+        self, plan: FlowPlan, /, *, chain: bool = False, parent: FlowParent | None = None
+    ) -> list[Job]:
+        jobs = flows.add_flows(self.state, plan, chain=chain, parent=parent)
+        self._flush_in_daemonic_child()
+        return jobs
+
+    def _flush_in_daemonic_child(self) -> None:
+        """The parent may terminate such a process at any time, before the next commit."""
         if in_daemonic_child() and self.state.storage is not None:
             self.state.storage.flush()
-        return job
+
+    def transaction(self, connection: Any) -> Transaction:
+        state = self.state
+        return OutboxTransaction(state.manager, connection, state.config, state.clock, state.ids)
 
     def check_open(self) -> None:
         locking.check_open(self.state)
@@ -371,7 +384,12 @@ class LocalEngine(EngineBase):
     ) -> list[Job]:
         assert isinstance(handle, Waiter)
         return pull.pull(
-            *(self.state, queue, limit, timeout_ms, lease_ms, owner),
+            self.state,
+            queue,
+            limit,
+            timeout_ms,
+            lease_ms,
+            owner,
             waiter=handle,
             prefetch=not begun,
         )
@@ -389,6 +407,9 @@ class LocalEngine(EngineBase):
         return await pull.pull_async(
             self.state, queue, limit, timeout_ms, lease_ms, owner, handle, self.off_loop
         )
+
+    def begin(self, job_id: str, token: str | None) -> bool:
+        return pull.begin_handler(self.state, job_id, token)
 
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         for job_id, token in items:
@@ -416,10 +437,6 @@ class LocalEngine(EngineBase):
         if subscription is None:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
         return subscription
-
-    @property
-    def may_block(self) -> bool:
-        return self.state.storage is not None and self.runs_threads
 
     @property
     def is_forked(self) -> bool:

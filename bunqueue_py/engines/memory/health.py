@@ -34,7 +34,6 @@ def _lasts(state: State, run: RunningHandler) -> bool:
 
 
 def worker_infos(state: State) -> list[WorkerInfo]:
-    """Every worker that has started and not left."""
     return [_worker_info(state, entry) for entry in state.workers.entries()]
 
 

@@ -65,8 +65,6 @@ _Number = TypeVar("_Number", int, float)
 
 
 def manager_stats(state: State) -> ManagerStats:
-    """What `stats()` returns. The numbers of one queue are of one moment, those of different queues
-    need not be."""
     check_open(state)
     memory: Counter[str] = Counter()
     found: list[_QueueNumbers] = []
@@ -200,8 +198,6 @@ def _distributions(state: State) -> dict[str, Distribution]:
 
 
 def minute_counts(state: State, queue_name: str, which: int) -> list[MinuteCount]:
-    """How many jobs of the queue completed (`which` is 0) or failed (1) in each minute in which one
-    did, oldest first."""
     check_open(state)
     days = state.config.completed_metrics_days
     if not days:
@@ -225,7 +221,6 @@ def minute_counts(state: State, queue_name: str, which: int) -> list[MinuteCount
 
 
 def read_figures(state: State) -> Figures:
-    """Reads all figures."""
     return Figures(
         manager_stats(state),
         _distributions(state),

@@ -21,8 +21,8 @@ from bunqueue_py.engines.runtime.webhooks import (
     CLOSE_MS,
     SENDERS,
     SENDERS_PER_WEBHOOK,
+    SendingWebhooks,
     WebhookDelivery,
-    Webhooks,
     wait_after,
 )
 from bunqueue_py.errors import ManagerClosedError
@@ -220,7 +220,7 @@ class DeliveryQueue:
         return ended
 
 
-class LocalWebhooks(Webhooks):
+class LocalWebhooks(SendingWebhooks):
     """Webhooks whose registry and deliveries are in the memory of this process."""
 
     def __init__(self, state: State, *, threaded: bool) -> None:

@@ -7,18 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.engines.memory.ops import (
-    admit,
-    change,
-    control,
-    dead_letters,
-    expiry,
-    flows,
-    locking,
-    query,
-)
 from bunqueue_py.engines.postgres.database import patience
-from bunqueue_py.engines.postgres.operations import answers, changes_by
 from bunqueue_py.engines.postgres.query import (
     PAGE,
     count_dead_letters,
@@ -40,26 +29,11 @@ if TYPE_CHECKING:
 _READY = (JobState.WAITING, JobState.PRIORITIZED)
 _FINISHED = (JobState.COMPLETED, JobState.FAILED)
 
-changes_by(admit.release_key, "release_key")
-changes_by(change.change_delay, "change_delay")
-changes_by(change.change_priority, "change_priority")
-changes_by(change.discard, "discard")
-changes_by(change.promote, "promote")
-changes_by(change.remove, "remove_job")
-changes_by(change.retry, "retry_job")
-changes_by(change.update_data, "update_data")
-changes_by(control.set_paused, "set_paused")
-changes_by(dead_letters.remove_dead_letter, "remove_job", True)
-changes_by(dead_letters.retry_dead_letter, "retry_job", True)
-changes_by(flows.remove_unprocessed_children, "remove_unprocessed_children")
 
-
-@answers(query.make_queue)
 def make_queue(engine: PostgresEngine, queue: str) -> None:
     engine.db.repeatable("make_queue", queue)
 
 
-@answers(locking.flush)
 def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
     with patience(
         engine.db.timeout_s if timeout_ms is None else min(timeout_ms / 1000, engine.db.timeout_s)
@@ -67,7 +41,6 @@ def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
         engine.db.change("flush")
 
 
-@answers(flows.remove_dependency)
 def remove_dependency(engine: PostgresEngine, job_id: str, other: str) -> bool:
     return bool(engine.db.change("remove_dependencies", job_id, [other]))
 
@@ -104,7 +77,6 @@ def _delete(
     ]
 
 
-@answers(control.drain)
 def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
     states = (*_READY, JobState.DELAYED) if delayed else _READY
     last: list[Job] = []
@@ -115,7 +87,6 @@ def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
     return gone
 
 
-@answers(control.obliterate)
 def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
     if not force and (active := counts(engine, queue).active):
         raise active_jobs_error(queue, active)
@@ -133,7 +104,6 @@ def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
     return gone
 
 
-@answers(control.clean)
 def clean(
     engine: PostgresEngine, queue: str, age_ms: int, state: JobState, limit: int
 ) -> list[str]:
@@ -145,7 +115,6 @@ def clean(
     return gone
 
 
-@answers(dead_letters.purge_dead_letters)
 def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> int:
     gone = len(
         _delete(engine, matching_letters(engine, queue, wanted), [JobState.FAILED], remember=True)
@@ -155,7 +124,6 @@ def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFil
     return gone
 
 
-@answers(change.retry_all)
 def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
     done, jobs = 0, walk(engine, queue, [state])
     for ids in _batches(
@@ -168,7 +136,6 @@ def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | 
     return done
 
 
-@answers(dead_letters.retry_dead_letters)
 def retry_dead_letters(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
 ) -> int:
@@ -180,7 +147,6 @@ def retry_dead_letters(
     return done
 
 
-@answers(change.promote_all)
 def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:
     delayed, done = counts(engine, queue).delayed, 0
     most = delayed if limit is None else min(limit, delayed)
@@ -192,14 +158,12 @@ def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:
 # -- settings --------------------------------------------------------------------------------------
 
 
-@answers(expiry.configure_stalls)
 def configure_stalls(engine: PostgresEngine, queue: str, settings: StallSettings) -> None:
     engine.db.change(
         "configure_stalls", queue, None if settings == StallSettings() else settings._asdict()
     )
 
 
-@answers(dead_letters.configure_dead_letters)
 def configure_dead_letters(engine: PostgresEngine, queue: str, settings: DlqSettings) -> None:
     given = None if settings == DlqSettings() else settings._asdict()
     size = count_dead_letters(engine, queue)
@@ -211,15 +175,12 @@ def _change_lane(engine: PostgresEngine, queue: str, group: str | None, **change
     engine.db.change("change_lane", checked_queue_name(queue), lane, changes)
 
 
-@answers(control.set_concurrency)
 def set_concurrency(
     engine: PostgresEngine, queue: str, group: str | None, bound: int | None
 ) -> None:
     _change_lane(engine, queue, group, concurrency=bound)
 
 
-@answers(control.set_rate)
-@answers(control.clear_rate)
 def set_rate(
     engine: PostgresEngine,
     queue: str,
@@ -231,17 +192,14 @@ def set_rate(
     _change_lane(engine, queue, group, max_starts=max_starts, per_ms=per_ms, rate_ends_ms=ttl_ms)
 
 
-@answers(control.cool_down)
 def cool_down(engine: PostgresEngine, queue: str, group: str | None, duration_ms: int) -> None:
     _change_lane(engine, queue, group, cool_until_ms=duration_ms)
 
 
-@answers(control.set_group_paused)
 def set_group_paused(engine: PostgresEngine, queue: str, group: str, paused: bool) -> None:
     _change_lane(engine, queue, group, paused=paused)
 
 
-@answers(control.set_worker_group_concurrency)
 def set_worker_group_concurrency(
     engine: PostgresEngine, queue: str, worker: object, bound: int | None
 ) -> None:

@@ -1,4 +1,4 @@
-"""`PostgresEngine`: keeps no jobs, and has SQL functions do each verb."""
+"""`PostgresEngine`: keeps no jobs, and has SQL functions do each operation."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import threading
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from bunqueue_py._util import forks
@@ -15,12 +14,11 @@ from bunqueue_py.clock import Clock, Ids, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import EngineBase
 from bunqueue_py.engines.interface import EventSubscription, Transaction, WaitHandle
-from bunqueue_py.engines.memory.ops import ack, control, workers
-from bunqueue_py.engines.postgres import change, metrics, wait  # noqa: F401 - `changing` enters its verbs
+from bunqueue_py.engines.postgres import metrics, wait
 from bunqueue_py.engines.postgres.connection import drop_inherited_connections
 from bunqueue_py.engines.postgres.database import Database, Note
 from bunqueue_py.engines.postgres.maintenance import Duties, ServerClock
-from bunqueue_py.engines.postgres.operations import VERBS
+from bunqueue_py.engines.postgres.operations import PostgresOperations
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, JoinedAdder, OwnAdder
 from bunqueue_py.engines.postgres.rows import failure_from
 from bunqueue_py.engines.postgres.runs import Claim, Runs
@@ -40,29 +38,28 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
-from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
-from bunqueue_py.types import ANY, GroupChoice, Report
+from bunqueue_py.types import ANY, Report
 
 _log = logging.getLogger("bunqueue_py.postgres")
 
-_OF_CLOSING = frozenset({workers.announce_closing, control.set_worker_group_concurrency})
-"""The verbs that a worker needs in order to close, also under a newer schema."""
 
 _inherited: list[PostgresEngine] = []
 """The engines of a parent process. If collected, their pools would wait for its threads."""
 
 
-class PostgresEngine(EngineBase):
+class PostgresEngine(EngineBase, PostgresOperations):
     """The `Engine` whose jobs are in a PostgreSQL database.
 
     `server`: given if the schema is known to be ready.
     """
 
+    webhooks: StoredWebhooks
     is_inert = False
+    is_in_memory = False
     is_remote = True
     #: whatever was accepted is with the server
     storage_is_open = False
@@ -120,9 +117,6 @@ class PostgresEngine(EngineBase):
         self.feed = EventFeed(self)
         self.webhooks = StoredWebhooks(self)
         self.loop.on_pass = self.checks.pass_began
-        self.push: Callable[..., Any] = self.adder.push
-        self.pull: Callable[..., Any] = self._pull
-        self.ack: Callable[..., Any] = partial(self.do, ack.ack)
         forks.on_fork(self._replace_in_child)
 
     def __repr__(self) -> str:
@@ -248,13 +242,7 @@ class PostgresEngine(EngineBase):
 
     # -- calls -------------------------------------------------------------------------------
 
-    def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        if self.outdated is None or verb not in _OF_CLOSING:
-            self.check_open()
-        return VERBS[verb](self, *args, **options)
-
     def transaction(self, connection: Any) -> Transaction:
-        """See `QueueManager.joining`."""
         return JoinedAdder(self, connection)
 
     def timed(self, operation: str) -> AbstractContextManager[None]:
@@ -298,18 +286,6 @@ class PostgresEngine(EngineBase):
         return self.runs.ended(token, reason)
 
     # -- how workers take jobs ---------------------------------------------------------------
-
-    def _pull(
-        self,
-        queue: str,
-        limit: int,
-        timeout_ms: int | None,
-        lease_ms: int | None,
-        owner: str | None,
-        group: GroupChoice = ANY,
-    ) -> list[Job]:
-        claim = Claim(checked_queue_name(queue), limit, lease_ms, owner, group, False)
-        return wait.take(self, claim, Waiter(), timeout_ms)
 
     def claim(
         self,

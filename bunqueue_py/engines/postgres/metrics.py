@@ -7,11 +7,7 @@ from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import ms_to_moment
-from bunqueue_py.engines.memory import health as memory_health
-from bunqueue_py.engines.memory import stats
-from bunqueue_py.engines.memory.ops import search
 from bunqueue_py.engines.postgres.database import patience
-from bunqueue_py.engines.postgres.operations import answers
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
 from bunqueue_py.engines.postgres.schema import VERSION
 from bunqueue_py.engines.rules import health
@@ -48,7 +44,6 @@ _COLLECTIONS = """
 """The keys of `stats().memory`, which are the same for all engines."""
 
 
-@answers(stats.manager_stats)
 def manager_stats(engine: PostgresEngine) -> ManagerStats:
     db = engine.db
     queues = {
@@ -75,7 +70,6 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
     )
 
 
-@answers(stats.read_figures)
 def read_figures(engine: PostgresEngine) -> Figures:
     context = engine.context
     times = engine.runs.distributions()
@@ -87,7 +81,6 @@ def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[l
     return list(engine.db.read("count_by_minute", queue, since_ms))
 
 
-@answers(stats.minute_counts)
 def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[MinuteCount]:
     days = engine.context.config.completed_metrics_days
     since_ms = (engine.context.now() // 3_600_000 - days * 24) * 3_600_000
@@ -98,7 +91,6 @@ def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[Minute
     ]
 
 
-@answers(search.overview)
 def overview(engine: PostgresEngine) -> list[QueueOverview]:
     first = engine.context.now() // MINUTE_MS - 59
     minutes: dict[str, list[int]] = defaultdict(lambda: [0] * 120)
@@ -126,7 +118,6 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
     ]
 
 
-@answers(memory_health.worker_infos)
 def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
     same = "id name concurrency host pid active processed failed stale".split()
     return [

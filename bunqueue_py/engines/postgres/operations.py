@@ -1,36 +1,181 @@
-"""`VERBS`: for each verb of `ops`, the function that does the same in PostgreSQL. It takes the
-engine in place of the state, and the verb's docstring holds for it."""
+"""`PostgresOperations`: the function, in Python or SQL, that runs each operation in PostgreSQL."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
+from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.postgres import change, metrics, query, runs, schedules, wait
+from bunqueue_py.engines.postgres import push as push_ops
+from bunqueue_py.engines.rules.errors import CHILDLESS
 
-VERBS: dict[Callable[..., Any], Callable[..., Any]] = {}
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
 
-
-def answers(verb: Callable[..., Any]) -> Callable[[_Function], _Function]:
-    """Enters the decorated function for that verb."""
-
-    def enter(function: _Function) -> _Function:
-        VERBS[verb] = function
-        return function
-
-    return enter
+P = ParamSpec("P")
+T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 
-def changes_by(verb: Callable[..., Any], function: str, *more: Any) -> None:
-    """Enters an SQL function that takes the verb's arguments, and `more`."""
-    VERBS[verb] = lambda engine, *values: engine.db.change(function, *values, *more)
+def if_open(
+    function: Callable[Concatenate[PostgresEngine, P], T],
+) -> Callable[Concatenate[Any, P], T]:
+    """A method that checks that the engine is open, then calls the function."""
+
+    def method(engine: PostgresEngine, /, *args: P.args, **options: P.kwargs) -> T:
+        engine.check_open()
+        return function(engine, *args, **options)
+
+    return method
 
 
-def reads_by(verb: Callable[..., Any], function: str) -> None:
-    """The same for a function that changes nothing."""
-    VERBS[verb] = lambda engine, *values: engine.db.read(function, *values)
+def even_if_outdated(
+    function: Callable[Concatenate[PostgresEngine, P], T],
+) -> Callable[Concatenate[Any, P], T]:
+    """`if_open` for an operation that a worker needs in order to close, also after a newer release
+    has migrated the schema."""
+
+    def method(engine: PostgresEngine, /, *args: P.args, **options: P.kwargs) -> T:
+        if engine.outdated is None:
+            engine.check_open()
+        return function(engine, *args, **options)
+
+    return method
 
 
-def runs_here(verb: Callable[..., Any]) -> None:
-    """Enters the verb itself: it needs no jobs."""
-    VERBS[verb] = lambda engine, *values: verb(engine.context, *values)
+def sql_change(operation: F, function: str, *more: Any) -> F:
+    """A method that calls an SQL function with the operation's arguments, and then `more`."""
+    return cast(F, if_open(lambda engine, *values: engine.db.change(function, *values, *more)))
+
+
+def sql_read(operation: F, function: str) -> F:
+    """`sql_change` for an SQL function that changes nothing."""
+    return cast(F, if_open(lambda engine, *values: engine.db.read(function, *values)))
+
+
+class PostgresOperations(Operations):
+    """The operations of a `PostgresEngine`."""
+
+    # jobs
+    get_job = if_open(query.get_job)
+    get_by_custom_id = if_open(query.get_by_custom_id)
+    get_state = if_open(query.get_state)
+    get_result = if_open(query.get_result)
+    log_page = if_open(query.log_page)
+    get_jobs = if_open(query.get_jobs)
+    iter_jobs = if_open(query.iter_jobs)
+    find_jobs = if_open(query.find_jobs)
+    recent_flows = if_open(query.recent_flows)
+
+    # queues
+    make_queue = if_open(change.make_queue)
+    queue_names = if_open(query.queue_names)
+    counts = if_open(query.counts)
+    total_counts = if_open(query.counts)
+    counts_per_priority = if_open(query.counts_per_priority)
+    is_paused = if_open(query.is_paused)
+    overview = if_open(metrics.overview)
+    minute_counts = if_open(metrics.minute_counts)
+
+    # dead letters
+    list_dead_letters = if_open(query.list_dead_letters)
+    count_dead_letters = if_open(query.count_dead_letters)
+    dead_letter_stats = if_open(query.dead_letter_stats)
+    dead_letter_causes = if_open(query.dead_letter_causes)
+
+    # schedulers
+    get_schedule = if_open(schedules.get_schedule)
+    list_schedules = if_open(schedules.list_schedules)
+    preview_schedule = if_open(schedules.preview_schedule)
+    schedule_history = if_open(schedules.schedule_history)
+
+    # adding
+    push = if_open(push_ops.push)
+    push_batch = if_open(push_ops.push_batch)
+    add_flows = if_open(push_ops.add_flows)
+
+    # running
+    pull = if_open(wait.pull)
+    ack = if_open(runs.ack)
+    ack_batch = if_open(runs.ack_batch)
+    fail = if_open(runs.fail)
+    wait_for_children = sql_change(Operations.wait_for_children, "wait_for_children", CHILDLESS)
+    release = sql_change(Operations.release, "release")
+    release_unstarted = if_open(runs.release_unstarted)
+    release_owner = sql_change(Operations.release_owner, "release_owner")
+    renew = sql_change(Operations.renew, "renew")
+    renew_batch = if_open(runs.renew_batch)
+    update_progress = if_open(runs.update_progress)
+    add_log = if_open(runs.add_log)
+    cancel = if_open(runs.cancel)
+    announce_closing = even_if_outdated(runs.announce_closing)
+
+    # waiting
+    wait_for_result = if_open(wait.wait_for_result)
+    wait_for_result_async = if_open(wait.wait_for_result_async)
+    wait_until_empty = if_open(wait.wait_until_empty)
+    flush = if_open(change.flush)
+
+    # changing one job
+    remove_job = sql_change(Operations.remove_job, "remove_job")
+    retry_job = sql_change(Operations.retry_job, "retry_job")
+    promote = sql_change(Operations.promote, "promote")
+    discard = sql_change(Operations.discard, "discard")
+    update_data = sql_change(Operations.update_data, "update_data")
+    change_priority = sql_change(Operations.change_priority, "change_priority")
+    change_delay = sql_change(Operations.change_delay, "change_delay")
+
+    # changing many jobs
+    retry_all = if_open(change.retry_all)
+    promote_all = if_open(change.promote_all)
+    drain = if_open(change.drain)
+    obliterate = if_open(change.obliterate)
+    clean = if_open(change.clean)
+
+    # dependencies
+    dependency_results = if_open(query.dependency_results)
+    failed_dependencies = if_open(query.failed_dependencies)
+    ignored_failures = if_open(query.ignored_failures)
+    unprocessed_children = if_open(query.unprocessed_children)
+    remove_dependency = if_open(change.remove_dependency)
+    remove_unprocessed_children = sql_change(
+        Operations.remove_unprocessed_children, "remove_unprocessed_children"
+    )
+
+    # deduplication keys
+    key_owner = sql_read(Operations.key_owner, "key_owner")
+    release_key = sql_change(Operations.release_key, "release_key")
+
+    # pauses, limits and groups
+    set_paused = sql_change(Operations.set_paused, "set_paused")
+    set_group_paused = if_open(change.set_group_paused)
+    set_concurrency = if_open(change.set_concurrency)
+    set_worker_group_concurrency = even_if_outdated(change.set_worker_group_concurrency)
+    set_rate = if_open(change.set_rate)
+    clear_rate = if_open(change.set_rate)
+    cool_down = if_open(change.cool_down)
+    limits_of = if_open(query.limits_of)
+    group_of = if_open(query.group_of)
+    group_names = sql_read(Operations.group_names, "group_names")
+    configure_stalls = if_open(change.configure_stalls)
+    get_stall_settings = if_open(query.get_stall_settings)
+
+    # dead letters
+    configure_dead_letters = if_open(change.configure_dead_letters)
+    get_dlq_settings = if_open(query.get_dlq_settings)
+    retry_dead_letter = sql_change(Operations.retry_dead_letter, "retry_job", True)
+    retry_dead_letters = if_open(change.retry_dead_letters)
+    remove_dead_letter = sql_change(Operations.remove_dead_letter, "remove_job", True)
+    purge_dead_letters = if_open(change.purge_dead_letters)
+
+    # schedulers
+    upsert_schedule = if_open(schedules.upsert_schedule)
+    remove_schedule = sql_change(Operations.remove_schedule, "remove_schedule")
+    set_schedule_paused = if_open(schedules.set_schedule_paused)
+    run_schedule_now = if_open(schedules.run_schedule_now)
+
+    # metrics
+    manager_stats = if_open(metrics.manager_stats)
+    read_figures = if_open(metrics.read_figures)
+    worker_infos = if_open(metrics.worker_infos)

@@ -23,16 +23,14 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from bunqueue_py.engines.memory.ops import flows, push
 from bunqueue_py.engines.postgres.connection import parameter, psycopg
 from bunqueue_py.engines.postgres.database import error_from
-from bunqueue_py.engines.postgres.operations import VERBS, runs_here
 from bunqueue_py.engines.postgres.rows import jobs_from
 from bunqueue_py.engines.postgres.schema import IDENTITY
 from bunqueue_py.engines.rules.drafts import draft, draft_batch, link_dependencies
 from bunqueue_py.engines.rules.errors import bulk_add_error
 from bunqueue_py.engines.rules.flows import draft_flow, link_flow
-from bunqueue_py.engines.runtime.context import Context, encode
+from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
 from bunqueue_py.job import Job
@@ -341,6 +339,17 @@ def _ask(given: Any, query: str, *values: Any) -> Any:
         raise StorageError(f"jobs cannot be written through the connection: {error}") from error
 
 
-runs_here(encode)
-VERBS[push.push_batch] = lambda engine, *values: engine.adder.push_batch(*values)
-VERBS[flows.add_flows] = lambda engine, plan, **options: engine.adder.add_flows(plan, **options)
+def push(engine: PostgresEngine, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
+    return engine.adder.push(queue, data, name, options)
+
+
+def push_batch(
+    engine: PostgresEngine, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]
+) -> list[Job]:
+    return engine.adder.push_batch(queue, specs)
+
+
+def add_flows(
+    engine: PostgresEngine, plan: FlowPlan, *, chain: bool = False, parent: FlowParent | None = None
+) -> list[Job]:
+    return engine.adder.add_flows(plan, chain=chain, parent=parent)

@@ -8,17 +8,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from bunqueue_py.engines.memory.ops import (
-    admit,
-    control,
-    dead_letters,
-    expiry,
-    flows,
-    query,
-    search,
-    workers,
-)
-from bunqueue_py.engines.postgres.operations import answers, reads_by
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
 from bunqueue_py.engines.rules.errors import expired_dependency_error
 from bunqueue_py.engines.runtime.context import decode
@@ -51,24 +40,20 @@ ALL_DATA = 1 << 30
 # -- jobs ------------------------------------------------------------------------------------------
 
 
-@answers(query.get_job)
 def get_job(engine: PostgresEngine, job_id: str) -> Job | None:
     return next(iter(jobs_from(engine.context, engine.db.rows("get_jobs", [job_id]))), None)
 
 
-@answers(query.get_by_custom_id)
 def get_by_custom_id(engine: PostgresEngine, queue: str, custom_id: str) -> Job | None:
     rows = engine.db.rows("get_by_custom_id", queue, custom_id)
     return next(iter(jobs_from(engine.context, rows)), None)
 
 
-@answers(query.get_state)
 def get_state(engine: PostgresEngine, job_id: str) -> JobState:
     found = engine.db.read("state_of", job_id)
     return JobState(found or JobState.UNKNOWN)
 
 
-@answers(query.get_result)
 def get_result(engine: PostgresEngine, job_id: str) -> Any:
     rows = engine.db.rows("get_outcome", job_id)
     return decoded_result(engine, job_id, rows[0][2] if rows else None)
@@ -78,7 +63,6 @@ def decoded_result(engine: PostgresEngine, job_id: str, data: bytes | None) -> A
     return None if data is None else decode(engine.context, data, f"the result of job {job_id}")
 
 
-@answers(workers.log_page)
 def log_page(
     engine: PostgresEngine, job_id: str, offset: int, limit: int
 ) -> tuple[list[LogLine], int]:
@@ -120,12 +104,10 @@ def walk(
         past = rows[-1][1].decode()
 
 
-@answers(query.iter_jobs)
 def iter_jobs(engine: PostgresEngine, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
     return walk(engine, queue, states, ALL_DATA)
 
 
-@answers(query.get_jobs)
 def get_jobs(
     engine: PostgresEngine,
     queue: str,
@@ -146,7 +128,6 @@ def _page(engine: PostgresEngine, queue: str, *of_list_jobs: Any) -> list[Job]:
     return jobs_from(engine.context, engine.db.rows("list_jobs", queue, *of_list_jobs))
 
 
-@answers(search.find_jobs)
 def find_jobs(
     engine: PostgresEngine,
     queue: str,
@@ -181,7 +162,6 @@ def _without_cut_data(job: Job) -> Job:
     return job.detach(with_data=len(job._row[DATA] or b"") <= INLINE_BYTES)
 
 
-@answers(search.recent_flows)
 def recent_flows(engine: PostgresEngine, limit: int, look_at: int) -> Found:
     rows = engine.db.rows("recent_dependents", look_at)
     jobs = {job.id: job for job in jobs_from(engine.context, rows)}
@@ -200,8 +180,6 @@ def counts_from(by_state: dict[str, int], paused: bool) -> JobCounts:
     return JobCounts(**found)
 
 
-@answers(query.counts)
-@answers(query.total_counts)
 def counts(engine: PostgresEngine, queue: str | None = None) -> JobCounts:
     sums: Counter[str] = Counter()
     for row in engine.db.table(
@@ -213,7 +191,6 @@ def counts(engine: PostgresEngine, queue: str | None = None) -> JobCounts:
     return JobCounts(**sums)
 
 
-@answers(query.counts_per_priority)
 def counts_per_priority(engine: PostgresEngine, queue: str) -> dict[int, int]:
     rows = engine.db.table(
         "select priority, count(*) from $.listed where queue = $1 and state <= 'delayed' "
@@ -223,41 +200,32 @@ def counts_per_priority(engine: PostgresEngine, queue: str) -> dict[int, int]:
     return {row["priority"]: row["count"] for row in rows}
 
 
-@answers(query.is_paused)
 def is_paused(engine: PostgresEngine, queue: str) -> bool:
     return engine.db.value("select paused_ms from $.queue where name = $1", queue) is not None
 
 
-@answers(query.queue_names)
 def queue_names(engine: PostgresEngine) -> list[str]:
     return list(engine.db.value("array(select name from $.queue order by 1)"))
 
 
-@answers(expiry.get_stall_settings)
 def get_stall_settings(engine: PostgresEngine, queue: str) -> StallSettings:
     return StallSettings(
         **engine.db.value("select stalls from $.queue where name = $1", queue) or {}
     )
 
 
-@answers(dead_letters.get_dlq_settings)
 def get_dlq_settings(engine: PostgresEngine, queue: str) -> DlqSettings:
     return DlqSettings(**engine.db.value("select dlq from $.queue where name = $1", queue) or {})
 
 
-@answers(control.limits_of)
 def limits_of(engine: PostgresEngine, queue: str, group: str = "") -> LimitsView:
     return LimitsView(*engine.db.read("get_limits", queue, group))
 
 
-@answers(control.group_of)
 def group_of(engine: PostgresEngine, queue: str, group: str) -> GroupView:
     pending, active, paused = engine.db.read("get_group", queue, group)
     return GroupView(dict(pending), active, paused)
 
-
-reads_by(control.group_names, "group_names")
-reads_by(admit.key_owner, "key_owner")
 
 # -- dead letters ----------------------------------------------------------------------------------
 
@@ -270,7 +238,6 @@ def matching_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilte
             yield _without_cut_data(job)
 
 
-@answers(dead_letters.list_dead_letters)
 def list_dead_letters(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, offset: int, limit: int
 ) -> list[Job]:
@@ -279,7 +246,6 @@ def list_dead_letters(
     return list(islice(matching_letters(engine, queue, wanted), offset, offset + limit))
 
 
-@answers(dead_letters.count_dead_letters)
 def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
     return int(
         engine.db.value(
@@ -288,7 +254,6 @@ def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
     )
 
 
-@answers(dead_letters.dead_letter_stats)
 def dead_letter_stats(engine: PostgresEngine, queue: str) -> LetterStats:
     rows = engine.db.table(
         "select extras#>>'{failure,0}' reason, count(*), count(extras#>>'{letter,2}') retriable, "
@@ -306,7 +271,6 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> LetterStats:
     )
 
 
-@answers(dead_letters.dead_letter_causes)
 def dead_letter_causes(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter
 ) -> list[CauseCount]:
@@ -342,7 +306,6 @@ def _dependencies(
         yield _Dependency(other.decode(), standing.decode(), data, *json.loads(fields))
 
 
-@answers(flows.dependency_results)
 def dependency_results(
     engine: PostgresEngine, job_id: str, offset: int, limit: int | None
 ) -> dict[str, Any]:
@@ -355,7 +318,6 @@ def dependency_results(
     return found
 
 
-@answers(flows.failed_dependencies)
 def failed_dependencies(engine: PostgresEngine, job_id: str) -> dict[str, str]:
     return {
         other.id: other.error
@@ -364,12 +326,10 @@ def failed_dependencies(engine: PostgresEngine, job_id: str) -> dict[str, str]:
     }
 
 
-@answers(flows.ignored_failures)
 def ignored_failures(engine: PostgresEngine, job_id: str) -> dict[str, str]:
     return {d.id: d.error for d in _dependencies(engine, job_id) if d.status == "ignored"}
 
 
-@answers(flows.unprocessed_children)
 def unprocessed_children(engine: PostgresEngine, job_id: str) -> list[str]:
     return [
         d.id

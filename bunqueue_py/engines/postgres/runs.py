@@ -12,15 +12,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cachetools import LRUCache
 
-from bunqueue_py.engines.memory.ops import ack as run_end
-from bunqueue_py.engines.memory.ops import workers
 from bunqueue_py.engines.postgres.connection import LOOK_S, Rows
-from bunqueue_py.engines.postgres.operations import answers, changes_by
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, Unit, Units
 from bunqueue_py.engines.postgres.query import get_job
 from bunqueue_py.engines.postgres.rows import jobs_from, options_from, record_of
 from bunqueue_py.engines.rules.errors import (
-    CHILDLESS,
     cancel_text,
     looked_up_error,
     not_issued_error,
@@ -316,7 +312,6 @@ def _parts(items: Finished) -> Iterator[Finished]:
         yield items[first:]
 
 
-@answers(run_end.ack)
 def ack(engine: PostgresEngine, job_id: str, token: str | None, data: bytes | None) -> Outcome:
     (outcome,) = engine.runs.ack([(job_id, token, data)])
     if outcome == NOT_ISSUED:
@@ -324,12 +319,10 @@ def ack(engine: PostgresEngine, job_id: str, token: str | None, data: bytes | No
     return outcome
 
 
-@answers(run_end.ack_batch)
 def ack_batch(engine: PostgresEngine, items: Finished) -> tuple[list[Outcome], StorageError | None]:
     return engine.runs.ack(items), None
 
 
-@answers(run_end.fail)
 def fail(
     engine: PostgresEngine,
     job_id: str,
@@ -374,7 +367,6 @@ def back_off(
     return options.backoff.wait_ms(attempt, error, engine.context.ids.random)
 
 
-@answers(workers.renew_batch)
 def renew_batch(engine: PostgresEngine, items: Held) -> list[bool]:
     renewed = []
     # an old and a new run of one job may both be held
@@ -386,12 +378,10 @@ def renew_batch(engine: PostgresEngine, items: Held) -> list[bool]:
     return renewed
 
 
-@answers(workers.release_unstarted)
 def release_unstarted(engine: PostgresEngine, items: Held) -> None:
     engine.db.repeatable("release_runs", dict(items), True)
 
 
-@answers(workers.update_progress)
 def update_progress(
     engine: PostgresEngine, job_id: str, token: str | None, percent: float, message: str | None
 ) -> None:
@@ -399,24 +389,15 @@ def update_progress(
         engine.runs.progressed(token)
 
 
-@answers(workers.cancel)
 def cancel(engine: PostgresEngine, job_id: str, queue: str | None, why: str | None) -> bool:
     return bool(engine.db.change("cancel", job_id, queue, cancel_text(why)))
 
 
-@answers(workers.announce_closing)
 def announce_closing(engine: PostgresEngine, job_id: str, token: str | None) -> None:
     if token in engine.runs:
         engine.runs.cancellation(job_id, token).set(CLOSING)
 
 
-@answers(workers.add_log)
 def add_log(engine: PostgresEngine, job_id: str, token: str | None, line: str, level: str) -> None:
     is_kept = engine.context.config.keep_logs_jobs > 0
     engine.db.change("add_log", job_id, token, line, level, is_kept)
-
-
-changes_by(workers.renew, "renew")
-changes_by(workers.release, "release")
-changes_by(workers.release_owner, "release_owner")
-changes_by(run_end.wait_for_children, "wait_for_children", CHILDLESS)

@@ -8,8 +8,6 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_moment
-from bunqueue_py.engines.memory.ops import schedule
-from bunqueue_py.engines.postgres.operations import answers, changes_by
 from bunqueue_py.engines.postgres.push import Units
 from bunqueue_py.engines.rules.schedules import (
     MAX_COUNTED,
@@ -103,10 +101,6 @@ def _find(engine: PostgresEngine, queue: str, schedule_id: str) -> Stored | None
     )
 
 
-changes_by(schedule.remove_schedule, "remove_schedule")
-
-
-@answers(schedule.upsert_schedule)
 def upsert_schedule(
     engine: PostgresEngine,
     queue: str,
@@ -131,7 +125,6 @@ def upsert_schedule(
             return new.view(engine)
 
 
-@answers(schedule.set_schedule_paused)
 def set_schedule_paused(
     engine: PostgresEngine, queue: str, schedule_id: str, paused: bool
 ) -> bool | None:
@@ -144,7 +137,6 @@ def set_schedule_paused(
     return None
 
 
-@answers(schedule.run_schedule_now)
 def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Job | None:
     found = _find(engine, queue, schedule_id)
     if found is None:
@@ -154,13 +146,11 @@ def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Jo
     return None if answer is None else new.only_job(engine.context, answer)
 
 
-@answers(schedule.get_schedule)
 def get_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> Scheduler | None:
     found = _find(engine, queue, schedule_id)
     return None if found is None else found.view(engine)
 
 
-@answers(schedule.list_schedules)
 def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -> list[Scheduler]:
     views = []
     for found in read_schedules(
@@ -173,7 +163,6 @@ def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -
     return views
 
 
-@answers(schedule.preview_schedule)
 def preview_schedule(
     engine: PostgresEngine, queue: str, schedule_id: str, n: int
 ) -> list[datetime] | None:
@@ -181,7 +170,6 @@ def preview_schedule(
     return None if found is None else planned_moments(found.definition, found.progress, n)
 
 
-@answers(schedule.schedule_history)
 def schedule_history(
     engine: PostgresEngine, queue: str, schedule_id: str
 ) -> list[ScheduledJob] | None:

@@ -9,9 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.engines.memory.ops import wait
 from bunqueue_py.engines.postgres import query
-from bunqueue_py.engines.postgres.operations import answers
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.postgres.runs import Claim, release_unstarted
 from bunqueue_py.engines.postgres.signals import Signal
@@ -20,8 +18,9 @@ from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
 from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.fail_fast import hurried
-from bunqueue_py.types import JobState
+from bunqueue_py.types import GroupChoice, JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
@@ -112,6 +111,19 @@ def take(engine: PostgresEngine, claim: Claim, waiter: Waiter, timeout_ms: int |
     return _wait(engine, look, ("ready", claim.queue), waiter, timeout_ms) or []
 
 
+def pull(
+    engine: PostgresEngine,
+    queue: str,
+    limit: int,
+    timeout_ms: int | None,
+    lease_ms: int | None,
+    owner: str | None,
+    group: GroupChoice,
+) -> list[Job]:
+    claim = Claim(checked_queue_name(queue), limit, lease_ms, owner, group, False)
+    return take(engine, claim, Waiter(), timeout_ms)
+
+
 async def take_async(
     engine: PostgresEngine, claim: Claim, waiter: LoopWaiter, timeout_ms: int | None
 ) -> list[Job]:
@@ -178,7 +190,6 @@ class _OutcomeWait:
         return explain.unfinished_error(job.id, "; ".join(parts))
 
 
-@answers(wait.wait_for_result)
 def wait_for_result(engine: PostgresEngine, job_id: str, timeout_ms: int | None) -> Any:
     outcome = _OutcomeWait(engine, job_id, blocking=True)
     found = _wait(engine, outcome.look, ("outcome", job_id), Waiter(), timeout_ms)
@@ -187,7 +198,6 @@ def wait_for_result(engine: PostgresEngine, job_id: str, timeout_ms: int | None)
     return found[0]
 
 
-@answers(wait.wait_for_result_async)
 async def wait_for_result_async(
     engine: PostgresEngine, job_id: str, timeout_ms: int | None = None
 ) -> Any:
@@ -200,7 +210,6 @@ async def wait_for_result_async(
     return found[0]
 
 
-@answers(wait.wait_until_empty)
 def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None) -> None:
     began = engine.context.now()
 

@@ -17,7 +17,7 @@ from bunqueue_py.engines.runtime.webhooks import (
     CLOSE_MS,
     SENDERS,
     SENDERS_PER_WEBHOOK,
-    Webhooks,
+    SendingWebhooks,
     wait_after,
 )
 from bunqueue_py.errors import ManagerClosedError, StorageError
@@ -32,7 +32,7 @@ LEASE_MS = 30_000
 """Three times as long as a try may take."""
 
 
-class StoredWebhooks(Webhooks):
+class StoredWebhooks(SendingWebhooks):
     """`manager.webhooks` on PostgreSQL."""
 
     def __init__(self, engine: PostgresEngine) -> None:

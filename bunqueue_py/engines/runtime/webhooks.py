@@ -73,14 +73,10 @@ class Webhooks(ABC):
     covers the id as well.
     """
 
-    def __init__(self, context: Context, check_open: Callable[[], None]) -> None:
-        self._context = context
-        self._check_open = check_open
-        self._resolve: Callable[..., list[Any]] = socket.getaddrinfo
+    @abstractmethod
+    def __len__(self) -> int: ...
 
-    def __len__(self) -> int:
-        return len(self._views())
-
+    @abstractmethod
     def add(
         self,
         url: str,
@@ -97,6 +93,52 @@ class Webhooks(ABC):
         http(s) or contains credentials, and for a host that is, or resolves to, an address which is
         not public (checked again at every connection); `ImportError` without the extra.
         """
+
+    @abstractmethod
+    def list(self) -> list[Webhook]:
+        """All webhooks, in the order in which they were added."""
+
+    @abstractmethod
+    def remove(self, hook_id: str | Webhook) -> bool:
+        """Removes a webhook; returns whether it existed. Its pending deliveries are deleted; a
+        request in progress may still arrive."""
+
+    @abstractmethod
+    def enable(self, hook_id: str | Webhook) -> bool:
+        """Sends events to the webhook again, and resets its failure count; returns whether it was
+        disabled. Raises `ValidationError` for an unknown id."""
+
+    @abstractmethod
+    def disable(self, hook_id: str | Webhook) -> bool:
+        """Stops sending to the webhook, including pending deliveries; returns whether it was
+        enabled. Raises `ValidationError` for an unknown id."""
+
+    @abstractmethod
+    def test(self, hook_id: str | Webhook) -> WebhookTest:
+        """Posts an event `webhook.test` to the webhook now, once, whether enabled or not, and
+        returns the result. Blocks for up to 10 seconds. Raises `ValidationError` for an unknown
+        id."""
+
+
+class SendingWebhooks(Webhooks):
+    """Webhooks that this process sends itself. Subclasses store them, and queue the deliveries."""
+
+    def __init__(self, context: Context, check_open: Callable[[], None]) -> None:
+        self._context = context
+        self._check_open = check_open
+        self._resolve: Callable[..., list[Any]] = socket.getaddrinfo
+
+    def __len__(self) -> int:
+        return len(self._views())
+
+    def add(
+        self,
+        url: str,
+        events: str | Iterable[str],
+        queue: Any = None,
+        secret: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> str:
         from bunqueue_py.engines.runtime import http
 
         self._check_open()
@@ -115,24 +157,17 @@ class Webhooks(ABC):
         return hook_id
 
     def list(self) -> list[Webhook]:
-        """All webhooks, in the order in which they were added."""
         self._check_open()
         return [*self._views()]
 
     def remove(self, hook_id: str | Webhook) -> bool:
-        """Removes a webhook; returns whether it existed. Its pending deliveries are deleted; a
-        request in progress may still arrive."""
         self._check_open()
         return self._remove(checked_webhook_id(hook_id))
 
     def enable(self, hook_id: str | Webhook) -> bool:
-        """Sends events to the webhook again, and resets its failure count; returns whether it was
-        disabled. Raises `ValidationError` for an unknown id."""
         return self._set(hook_id, True)
 
     def disable(self, hook_id: str | Webhook) -> bool:
-        """Stops sending to the webhook, including pending deliveries; returns whether it was
-        enabled. Raises `ValidationError` for an unknown id."""
         return self._set(hook_id, False)
 
     def _set(self, given: str | Webhook, enabled: bool) -> bool:
@@ -144,9 +179,6 @@ class Webhooks(ABC):
         return changed
 
     def test(self, hook_id: str | Webhook) -> WebhookTest:
-        """Posts an event `webhook.test` to the webhook now, once, whether enabled or not, and
-        returns the result. Blocks for up to 10 seconds. Raises `ValidationError` for an unknown
-        id."""
         self._check_open()
         found = checked_webhook_id(hook_id)
         if self._spec(found) is None:

@@ -13,10 +13,9 @@ from typing import Any, Protocol
 
 from bunqueue_py._util import forks
 from bunqueue_py._util.sync import LEAF, in_daemonic_child, join_thread, make_lock, spawn
-from bunqueue_py.engines.memory.ops.workers import release
 from bunqueue_py.engines.shared.channel import Connection, OwnerSilent
 from bunqueue_py.engines.shared.codec import Codec
-from bunqueue_py.engines.shared.server import UNCHANGED, name_of
+from bunqueue_py.engines.shared.server import UNCHANGED
 from bunqueue_py.engines.shared.takeover import Run
 from bunqueue_py.engines.shared.transport import Disconnected
 from bunqueue_py.errors import (
@@ -311,7 +310,7 @@ class OwnerCalls:
             self.lost(link)
         for run in runs:
             with suppress(BunqueueError):  # it was not adopted
-                self.keep("do", name_of(release), [run.job_id, run.token, 0], {}, ends=[run.token])
+                self.keep("do", "release", [run.job_id, run.token, 0], {}, ends=[run.token])
         return False
 
     def begin(self, job_id: str, token: str | None) -> bool:

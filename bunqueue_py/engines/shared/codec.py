@@ -37,17 +37,32 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from functools import cache
-from importlib import import_module
 from itertools import chain, groupby, repeat
 from types import NoneType
 from typing import Any
 
+from bunqueue_py import errors, types
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.json_tags import _BUILDERS, _LEAVES
+from bunqueue_py.engines import values as engine_values
+from bunqueue_py.engines.runtime import alarms, worker_registry
+from bunqueue_py.engines.shared import takeover
 from bunqueue_py.errors import SerializationError
 from bunqueue_py.job import Job
+from bunqueue_py.model import (
+    failure,
+    figures,
+    flow_node,
+    logs,
+    options,
+    schedule,
+    search,
+    settings,
+    timing,
+    webhooks,
+)
+from bunqueue_py.model import import_path as import_paths
 from bunqueue_py.model.codec import options_text, read_options, row_from_parts, row_parts
-from bunqueue_py.model.failure import HandlerError
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import ByPath, import_path
 from bunqueue_py.model.options import JobSpec, Options
@@ -55,7 +70,33 @@ from bunqueue_py.model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobSnapshot
 from bunqueue_py.model.timing import Timing, timing_from
 from bunqueue_py.types import ANY, JobState, Outcome
 
-PACKAGE = __name__.partition(".")[0]
+_MODULES = (
+    errors,
+    types,
+    engine_values,
+    alarms,
+    worker_registry,
+    takeover,
+    failure,
+    figures,
+    flow_node,
+    import_paths,
+    logs,
+    options,
+    schedule,
+    search,
+    settings,
+    timing,
+    webhooks,
+)
+_CLASSES: dict[str, type] = {
+    cls.__name__: cls
+    for module in _MODULES
+    for cls in vars(module).values()
+    if isinstance(cls, type) and cls.__module__.startswith("bunqueue_py.")
+}
+"""The library's classes whose objects may be sent: those that `_MODULES` define or import. A
+message names a class without its module, so moving a class does not change the protocol."""
 _PLAIN = frozenset({str, int, float, bool, type(None)})
 _TABLE_ROWS = 4
 """From this length on, it is checked whether the items of a list are alike."""
@@ -263,7 +304,7 @@ class Codec:
         return ["a", parts.add(encoded)]
 
     def _pack_object(self, value: Any, kind: type, parts: _Parts) -> list[Any]:
-        packed: list[Any] = ["o", _class_name(kind)]
+        packed: list[Any] = ["o", kind.__name__]
         for name in _fields_of(kind):
             item = getattr(value, name, _MISSING)
             if item is not _MISSING:
@@ -280,11 +321,11 @@ class Codec:
             return ["v", *_LEAVES[kind](value)]
         if isinstance(value, BaseException):
             return self._pack_error(value, parts)
-        if kind.__module__.partition(".")[0] == PACKAGE:
+        if _CLASSES.get(kind.__name__) is kind:
             if isinstance(value, Enum):
-                return ["e", _class_name(kind), value.name]
+                return ["e", kind.__name__, value.name]
             if isinstance(value, tuple):
-                return ["n", _class_name(kind), *self._pack_all(value, parts)]
+                return ["n", kind.__name__, *self._pack_all(value, parts)]
             return self._pack_object(value, kind, parts)
         # a subclass of a plain type, such as an enum of text, is as good as its value
         if isinstance(value, str):
@@ -298,7 +339,10 @@ class Codec:
 
     def _pack_error(self, error: BaseException, parts: _Parts) -> list[Any]:
         kind: type = type(error)
-        if kind.__module__.partition(".")[0] != PACKAGE and not hasattr(builtins, kind.__name__):
+        if kind.__module__.startswith("bunqueue_py."):
+            # a private error is sent as the public one that it derives from
+            kind = next((c for c in kind.__mro__ if _CLASSES.get(c.__name__) is c), kind)
+        if _CLASSES.get(kind.__name__) is not kind and not hasattr(builtins, kind.__name__):
             return ["x", "HandlerError", ["t", _error_text(error)], ["d"], None]
         attributes = {
             name: item
@@ -308,7 +352,7 @@ class Codec:
         cause = error.__cause__
         return [
             "x",
-            _class_name(kind),
+            kind.__name__,
             self._pack(tuple(error.args), parts),
             self._pack(attributes, parts),
             None if cause is None else self._pack(cause, parts),
@@ -404,7 +448,7 @@ class Codec:
 
     def _unpack_error(self, packed: list[Any], parts: _Parts) -> BaseException:
         name, args, attributes, cause = packed
-        cls = HandlerError if name == "HandlerError" else _class_of(name)
+        cls = _class_of(name)
         given = self._unpack(args, parts)
         error: BaseException = cls.__new__(cls, *given)
         error.args = given
@@ -436,29 +480,14 @@ def _error_text(error: BaseException) -> str:
         return type(error).__name__
 
 
-@cache
-def _class_name(cls: type) -> str:
-    """The name of a class of this library, or of a builtin one."""
-    module = "" if cls.__module__ == "builtins" else cls.__module__[len(PACKAGE) + 1 :]
-    return f"{module}:{cls.__qualname__}"
-
-
-@cache
 def _class_of(name: str) -> Any:
-    """The class of that name. Only a class that holds values, so none that does something when one
-    is made."""
-    module, _, path = name.partition(":")
-    if not module:
-        found = getattr(builtins, path, None)
-        if isinstance(found, type) and issubclass(found, BaseException):
-            return found
-        raise ValueError(f"{shown(path)} is not an exception")
-    found = import_module(f"{PACKAGE}.{module}")
-    for part in path.split("."):
-        found = getattr(found, part)
-    if not isinstance(found, type):
-        raise ValueError(f"{shown(name)} is not a class")
-    return found
+    """The class of the library, or the builtin exception, that has this name."""
+    if name in _CLASSES:
+        return _CLASSES[name]
+    found = getattr(builtins, name, None)
+    if isinstance(found, type) and issubclass(found, BaseException):
+        return found
+    raise ValueError(f"{shown(name)} is not a known class")
 
 
 @cache

@@ -7,7 +7,7 @@ import os
 import socket
 import threading
 from collections import OrderedDict, deque
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,34 +19,19 @@ from weakref import WeakValueDictionary
 from bunqueue_py._util import forks
 from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock, wait_for_event
 from bunqueue_py.clock import Clock, SystemIds
-from bunqueue_py.engines.interface import ManagedWorker, WaitHandle
-from bunqueue_py.engines.memory.ops import (
-    ack,
-    admit,
-    change,
-    control,
-    dead_letters,
-    expiry,
-    flows,
-    locking,
-    outbox,
-    push,
-    query,
-    schedule,
-    search,
-    wait,
-    workers,
-)
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.interface import Engine, ManagedWorker, Transaction, WaitHandle
+from bunqueue_py.engines.outbox import OutboxTransaction
 from bunqueue_py.engines.rules.errors import looked_up_error
 from bunqueue_py.engines.runtime.alarms import Alarm, TaskRegistry
-from bunqueue_py.engines.runtime.context import encode
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
-from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
 from bunqueue_py.engines.shared.calls import Link, OwnerCalls
 from bunqueue_py.engines.shared.codec import AppValue, Codec
-from bunqueue_py.engines.shared.server import name_of
+from bunqueue_py.engines.shared.operations import ForwardedOperations
 from bunqueue_py.engines.shared.takeover import Run
+from bunqueue_py.engines.shared.webhooks import RemoteWebhooks
+from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import (
     ForkedManagerError,
     LockError,
@@ -61,11 +46,11 @@ from bunqueue_py.model.checks import read_past
 from bunqueue_py.model.events import Inbox, Mailbox
 from bunqueue_py.model.figures import HealthReport, StorageStatus
 from bunqueue_py.model.flow_node import FlowPlan
-from bunqueue_py.model.options import MAX_BATCH
+from bunqueue_py.model.options import MAX_BATCH, JobSpec
 from bunqueue_py.model.rows import ATTEMPTS_MADE, STARTED
 from bunqueue_py.serializers import Serializer, bounded_dumps, too_large_error
 from bunqueue_py.storage.sqlite.paths import PathInput, absolute
-from bunqueue_py.types import ANY, GroupChoice
+from bunqueue_py.types import ANY, GroupChoice, JobState, Outcome
 from bunqueue_py.types import Report as FileReport
 
 if TYPE_CHECKING:
@@ -101,23 +86,6 @@ class Handle:
         self.cancelled = False
 
 
-class RemoteWebhooks:
-    """`manager.webhooks` of a process that has joined: every call is the owner's."""
-
-    def __init__(self, engine: JoinedEngine) -> None:
-        self._engine = engine
-
-    def __len__(self) -> int:
-        return int(self._engine.calls.read("webhooks", "__len__", [], {}))
-
-    def __getattr__(self, name: str) -> Callable[..., Any]:
-        if name.startswith("_") or not hasattr(Webhooks, name):
-            raise AttributeError(name)
-        calls = self._engine.calls
-        ask = calls.read if name in ("list", "test") else calls.once
-        return lambda *args, **options: ask("webhooks", name, list(args), options)
-
-
 class RemoteEvents:
     """An `EventSubscription`."""
 
@@ -132,14 +100,14 @@ class RemoteEvents:
         self._engine.unlisten(self._number)
 
 
-class JoinedEngine:
+class JoinedEngine(ForwardedOperations, Engine):
     """The `Engine` of a manager that has joined the owner of a file.
 
     Every call is a message to the owner. What the application puts into a job is encoded and
     decoded here.
     """
 
-    crew_class: type[Any] | None = None
+    is_in_memory = False
     is_inert = False
     is_remote = False
     _is_forked = False
@@ -150,7 +118,7 @@ class JoinedEngine:
     def __init__(
         self,
         manager: Any,
-        serializer: Serializer,
+        config: ManagerConfig,
         clock: Clock,
         find: Callable[[JoinedEngine], None],
         *,
@@ -158,13 +126,16 @@ class JoinedEngine:
         timeout_s: float = 30,
     ) -> None:
         self.clock = clock
-        self.serializer = serializer
+        self._manager, self._config = manager, config
+        serializer = config.serializer
         self.runs_threads = threaded
-        self.decode: Callable[[bytes], Any] = serializer.loads
+        self.decode = serializer.loads
         codec = Codec(manager, self._dumps, serializer.loads)
         self.calls = OwnerCalls(codec, lambda: find(self), timeout_s)
         self.calls.on_new_owner = self._introduce
-        self._new_id = SystemIds().job_id
+        self.webhooks = RemoteWebhooks(self.calls)
+        self._ids = SystemIds()
+        self._new_id = self._ids.job_id
         self._lock = make_lock("link to the owner", LEAF)
         self._numbers = count(1)
         self.alarm = Alarm()
@@ -187,51 +158,23 @@ class JoinedEngine:
         #: the jobs that coroutines await, and functions that end the waits
         self._outcomes: dict[int, tuple[str | None, Callable[[Any, Any], None]]] = {}
         self._cancellations: OrderedDict[str, Cancellation] = OrderedDict()
-        self.begin: Callable[[str, str | None], bool] = self.calls.begin
-        self.push: Callable[..., Any] = self._push
-        self.pull: Callable[..., Any] = self._pull
-        self.ack: Callable[..., Any] = partial(self.do, ack.ack)
-        self._own: dict[Callable[..., Any], Callable[..., Any]] = {
-            encode: self._encode_data,
-            push.push_batch: self._push_batch,
-            query.iter_jobs: self._iter_jobs,
-            wait.wait_for_result: self._wait_for,
-            wait.wait_for_result_async: self._wait_for_async,
-            wait.wait_until_empty: self._wait_until_empty,
-            workers.announce_closing: self._announce_closing,
-            control.set_worker_group_concurrency: self._set_group_default,
-            flows.add_flows: self._add_flows,
-            ack.ack_batch: self._ack_batch,
-            workers.release_unstarted: self._release_unstarted,
-        }
 
-    # -- calls -------------------------------------------------------------------------------
+    # -- operations that are more than one plain message -------------------------------------
 
-    def do(self, verb: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        self.check_open()
-        own = self._own.get(verb)
-        if own is not None:
-            return own(*args, **options)
-        name = name_of(verb)
-        if verb in _READS or name.startswith(("engines.memory.stats", "engines.memory.health")):
-            return self.calls.read("do", name, list(args), options)
-        if verb in _ONCE:
-            return self.calls.once("do", name, list(args), options)
-        ends = [args[1]] if verb in _ENDS_RUN else []
-        return self.calls.keep("do", name, list(args), options, ends=ends)
-
-    def _push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Any:
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any], /) -> Job:
         self.check_open()
         ids = [self._new_id()]
-        return self.calls.keep("push", queue, AppValue(data), name, options, ids=ids)
+        job: Job = self.calls.keep("push", queue, AppValue(data), name, options, ids=ids)
+        return job
 
-    def _push_batch(self, queue: str, specs: Any) -> Any:
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]], /) -> list[Job]:
+        self.check_open()
         given = [
             (spec[0], AppValue(spec[1])) if isinstance(spec, tuple) and len(spec) == 2 else spec
             for spec in read_past(MAX_BATCH, specs, "jobs")
         ]
         ids = [self._new_id() for _ in given]
-        jobs = self.calls.keep("do", name_of(push.push_batch), [queue, given], {}, ids=ids)
+        jobs: list[Job] = self.calls.keep("do", "push_batch", [queue, given], {}, ids=ids)
         if not all(jobs):
             raise StorageError(
                 "the batch was added, but the owner of the shared file exited before reporting "
@@ -240,28 +183,40 @@ class JoinedEngine:
             )
         return jobs
 
-    def _add_flows(self, plan: FlowPlan, **options: Any) -> Any:
+    def add_flows(
+        self, plan: FlowPlan, /, *, chain: bool = False, parent: FlowParent | None = None
+    ) -> list[Job]:
+        self.check_open()
         ids = [self._new_id() for _ in range(len(plan))]
-        return self.calls.keep("do", name_of(flows.add_flows), [plan], options, ids=ids)
+        options = {"chain": chain, "parent": parent}
+        jobs: list[Job] = self.calls.keep("do", "add_flows", [plan], options, ids=ids)
+        return jobs
 
-    def _ack_batch(self, items: Sequence[tuple[str, str | None, bytes | None]]) -> Any:
+    def ack_batch(
+        self, items: Sequence[tuple[str, str | None, bytes | None]], /
+    ) -> tuple[list[Outcome], StorageError | None]:
+        self.check_open()
         ends = [token for _, token, _ in items]
-        return self.calls.keep("do", name_of(ack.ack_batch), [list(items)], {}, ends=ends)
+        outcomes, problem = self.calls.keep("do", "ack_batch", [list(items)], {}, ends=ends)
+        return outcomes, problem
 
-    def _release_unstarted(self, items: Sequence[tuple[str, str | None]]) -> Any:
-        name = name_of(workers.release_unstarted)
+    def release_unstarted(self, items: Sequence[tuple[str, str | None]], /) -> None:
+        self.check_open()
         ends = [token for _, token in items]
-        return self.calls.keep("do", name, [list(items)], {}, ends=ends)
+        self.calls.keep("do", "release_unstarted", [list(items)], {}, ends=ends)
 
-    def encode(self, result: Any) -> bytes:
-        return self._encode_data(result, "the result")
+    def transaction(self, connection: Any) -> Transaction:
+        return OutboxTransaction(self._manager, connection, self._config, self.clock, self._ids)
+
+    @property
+    def serializer(self) -> Serializer:
+        return self._config.serializer
 
     def _dumps(self, data: Any) -> bytes:
         return bounded_dumps(self.serializer, self.max_data_bytes)(data)
 
-    def _encode_data(self, data: Any, what: str, bound: int | None = None) -> bytes:
-        encoded = self._dumps(data)
-        most = self.max_data_bytes if bound is None else min(bound, self.max_data_bytes)
+    def encode(self, value: Any, what: str = "the result", /) -> bytes:
+        encoded, most = self._dumps(value), self.max_data_bytes
         if encoded.__class__ is bytes and len(encoded) > most:
             raise too_large_error(what, len(encoded), most)
         return encoded
@@ -277,14 +232,17 @@ class JoinedEngine:
         link = self.calls.link
         return None if link is None else link.told["pid"]
 
-    def _iter_jobs(self, queue: str, states: Any) -> Iterator[Any]:
+    def iter_jobs(self, queue: str, states: Sequence[JobState], /) -> Iterator[Job]:
+        self.check_open()
+        return self._pages(queue, states)
+
+    def _pages(self, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
         number, more = next(self._numbers), True
         seen: set[str] = set()  # a new owner begins again
-        name = name_of(query.iter_jobs)
         self._report_abandoned()
         try:
             while more:
-                jobs, more = self.calls.read("walk", number, name, [queue, states])
+                jobs, more = self.calls.read("walk", number, queue, states)
                 yield from (job for job in jobs if job._id not in seen)
                 seen.update(job._id for job in jobs)
         finally:
@@ -292,14 +250,15 @@ class JoinedEngine:
                 self._abandoned.append(number)
 
     def _report_abandoned(self) -> None:
-        numbers, link = [], self.calls.link
+        numbers = []
         with suppress(IndexError):
             while True:
                 numbers.append(self._abandoned.pop())
-        if numbers and link is not None and link.told.get("forgets"):
+        if numbers:
             self.calls.tell("forget", numbers)
 
-    def _sliced(self, verb: Callable[..., Any], what: str, timeout_ms: int | None) -> Any:
+    def _sliced(self, operation: str, what: str, timeout_ms: int | None) -> Any:
+        self.check_open()
         now = self.clock.timeline_ms
         until = None if timeout_ms is None else now() + timeout_ms
         while True:
@@ -307,21 +266,22 @@ class JoinedEngine:
             try:
                 left = min(left, SLICE_MS)
                 waits = inf if until is None else left / 1000
-                return self.calls.read("do", name_of(verb), [what, left], {}, waits=waits)
+                return self.calls.read("do", operation, [what, left], {}, waits=waits)
             except WaitTimeoutError:
                 if until is not None and now() >= until:
                     raise
                 self.check_open()
 
-    def _wait_for(self, job_id: str, timeout_ms: int | None) -> Any:
-        return self._sliced(wait.wait_for_result, job_id, timeout_ms)
+    def wait_for_result(self, job_id: str, timeout_ms: int | None) -> Any:
+        return self._sliced("wait_for_result", job_id, timeout_ms)
 
-    def _wait_until_empty(self, queue: str, timeout_ms: int | None) -> None:
-        self._sliced(wait.wait_until_empty, queue, timeout_ms)
+    def wait_until_empty(self, queue: str, timeout_ms: int | None) -> None:
+        self._sliced("wait_until_empty", queue, timeout_ms)
 
-    async def _wait_for_async(self, job_id: str, timeout_ms: int | None = None) -> Any:
+    async def wait_for_result_async(self, job_id: str, timeout_ms: int | None) -> Any:
         import asyncio
 
+        self.check_open()
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Any] = loop.create_future()
 
@@ -350,7 +310,7 @@ class JoinedEngine:
             if future.done():
                 return future.result()
             # which says why the job is not finished
-            return await self.off_loop(lambda: self._wait_for(job_id, 0))
+            return await self.off_loop(lambda: self.wait_for_result(job_id, 0))
         finally:
             if self._outcomes.pop(number, None) is not None:
                 self._abandoned.append(number)
@@ -404,8 +364,10 @@ class JoinedEngine:
         """There is nothing to start."""
 
     def abort_open(self) -> None:
-        """Ends an engine that could not be opened completely."""
         self.close(0)
+
+    def begin_to_close(self) -> None:
+        """Calls keep waiting for an owner, so that the last handlers can deliver their results."""
 
     def check_not_forked(self) -> None:
         """A forked child joins anew, so there is nothing to refuse."""
@@ -414,18 +376,11 @@ class JoinedEngine:
         """The owner has the storage."""
 
     def backup(self, path: PathInput) -> None:
-        """See `QueueManager.backup`."""
         self.calls.read("own", "backup", absolute(path, "path"), waits=inf)
 
     def verify(self) -> FileReport:
-        """See `QueueManager.verify`."""
         found: FileReport = self.calls.read("own", "verify", waits=inf)
         return found
-
-    @property
-    def webhooks(self) -> RemoteWebhooks:
-        """The webhooks of the owner."""
-        return RemoteWebhooks(self)
 
     def __repr__(self) -> str:
         owner = self.owner_pid
@@ -529,7 +484,7 @@ class JoinedEngine:
                 return jobs
             self.check_open()
 
-    def _pull(
+    def pull(
         self,
         queue: str,
         limit: int,
@@ -592,7 +547,7 @@ class JoinedEngine:
     def _give_back(self, jobs: Sequence[Job]) -> None:
         if jobs:
             with suppress(*_ENDED):
-                self.do(workers.release_unstarted, [(job._id, job.token) for job in jobs])
+                self.release_unstarted([(job._id, job.token) for job in jobs])
 
     def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
         assert isinstance(handle, Handle)
@@ -602,6 +557,9 @@ class JoinedEngine:
 
     def _send_cancel(self, queue: str, handle: Handle) -> None:
         self.calls.tell("cancel_wait", queue, handle.number)
+
+    def begin(self, job_id: str, token: str | None) -> bool:
+        return self.calls.begin(job_id, token)
 
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         self.calls.tell("mark_begun", list(items))
@@ -626,7 +584,7 @@ class JoinedEngine:
         worker: ManagedWorker,
         tick: Callable[[], tuple[int, int | None]],
         queue: str,
-        card: WorkerStatus,
+        status: WorkerStatus,
     ) -> None:
         number = next(self._numbers)
 
@@ -636,16 +594,18 @@ class JoinedEngine:
                 self.report_workers()
             return PassResult(renewed, due)
 
-        task = BackgroundTask(f"beat of {card.name}", beat, registry=self._tasks)
-        self._attach(self.calls.read, number, card, queue)
-        self._workers[id(worker)] = worker, task, number, card, queue
+        task = BackgroundTask(f"beat of {status.name}", beat, registry=self._tasks)
+        self._attach(self.calls.read, number, status, queue)
+        self._workers[id(worker)] = worker, task, number, status, queue
         self.beats.add(task)
         self.beats.start()
 
-    def _attach(self, ask: Callable[..., Any], number: int, card: WorkerStatus, queue: str) -> None:
-        told = self._reported[number] = _status_of(card, self.clock.timeline_ms())
+    def _attach(
+        self, ask: Callable[..., Any], number: int, status: WorkerStatus, queue: str
+    ) -> None:
+        told = self._reported[number] = _status_of(status, self.clock.timeline_ms())
         worker_id = f"{socket.gethostname()}:{os.getpid()}:{number}"
-        ask("attach", number, worker_id, queue, card.name, told)
+        ask("attach", number, worker_id, queue, status.name, told)
 
     def report_workers(self) -> None:
         """Tells the owner what the workers have done since the last time."""
@@ -670,9 +630,9 @@ class JoinedEngine:
             self._reported.pop(number, None)
             self.calls.tell("detach", number, False)
 
-    def died(self, card: WorkerStatus) -> None:
-        for _, _, number, status, _ in list(self._workers.values()):
-            if status is card:
+    def died(self, status: WorkerStatus) -> None:
+        for _, _, number, known, _ in list(self._workers.values()):
+            if known is status:
                 self.calls.tell("detach", number, True)
 
     def beat_at(self, due_ms: int) -> None:
@@ -680,7 +640,6 @@ class JoinedEngine:
             self.alarm.set(due_ms)
 
     def attached(self) -> list[ManagedWorker]:
-        """The workers that run, which the manager closes before itself."""
         return [worker for worker, *_ in list(self._workers.values())]
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
@@ -710,11 +669,13 @@ class JoinedEngine:
         if len(kept) > MAX_TAKEN:
             kept.popitem(last=False)
 
-    def _announce_closing(self, job_id: str, token: str | None) -> None:
+    def announce_closing(self, job_id: str, token: str | None) -> None:
         """Works without an owner. A handler that reads `job.cancelled` later sees it too."""
+        self.check_open()
         self._cancellation(self.calls.tell, job_id, token).set(CLOSING)
 
-    def _set_group_default(self, queue: str, worker: object, bound: int | None) -> None:
+    def set_worker_group_concurrency(self, queue: str, worker: object, bound: int | None) -> None:
+        self.check_open()
         if bound is None:
             self._group_defaults.pop(id(worker), None)
         else:
@@ -833,84 +794,16 @@ def _runs_of(
     ]
 
 
-def _status_of(card: WorkerStatus, now: int) -> list[Any]:
+def _status_of(status: WorkerStatus, now: int) -> list[Any]:
     """What the owner is told of a worker; see `RemoteWorker.update`."""
     return [
-        card.concurrency,
-        card.active,
-        card.busy,
-        card.processed,
-        card.failed,
-        card.paused,
-        card.alive,
-        card.opens_ms(now),
-        list(card.running()),
+        status.concurrency,
+        status.active,
+        status.busy,
+        status.processed,
+        status.failed,
+        status.paused,
+        status.alive,
+        status.opens_ms(now),
+        list(status.running()),
     ]
-
-
-_READS = frozenset(
-    {
-        admit.key_owner,
-        control.group_names,
-        control.group_of,
-        control.limits_of,
-        dead_letters.count_dead_letters,
-        dead_letters.dead_letter_causes,
-        dead_letters.dead_letter_stats,
-        dead_letters.get_dlq_settings,
-        dead_letters.list_dead_letters,
-        expiry.get_stall_settings,
-        flows.dependency_results,
-        flows.failed_dependencies,
-        flows.ignored_failures,
-        flows.unprocessed_children,
-        outbox.id_in_queue,
-        outbox.leave_deletion_to_adds,
-        outbox.register_outbox,
-        outbox.watch_outbox,
-        query.counts,
-        query.counts_per_priority,
-        query.get_by_custom_id,
-        query.get_job,
-        query.get_jobs,
-        query.get_result,
-        query.get_state,
-        query.is_paused,
-        query.make_queue,
-        query.queue_names,
-        query.total_counts,
-        schedule.get_schedule,
-        schedule.list_schedules,
-        schedule.preview_schedule,
-        schedule.schedule_history,
-        search.find_jobs,
-        search.overview,
-        search.recent_flows,
-        locking.flush,
-        workers.add_log,
-        workers.log_page,
-        workers.renew,
-        workers.renew_batch,
-        workers.update_progress,
-    }
-)
-"""Verbs that change nothing, or that may be made twice."""
-
-_ONCE = frozenset(
-    {
-        change.promote_all,
-        change.retry_all,
-        control.clean,
-        control.drain,
-        control.obliterate,
-        dead_letters.purge_dead_letters,
-        dead_letters.retry_dead_letters,
-        flows.remove_unprocessed_children,
-        schedule.run_schedule_now,
-        workers.release_owner,
-    }
-)
-"""Verbs that count or take what there is. All others are kept, and repeated to the next owner."""
-
-_ENDS_RUN = frozenset({ack.ack, ack.fail, ack.wait_for_children, workers.release})
-"""Verbs whose second argument is the token of a run that they end."""

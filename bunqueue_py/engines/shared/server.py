@@ -9,8 +9,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import fields, replace
-from functools import cache, partial
-from importlib import import_module
+from functools import partial
 from itertools import count, islice
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
@@ -20,11 +19,14 @@ from bunqueue_py._util.sync import LEAF, make_lock, spawn
 from bunqueue_py.clock import elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.engine import LocalEngine
-from bunqueue_py.engines.memory.ops import ack, control, expiry, pull, push, query, wait, workers
+from bunqueue_py.engines.memory.operations import MemoryOperations
+from bunqueue_py.engines.memory.ops import control, expiry, pull, push, query, wait, workers
+from bunqueue_py.engines.operations import Operations, OutboxOperations
 from bunqueue_py.engines.runtime.waiters import Waiter
+from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.shared.channel import Connection, listen
-from bunqueue_py.engines.shared.codec import PACKAGE, Codec, Encoded
+from bunqueue_py.engines.shared.codec import Codec, Encoded
 from bunqueue_py.engines.shared.notices import Forwarder, Notices
 from bunqueue_py.engines.shared.takeover import Run, Step, Takeover
 from bunqueue_py.engines.shared.transport import Disconnected, Listener
@@ -41,6 +43,7 @@ from bunqueue_py.model.cancel import DeliveryOwner
 from bunqueue_py.model.job import COMPLETED, links_of
 from bunqueue_py.model.rows import EXTRAS
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.share")
 
@@ -65,7 +68,7 @@ GREETING_S = 10.0
 MAX_CANCELLED = 10_000
 """How many cancelled waits of a process are remembered, for claims that are still on the way."""
 
-_ROOMS = "engines.memory."
+_OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__
 
 
 class Greeting(NamedTuple):
@@ -86,24 +89,6 @@ def settings_of(config: ManagerConfig) -> dict[str, str]:
         for part in fields(config)
         if part.name not in ("serializer", "tracing")
     }
-
-
-@cache
-def verb_of(name: str) -> Callable[..., Any]:
-    """The verb of that name: a function of `ops` or `observe` that takes the state."""
-    module, _, function = name.partition(":")
-    if module.startswith(_ROOMS):
-        found: Any = getattr(import_module(f"{PACKAGE}.{module}"), function, None)
-        code = getattr(found, "__code__", None)
-        if code is not None and code.co_varnames[:1] == ("state",):
-            return found  # type: ignore[no-any-return]
-    raise ValidationError(f"{name} is not a known operation")
-
-
-@cache
-def name_of(verb: Callable[..., Any]) -> str:
-    """The name by which `verb_of` finds the verb."""
-    return f"{verb.__module__[len(PACKAGE) + 1 :]}:{verb.__name__}"
 
 
 class RemoteWorker:
@@ -178,6 +163,7 @@ class Peer:
             new_id=self._next_id,
             manager=self,
         )
+        self._operations = MemoryOperations(self.state)
         self._lock = make_lock(f"peer {number}", LEAF)
         self._waiters: dict[int, tuple[str, Waiter]] = {}
         self._cancelled: dict[int, None] = {}
@@ -215,7 +201,6 @@ class Peer:
             "max_data_bytes": state.max_data_bytes,
             "max_timeline": state.config.max_timeline,
             "settings": settings_of(state.config),
-            "forgets": True,  # older owners of this protocol lack `forget`
         }
 
     def start(self) -> None:
@@ -387,8 +372,7 @@ class Peer:
         self, name: str, args: list[Any], options: dict[str, Any]
     ) -> tuple[Any, int | None]:
         """Ends runs that may have ended already, or whose jobs may not be there yet."""
-        verb = verb_of(name)
-        in_batch = verb in (ack.ack_batch, workers.release_unstarted)
+        in_batch = name in ("ack_batch", "release_unstarted")
         items = args[0] if in_batch else [args]
         outcomes = [_ENDS[name]] * len(items)
 
@@ -399,8 +383,8 @@ class Peer:
             record = self.state.index.get(job_id)
             if record is not None and record.state != COMPLETED:
                 try:
-                    found = verb(self.state, *([[item]] if in_batch else item), **options)
-                    outcomes[i] = found[0][0] if verb is ack.ack_batch else found
+                    found = self.do(name, [[item]] if in_batch else item, options)
+                    outcomes[i] = found[0][0] if name == "ack_batch" else found
                 except BunqueueError as error:
                     outcomes[i] = error
             return True
@@ -456,7 +440,9 @@ class Peer:
     # -- other calls -------------------------------------------------------------------------
 
     def do(self, name: str, args: list[Any], options: dict[str, Any]) -> Any:
-        return verb_of(name)(self.state, *args, **options)
+        if name not in _OPERATIONS:
+            raise ValidationError(f"{name} is not a known operation")
+        return getattr(self._operations, name)(*args, **options)
 
     def push(self, queue: str, data: Encoded, name: str, options: dict[str, Any]) -> Any:
         return push.push(self.state, queue, data, name, options)
@@ -571,10 +557,10 @@ class Peer:
         found.call_when_set(lambda reason: self.post("cancelled", token, reason))
         return found.reason
 
-    def walk(self, number: int, name: str, args: list[Any]) -> tuple[list[Any], bool]:
-        """The next part of what a verb yields, and whether there is more."""
+    def walk(self, number: int, queue: str, states: Sequence[JobState]) -> tuple[list[Any], bool]:
+        """The next page of `iter_jobs`, and whether there is more."""
         if number not in self._walks:
-            self._walks[number] = iter(verb_of(name)(self.state, *args))
+            self._walks[number] = self._operations.iter_jobs(queue, states)
         found = list(islice(self._walks[number], PAGE))
         more = len(found) == PAGE
         if not more:
@@ -638,10 +624,10 @@ class Peer:
     def own(self, name: str, *args: Any) -> Any:
         return _OWN[name](self._engine, *args)
 
-    def webhooks(self, name: str, args: list[Any], options: dict[str, Any]) -> Any:
-        if name.startswith("_") and name != "__len__":
+    def webhooks(self, name: str, *args: Any) -> Any:
+        if name not in Webhooks.__abstractmethods__:
             raise ValidationError(f"webhooks.{name} is not a known operation")
-        return getattr(self._engine.webhooks, name)(*args, **options)
+        return getattr(self._engine.webhooks, name)(*args)
 
     # -- its end -----------------------------------------------------------------------------
 
@@ -739,12 +725,12 @@ _REPORTS = frozenset(
 """What a process tells a new owner. All other calls wait for the end of the takeover."""
 
 _ENDS: dict[str, Any] = {
-    name_of(ack.ack): APPLIED,
-    name_of(ack.ack_batch): APPLIED,
-    name_of(ack.fail): FailResult(APPLIED, will_retry=True),
-    name_of(ack.wait_for_children): True,
-    name_of(workers.release): True,
-    name_of(workers.release_unstarted): None,
+    "ack": APPLIED,
+    "ack_batch": APPLIED,
+    "fail": FailResult(APPLIED, will_retry=True),
+    "wait_for_children": True,
+    "release": True,
+    "release_unstarted": None,
 }
 """The verbs that end runs, and what they return where an earlier owner has done that."""
 

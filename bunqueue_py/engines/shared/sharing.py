@@ -59,7 +59,7 @@ def checked_share(
 class SharingManager(Protocol):
     """What this module needs of a `QueueManager`."""
 
-    def _start_anew(self, engine: JoinedEngine) -> None: ...
+    def _start_anew(self, engine: Engine) -> None: ...
     def _switch_engine(self, engine: Engine) -> None: ...
 
 
@@ -108,7 +108,7 @@ class Sharing:
 
     # -- the first engine --------------------------------------------------------------------
 
-    def find_engine(self) -> LocalEngine | JoinedEngine:
+    def find_engine(self) -> Engine:
         """Owns the file if it is free, or joins its owner. Waits for one that is just opening the
         file, for one of another version to end, and with `share="join"` for one to come."""
         begun = own_from = self._clock.effort()[0]
@@ -188,7 +188,7 @@ class Sharing:
     def _new_joined(self) -> JoinedEngine:
         return JoinedEngine(
             self._manager(),
-            self._config.serializer,
+            self._config,
             self._clock,
             self._find_next,
             timeout_s=self._storage.answer_timeout_s,

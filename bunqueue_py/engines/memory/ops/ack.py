@@ -90,9 +90,8 @@ def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Out
 def ack_batch(
     state: State, items: Sequence[tuple[str, str | None, bytes | None]]
 ) -> tuple[list[Outcome], StorageError | None]:
-    """Does the same as `ack` for each (id, token, encoded result), in order. Neighbours of the same
-    queue share one hold of the lock. A token that was never issued gives `not_issued`. Waits once
-    for all durable jobs, and returns the error of that."""
+    """Neighbouring jobs of one queue share one acquisition of the lock. Waits once for all durable
+    jobs."""
     timings = state.timings
     check_open(state)
     began_ns = 0 if timings is None else timings.now_ns()
@@ -213,14 +212,6 @@ def fail(
     cause: FailureReason = FailureReason.UNKNOWN,
     error_type: str | None = None,
 ) -> FailResult:
-    """Ends a run that failed. Charges the attempt, then plans a retry or fails the job.
-
-    `text`, `stack` and `error_type` are stored, `error` is what a custom back-off gets.
-    `work_done`: the handler had finished, and only its result could not be used. Then even a run
-    that was declared lost fails its job while that is pending, so that the work is not done twice.
-    `cause` is the reason if the handler gave none. Raises `StorageError` with `accepted` if the job
-    is durable, has failed for good, and that could not be committed.
-    """
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -436,9 +427,6 @@ def runs_alone(record: JobRecord, guard_until_ms: int) -> bool:
 
 
 def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
-    """Ends a run without charging an attempt: the job waits for its children. It is ready at once
-    if they have completed, and fails at once if one has failed that it cannot do without. Returns
-    False if the delivery has ended. Raises `LockError` for a token that was never issued."""
     record = state.index.get(job_id)
     if record is None:
         check_open(state)

@@ -286,7 +286,6 @@ def complete_and_repeat(
 
 
 def key_owner(state: State, queue_name: str, key: str) -> str | None:
-    """The id of the job that owns the deduplication key now; `None` if the key is free."""
     queue = state.queues.get(queue_name)
     if queue is None:
         check_open(state)
@@ -298,7 +297,6 @@ def key_owner(state: State, queue_name: str, key: str) -> str | None:
 
 
 def release_key(state: State, queue_name: str, key: str) -> bool:
-    """Frees the deduplication key. Returns whether it was taken."""
     queue = state.queues.get(queue_name)
     if queue is None:
         check_open(state)

@@ -123,8 +123,6 @@ def revive(
 
 
 def remove(state: State, job_id: str, queue_name: str | None = None) -> None:
-    """Deletes a job that is not active. Raises `JobNotFoundError`, also if it is not in the given
-    queue, and `JobStateError`."""
     _do_with_record(state, job_id, queue_name, _remove_record)
 
 
@@ -151,9 +149,6 @@ def _remove_record(state: State, queue: QueueState, record: JobRecord, *, fetche
 
 
 def retry(state: State, job_id: str, queue_name: str | None = None) -> None:
-    """Runs a failed or completed job again, with all its attempts. Raises `JobNotFoundError`,
-    `JobStateError` for a job that has not finished or whose custom id a live job has,
-    `DuplicateJobError` if its key belongs to another live job."""
     _do_with_record(state, job_id, queue_name, _retry_record)
 
 
@@ -221,9 +216,7 @@ def require_present(state: State, record: JobRecord) -> None:
 
 
 def retry_all(state: State, queue_name: str, job_state: JobState, limit: int | None) -> int:
-    """Runs the jobs again that are failed, or completed, at the start: the oldest first, but a
-    dependency before its dependents, and at most `limit`. Skips jobs that `retry` would refuse.
-    Works in batches, so that others get the lock in between. Returns how many run again."""
+    """Works in batches, so that other threads get the lock in between."""
     queue = ensure_queue(state, queue_name)
     shard, failed = queue.shard, job_state is JobState.FAILED
     with queue.lock:
@@ -260,8 +253,6 @@ _DISCARDED = Failure(FailureReason.DISCARDED, "discarded while it was pending")
 
 
 def promote(state: State, job_id: str, queue_name: str | None) -> bool:
-    """Makes a delayed job ready, behind the jobs that are ready already. Returns False if it is
-    ready itself. Raises `JobNotFoundError`, `JobStateError` for one that does not wait."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -277,8 +268,7 @@ def promote(state: State, job_id: str, queue_name: str | None) -> bool:
 
 
 def promote_all(state: State, queue_name: str, limit: int | None) -> int:
-    """Makes delayed jobs ready, the soonest first: at most `limit`, and at most as many as there
-    are at the start. Works in batches, so that others get the lock in between. Returns how many."""
+    """Works in batches, so that other threads get the lock in between."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     done, left = 0, limit
@@ -308,8 +298,7 @@ def _make_ready(state: State, queue: QueueState, record: JobRecord, now: int) ->
 
 
 def discard(state: State, job_id: str, queue_name: str | None) -> bool:
-    """Fails a waiting job for good, with the reason `discarded`. For a durable job, waits until
-    that is on disk. Raises `JobNotFoundError`, `JobStateError` for one that does not wait."""
+    """For a durable job, waits until the change is on disk."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -324,13 +313,6 @@ def discard(state: State, job_id: str, queue_name: str | None) -> bool:
 def update_data(
     state: State, job_id: str, queue_name: str | None, token: str | None, data: bytes
 ) -> bool:
-    """Replaces the job's (encoded) data. Returns False if they are the same.
-
-    With a token, this works only for the current run, and raises `LockError` otherwise. Without
-    one, it works for a job that waits, has failed, or was pulled without a lock. It raises
-    `LockError` while another run has the job, `JobStateError` once it has completed, and
-    `JobNotFoundError`.
-    """
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -359,9 +341,7 @@ def update_data(
 def change_priority(
     state: State, job_id: str, queue_name: str | None, priority: int, lifo: bool | None
 ) -> bool:
-    """Changes the priority of a waiting job, and `lifo` unless it is `None`. Returns False if
-    nothing changes. Among jobs of its new priority, its time and admission decide as usual. O(log
-    n). Raises `JobNotFoundError`, `JobStateError` for a job that does not wait."""
+    """O(log n). Within the new priority, the job's time and sequence number decide as usual."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -384,9 +364,6 @@ def change_priority(
 
 
 def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: int) -> bool:
-    """Has a waiting job run `delay_ms` from now. Returns False if it would run then anyway, or if
-    it is ready and the delay is 0. Raises `JobNotFoundError`, `JobStateError` for a job that does
-    not wait."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):

@@ -38,7 +38,6 @@ _DRAIN_BATCH = 1000
 
 
 def set_paused(state: State, queue_name: str, paused: bool) -> None:
-    """Pauses or resumes the queue. Resuming wakes a waiter for each ready job."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -56,8 +55,7 @@ def set_paused(state: State, queue_name: str, paused: bool) -> None:
 
 
 def drain(state: State, queue_name: str, *, delayed: bool) -> int:
-    """Deletes pending jobs, with `delayed` also delayed ones: at most as many as there are at the
-    start. Works in batches, so that others get the lock in between. Returns how many."""
+    """Works in batches, so that other threads get the lock in between."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     gone, left, others_left = 0, None, True
@@ -111,9 +109,7 @@ def _pending_batch(
 
 
 def obliterate(state: State, queue_name: str, *, force: bool) -> int:
-    """Deletes all jobs of the queue with one hold of the lock, then in batches those that only the
-    file has. Returns how many. Raises `JobStateError` while jobs are active, unless `force`: their
-    handlers then find the job gone."""
+    """Deletes the jobs in memory under one lock, then in batches those that only the file has."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -138,9 +134,7 @@ _CLEAN_BATCH = 250
 
 
 def clean(state: State, queue_name: str, age_ms: int, job_state: JobState, limit: int) -> list[str]:
-    """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, the oldest first.
-    Includes completed jobs that only the file has. Works in batches, so that others get the lock in
-    between. Returns their ids."""
+    """Includes completed jobs that only the file has. Works in batches, like `drain`."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     gone: list[str] = []
@@ -191,7 +185,6 @@ def _by_entry(entry: Stamped) -> tuple[int, int]:
 
 
 def set_concurrency(state: State, queue_name: str, group: str | None, bound: int | None) -> None:
-    """Limits the queue or group to `bound` jobs at once; `None` ends the limit."""
 
     def change(limits: Limits, now: int) -> None:
         limits.concurrency = bound
@@ -207,8 +200,6 @@ def set_rate(
     per_ms: int,
     ttl_ms: int | None,
 ) -> None:
-    """Limits the queue or group to `max_starts` in any window of `per_ms`, for `ttl_ms` (`None`:
-    until it is cleared)."""
 
     def change(limits: Limits, now: int) -> None:
         limits.set_window(max_starts, per_ms, None if ttl_ms is None else now + ttl_ms, now)
@@ -217,12 +208,10 @@ def set_rate(
 
 
 def clear_rate(state: State, queue_name: str, group: str | None) -> None:
-    """Ends the rate limit of the queue or group."""
     _change_limits(state, queue_name, group, lambda limits, now: limits.clear_window())
 
 
 def cool_down(state: State, queue_name: str, group: str | None, duration_ms: int) -> None:
-    """Lets no job of the queue or group start for that long; 0 ends this."""
 
     def change(limits: Limits, now: int) -> None:
         limits.cool_until_ms = now + duration_ms
@@ -241,8 +230,6 @@ def set_group_paused(state: State, queue_name: str, group: str, paused: bool) ->
 def set_worker_group_concurrency(
     state: State, queue_name: str, worker: object, bound: int | None
 ) -> None:
-    """Sets the concurrency that a running worker wants for each group without a limit of its own.
-    `None` when the worker stops."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -258,7 +245,6 @@ def set_worker_group_concurrency(
 
 
 def limits_of(state: State, queue_name: str) -> LimitsView:
-    """The limits of the queue, as they are now."""
     queue = ensure_queue(state, queue_name)
     with queue.lock:
         check_gate(state, queue.shard)
@@ -277,7 +263,6 @@ def limits_of(state: State, queue_name: str) -> LimitsView:
 
 
 def group_of(state: State, queue_name: str, group: str) -> GroupView:
-    """The group as it is now; empty if there is none of that name."""
     queue = ensure_queue(state, queue_name)
     with queue.lock:
         check_gate(state, queue.shard)
@@ -288,7 +273,6 @@ def group_of(state: State, queue_name: str, group: str) -> GroupView:
 
 
 def group_names(state: State, queue_name: str) -> list[str]:
-    """The sorted names of the groups that have jobs or settings."""
     queue = ensure_queue(state, queue_name)
     with queue.lock:
         check_gate(state, queue.shard)

@@ -38,8 +38,7 @@ _LETTERS_AT_ONCE = 256
 
 
 def configure_dead_letters(state: State, queue_name: str, settings: DlqSettings) -> None:
-    """Sets how the queue keeps its dead letters. Existing ones get new deadlines, and the oldest
-    beyond the maximum are deleted. O(dead letters), with one hold of the lock."""
+    """O(dead letters), without releasing the lock."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -68,8 +67,7 @@ def get_dlq_settings(state: State, queue_name: str) -> DlqSettings:
 def list_dead_letters(
     state: State, queue_name: str, wanted: DeadLetterFilter, offset: int, limit: int
 ) -> list[Job]:
-    """A page of the matching dead letters, in the order in which the jobs failed. O(offset + limit)
-    without a filter, otherwise O(dead letters) in batches."""
+    """O(offset + limit) without a filter, otherwise O(dead letters) in batches."""
     queue = state.queues.get(queue_name)
     if queue is None:
         check_open(state)
@@ -100,7 +98,7 @@ def count_dead_letters(state: State, queue_name: str) -> int:
 
 
 def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
-    """Figures of all dead letters of the queue. O(dead letters), in batches."""
+    """O(dead letters), in batches."""
     check_open(state)
     reasons: Counter[str] = Counter()
     retriable = retried = 0
@@ -125,7 +123,7 @@ def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
 
 
 def dead_letter_causes(state: State, queue_name: str, wanted: DeadLetterFilter) -> list[CauseCount]:
-    """The matching dead letters by name and cause. O(dead letters), in batches."""
+    """O(dead letters), in batches."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:
@@ -158,8 +156,6 @@ def _is_wanted(queue: QueueState, record: JobRecord, wanted: DeadLetterFilter) -
 
 
 def retry_dead_letter(state: State, job_id: str, queue_name: str) -> None:
-    """Retries a dead letter. Raises `JobNotFoundError`, `JobStateError` for a job that is none or
-    cannot be retried, `DuplicateJobError` if its key belongs to another live job."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -174,9 +170,7 @@ def retry_dead_letter(state: State, job_id: str, queue_name: str) -> None:
 def retry_dead_letters(
     state: State, queue_name: str, wanted: DeadLetterFilter, spread_ms: int
 ) -> int:
-    """Retries the matching dead letters that exist at the start, in batches. One that cannot be
-    retried is skipped, with an event. They become ready at even steps over `spread_ms`. Returns
-    how many were retried."""
+    """Works in batches."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:
@@ -212,7 +206,6 @@ def _retry_batch(
 
 
 def remove_dead_letter(state: State, job_id: str, queue_name: str) -> None:
-    """Deletes a dead letter. Raises `JobNotFoundError`, `JobStateError` for a job that is none."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -223,7 +216,7 @@ def remove_dead_letter(state: State, job_id: str, queue_name: str) -> None:
 
 
 def purge_dead_letters(state: State, queue_name: str, wanted: DeadLetterFilter) -> int:
-    """Deletes the matching dead letters that exist at the start, in batches. Returns how many."""
+    """Works in batches."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:

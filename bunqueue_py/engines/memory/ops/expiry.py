@@ -320,7 +320,7 @@ def extend_after_freeze(
 
 
 def configure_stalls(state: State, queue_name: str, settings: StallSettings) -> None:
-    """Sets how the queue detects lost runs. Applies to current runs too. O(active)."""
+    """O(active jobs)."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -337,7 +337,6 @@ def configure_stalls(state: State, queue_name: str, settings: StallSettings) -> 
 
 
 def get_stall_settings(state: State, queue_name: str) -> StallSettings:
-    """How the queue detects lost runs."""
     queue = state.queues.get(queue_name)
     return StallSettings() if queue is None else queue.stalls
 

@@ -74,9 +74,6 @@ from bunqueue_py.model.options import PerJobOptions
 def add_flows(
     state: State, plan: FlowPlan, *, chain: bool = False, parent: FlowParent | None = None
 ) -> list[Job]:
-    """Adds all jobs of the plan in one unit, and returns them in its order. `chain`: each root
-    waits for the one before. Raises `FlowError`, `GroupFullError`, and the errors of a push;
-    nothing has changed then."""
     flow = draft_flow(state, plan)
     named = {job_id for i in flow.special for job_id in outside_dependencies(flow, i)}
     link_flow(flow, chain=chain, parent_id=None if parent is None else parent.job_id)
@@ -335,9 +332,7 @@ def _remove_all(parent_record: JobRecord | None, records: Sequence[JobRecord]) -
 
 
 def dependency_results(state: State, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
-    """The results of the job's completed dependencies by id, in the order of adding: `limit` of
-    them after the first `offset`. Raises `JobNotFoundError`, and `ResultExpiredError` if one is no
-    longer kept. May read the disk."""
+    """May read the disk."""
     found: dict[str, Any] = {}
     stop = None if limit is None else offset + limit
     for other, code in islice(_edges_of(state, job_id), offset, stop):
@@ -349,7 +344,6 @@ def dependency_results(state: State, job_id: str, offset: int, limit: int | None
 
 
 def failed_dependencies(state: State, job_id: str) -> dict[str, str]:
-    """The errors of the dependencies that failed for good and were not ignored, by id."""
     found = {}
     for other, code in _edges_of(state, job_id):
         if status_of(code) in (UNMET, SKIPPED, FAILED_CHILD):
@@ -360,7 +354,6 @@ def failed_dependencies(state: State, job_id: str) -> dict[str, str]:
 
 
 def ignored_failures(state: State, job_id: str) -> dict[str, str]:
-    """The errors of the dependencies that failed for good and were ignored, by id."""
     return {
         other: dependency_status(state, other).error
         for other, code in _edges_of(state, job_id)
@@ -369,7 +362,6 @@ def ignored_failures(state: State, job_id: str) -> dict[str, str]:
 
 
 def unprocessed_children(state: State, job_id: str) -> list[str]:
-    """The ids of the job's children that have neither completed nor failed for good."""
     return [
         other
         for other, code in _edges_of(state, job_id)
@@ -409,8 +401,6 @@ def _dependency_result(state: State, job_id: str, other: str) -> Any:
 
 
 def remove_dependency(state: State, job_id: str, other: str) -> bool:
-    """The job no longer waits for the other one, which goes on by itself. Returns whether it
-    depended on it. Raises `JobNotFoundError`, `JobStateError` for a job that has completed."""
     record, queue = find_record(state, job_id, None)
     dropped = _remove_edges(state, queue, record, [other])
     if dropped:
@@ -476,9 +466,6 @@ def _clear_parent(state: State, job_id: str, parent_id: str) -> None:
 
 
 def remove_unprocessed_children(state: State, job_id: str) -> list[str]:
-    """Deletes the children of the job that have not started, and their children if no other job
-    waits for them. Returns the ids of the job's own children. The job gets ready if it waits for
-    nothing else. Raises the errors of `remove_dependency`."""
     record, queue = find_record(state, job_id, None)
     gone = _remove_edges(state, queue, record, _waiting_children(state, record))
     stack = list(gone)

@@ -458,7 +458,6 @@ def look_up(state: State, job_id: str) -> JobRecord | None:
 
 
 def flush(state: State, timeout_ms: int | None) -> None:
-    """Returns once everything that was accepted so far is on disk."""
     state.outboxes.take_committed()
     if state.storage is not None:
         state.storage.flush(timeout_ms)

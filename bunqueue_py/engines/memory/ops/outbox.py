@@ -60,8 +60,6 @@ def _read_job(state: State, job: dict[str, Any]) -> tuple[JobRecord, PerJobOptio
 
 
 def register_outbox(state: State, database: str) -> str:
-    """Stores that the database has an outbox, so that the next start looks there. Returns the
-    `target` of rows for this engine."""
     check_open(state)
     outboxes = state.outboxes
     if database == outboxes.name:
@@ -82,16 +80,12 @@ def register_outbox(state: State, database: str) -> str:
 
 
 def leave_deletion_to_adds(state: State, database: str) -> None:
-    """Stores that the relay must not write to the database. From now on the application's own
-    connections delete the rows that were taken, when they add jobs."""
     if database not in state.outboxes.deleted_by_adds:
         _store(state, OUTBOX_KIND, [database], DELETED_BY_ADDS)
         state.outboxes.deleted_by_adds[database] = []
 
 
 def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
-    """A transaction that is still open has written that row. Returns the rows that it is to delete;
-    if it does not, a later one gets them."""
     check_open(state)
     state.outboxes.watch(database, row_id)
     taken = state.outboxes.deleted_by_adds.get(database, [])
@@ -101,7 +95,6 @@ def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
 
 
 def id_in_queue(state: State, job_id: str) -> str | None:
-    """The id that a job from an outbox has in the queue; `None` if it has not come in."""
     check_open(state)
     if job_id not in state.outboxes.ids:
         state.outboxes.take_committed()

@@ -92,12 +92,7 @@ def push(state: State, queue_name: str, data: Any, name: str, options: dict[str,
 def push_batch(
     state: State, queue_name: str, specs: Iterable[JobSpec | tuple[str, Any]]
 ) -> list[Job]:
-    """Adds all jobs while holding the lock once. An invalid entry refuses the whole batch. If a job
-    is refused for what is in the queue, those before it stay, and `BulkAddError` names them.
-
-    Jobs come in after those that they depend on, and are returned in the order in which they were
-    given.
-    """
+    """Takes the lock once. Each job is admitted after the jobs that it depends on."""
     timings = state.timings
     began_ns = 0 if timings is None else timings.now_ns()
     with collector_paused():

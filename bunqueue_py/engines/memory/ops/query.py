@@ -38,8 +38,7 @@ from bunqueue_py.types import JobCounts, JobState
 
 
 def get_job(state: State, job_id: str) -> Job | None:
-    """A snapshot of the job; `None` if there is none. Reads the disk if only the file has the
-    job."""
+    """Reads the disk if only the file has the job."""
     while True:
         record = look_up(state, job_id)
         if record is None:
@@ -59,7 +58,6 @@ def get_job(state: State, job_id: str) -> Job | None:
 
 
 def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | None:
-    """A snapshot of the queue's newest job with that custom id; `None` if there is none."""
     if state.outboxes.databases:
         check_open(state)
         state.outboxes.catch_up()
@@ -81,16 +79,11 @@ def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> Job:
 
 
 def get_state(state: State, job_id: str) -> JobState:
-    """The job's present state; `UNKNOWN` if there is no such job."""
     view = get_job(state, job_id)
     return JobState.UNKNOWN if view is None else view._state
 
 
 def get_result(state: State, job_id: str) -> Any:
-    """The result of a completed job; `None` for a job in any other state or without a result.
-
-    Raises `ResultExpiredError` if the result was deleted to make room for newer ones.
-    """
     record = look_up(state, job_id)
     if record is not None:
         has_result = record.state == COMPLETED and record.result_size >= 0
@@ -139,7 +132,6 @@ def get_jobs(
     newest_first: bool,
     with_data: bool,
 ) -> list[Job]:
-    """A page of the jobs in those states, in the order in which they entered them."""
     queue = state.queues.get(queue_name)
     if queue is None:
         return []
@@ -154,7 +146,6 @@ def get_jobs(
 
 
 def counts(state: State, queue_name: str) -> JobCounts:
-    """The number of the queue's jobs in each state."""
     queue = state.queues.get(queue_name)
     if queue is None:
         return JobCounts()
@@ -164,7 +155,6 @@ def counts(state: State, queue_name: str) -> JobCounts:
 
 
 def counts_per_priority(state: State, queue_name: str) -> dict[int, int]:
-    """The number of waiting jobs of each priority."""
     queue = state.queues.get(queue_name)
     if queue is None:
         return {}
@@ -174,7 +164,6 @@ def counts_per_priority(state: State, queue_name: str) -> dict[int, int]:
 
 
 def total_counts(state: State) -> JobCounts:
-    """The sum of the counts of all queues. The queues are read one after the other."""
     sums: dict[str, int] = {}
     for name in list(state.queues):
         for part, n in vars(counts(state, name)).items():
@@ -188,12 +177,10 @@ def is_paused(state: State, queue_name: str) -> bool:
 
 
 def queue_names(state: State) -> list[str]:
-    """The sorted names of all queues."""
     return sorted(state.queues)
 
 
 def make_queue(state: State, name: str) -> None:
-    """Creates the queue if it is new."""
     ensure_queue(state, name)
 
 
@@ -214,9 +201,7 @@ _SHELVES = {
 
 
 def iter_jobs(state: State, queue_name: str, states: Sequence[JobState]) -> Iterator[Job]:
-    """Every job of the queue in those states, page by page. No lock is held between pages, and
-    memory is needed for one page only. No job comes twice. A job that keeps its state and place
-    comes once; one that changes or is added meanwhile may be missing."""
+    """Holds no lock between pages, and needs memory for one page only."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:

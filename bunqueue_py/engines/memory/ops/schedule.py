@@ -90,8 +90,6 @@ def upsert_schedule(
     flags: tuple[bool, bool, bool, bool],
     job: JobSpec,
 ) -> Scheduler:
-    """Adds the scheduler, or changes it. One with the same definition stays as it is. With another
-    one it goes on from the next run, and keeps its count."""
     check_open(state)
     bound = None if state.storage is None else longest_in_json(state.storage)
     definition, template = define_schedule(state, timing, limit, flags, job, bound)
@@ -126,7 +124,6 @@ def _next_progress(state: State, schedule: Schedule | None, definition: Definiti
 
 
 def remove_schedule(state: State, queue_name: str, schedule_id: str) -> bool:
-    """Deletes the scheduler; jobs that it has added stay. Returns whether there was one."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:
@@ -145,8 +142,6 @@ def remove_schedule(state: State, queue_name: str, schedule_id: str) -> bool:
 def set_schedule_paused(
     state: State, queue_name: str, schedule_id: str, paused: bool
 ) -> bool | None:
-    """Pauses the scheduler, or has it go on from now. Returns whether that changed anything; `None`
-    if there is no such scheduler."""
     check_open(state)
     schedule = state.schedules.find(queue_name, schedule_id)
     if schedule is None:
@@ -166,8 +161,6 @@ def set_schedule_paused(
 
 
 def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> Job | None:
-    """Adds the scheduler's job outside its plan, and waits until that is on disk. Returns `None` if
-    there is no such scheduler."""
     check_open(state)
     schedule = state.schedules.find(queue_name, schedule_id)
     if schedule is None:
@@ -194,7 +187,6 @@ def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> Job | N
 
 
 def schedule_history(state: State, queue_name: str, schedule_id: str) -> list[ScheduledJob] | None:
-    """The scheduler's last jobs, newest first; `None` if there is no such scheduler."""
     check_open(state)
     schedule = state.schedules.find(queue_name, schedule_id)
     if schedule is None:
@@ -213,15 +205,12 @@ def schedule_history(state: State, queue_name: str, schedule_id: str) -> list[Sc
 
 
 def get_schedule(state: State, queue_name: str, schedule_id: str) -> Scheduler | None:
-    """The scheduler as it is now; `None` if there is none."""
     check_open(state)
     schedule = state.schedules.find(queue_name, schedule_id)
     return None if schedule is None else _schedule_view(state, schedule)
 
 
 def list_schedules(state: State, queue_name: str | None, with_data: bool) -> list[Scheduler]:
-    """The schedulers of the queue (`None`: of all queues), by queue and id. Leaves out and logs
-    those whose data cannot be decoded; `get_schedule` raises `SerializationError` for them."""
     check_open(state)
     found = []
     for schedule in state.schedules.of(queue_name):
@@ -236,8 +225,6 @@ def list_schedules(state: State, queue_name: str | None, with_data: bool) -> lis
 def preview_schedule(
     state: State, queue_name: str, schedule_id: str, n: int
 ) -> list[datetime] | None:
-    """The next `n` planned times, or fewer if there are no more; `None` if there is no such
-    scheduler."""
     check_open(state)
     schedule = state.schedules.find(queue_name, schedule_id)
     if schedule is None:

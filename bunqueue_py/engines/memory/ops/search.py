@@ -26,7 +26,6 @@ GROUPS_AT_ONCE = 32
 
 
 def overview(state: State) -> list[QueueOverview]:
-    """All queues, sorted by name. They are read one after the other."""
     check_open(state)
     slots: Counter[str] = Counter()
     for worker in state.workers.entries():
@@ -69,7 +68,6 @@ def find_jobs(
     limit: int,
     look_at: int,
 ) -> Found:
-    """Searches the `look_at` jobs that have entered those states last."""
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:
@@ -92,7 +90,6 @@ def find_jobs(
 
 
 def recent_flows(state: State, limit: int, look_at: int) -> Found:
-    """The roots of flows among the `look_at` jobs that were added last, newest first."""
     check_open(state)
     while True:
         try:

@@ -128,11 +128,6 @@ def _obstacles(
 
 
 def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
-    """Returns the result once the job has completed.
-
-    Raises `JobFailedError` if it has failed for good, `JobNotFoundError` for an unknown or deleted
-    job, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`.
-    """
     watcher = Watcher(Waiter())
     queue = _watch(state, job_id, watcher)
     if queue is None:
@@ -149,8 +144,7 @@ def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
 
 
 async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | None = None) -> Any:
-    """`wait_for_result` for a coroutine. Blocks no thread. The timeout uses the clock of the event
-    loop."""
+    """The timeout uses the clock of the event loop."""
     import asyncio
 
     loop = asyncio.get_running_loop()
@@ -218,7 +212,6 @@ def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:
 
 
 def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> None:
-    """Returns once no job of the queue is pending or active. Raises `WaitTimeoutError`."""
     state.outboxes.take_committed()
     queue = ensure_queue(state, queue_name)
     deadline = None if timeout_ms is None else state.now() + timeout_ms

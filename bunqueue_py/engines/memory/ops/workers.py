@@ -104,9 +104,6 @@ PROGRESS_EVENT_MS = 100
 
 
 def renew(state: State, job_id: str, token: str | None, duration_ms: int | None) -> bool:
-    """Renews the lease of a run: it ends after its usual time from now, or after `duration_ms`,
-    which then is its usual time. For a run without a lock, this is a heartbeat. Returns False if
-    the run has ended. Raises `LockError` for a token that is missing or was never issued."""
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -130,8 +127,6 @@ def renew(state: State, job_id: str, token: str | None, duration_ms: int | None)
 
 
 def renew_batch(state: State, items: Sequence[tuple[str, str | None]]) -> list[bool]:
-    """Calls `renew` for each. A token that was never issued gives False here. Any other error is
-    raised only after all have been renewed, so that the others do not lose their locks."""
     check_open(state)
     renewed = []
     broken: Exception | None = None
@@ -168,8 +163,6 @@ def _set_lease(state: State, queue: QueueState, delivery: Delivery, duration_ms:
 
 
 def release_unstarted(state: State, items: Sequence[tuple[str, str | None]]) -> None:
-    """Gives back jobs of one queue, by id and token, that were pulled together and whose handlers
-    have not started."""
     queue = next((r.queue for r in (state.index.get(i) for i, _ in items) if r is not None), None)
     if queue is None:
         check_open(state)
@@ -179,8 +172,6 @@ def release_unstarted(state: State, items: Sequence[tuple[str, str | None]]) -> 
 
 
 def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool:
-    """Gives an active job back without charging an attempt. It gets its old place, or waits
-    `delay_ms`. Returns False if the run has ended. Raises `LockError` like `renew`."""
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -201,10 +192,6 @@ def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool
 def update_progress(
     state: State, job_id: str, token: str | None, percent: int | float, message: str | None
 ) -> None:
-    """Stores the progress of the current run. Emits at most ten events a second for each job.
-
-    Raises `JobNotFoundError`, or `LockError` for any token but the current one.
-    """
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -247,8 +234,7 @@ _BATCH = 256
 
 
 def release_owner(state: State, owner: str, queue_name: str | None = None) -> int:
-    """Gives back all active jobs of that owner, in one queue or in all, without charging an
-    attempt. Works in batches. Returns how many. O(active)."""
+    """In one queue, or in all. O(active jobs), in batches."""
     check_open(state)
     released = 0
     for queue in list(state.queues.values()):
@@ -297,8 +283,6 @@ def _release_batch(state: State, queue: QueueState, batch: list[Delivery]) -> in
 
 
 def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -> bool:
-    """Fails an active job for good, with the reason `cancelled`, and tells its handler. Returns
-    False if it has finished. Raises `JobNotFoundError`, `JobStateError` for a job that waits."""
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     text = cancel_text(why)
@@ -347,7 +331,6 @@ def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellatio
 
 
 def announce_closing(state: State, job_id: str, token: str | None) -> None:
-    """Tells the handler of this run that its worker closes. The run keeps its lock."""
     record = state.index.get(job_id)
     if record is None:
         return
@@ -385,8 +368,6 @@ def _reason_of_past_run(record: JobRecord, token: str) -> str:
 
 
 def add_log(state: State, job_id: str, token: str | None, text: str, level: str) -> None:
-    """Adds a line to the log of the job that runs. Raises `JobNotFoundError`, or `LockError` for
-    any token but the current one."""
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -420,7 +401,6 @@ def _log_line_error(job_id: str) -> JobNotFoundError:
 
 
 def log_page(state: State, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
-    """Lines of the job's log, and how many it has ever written. Empty for an unknown job."""
     check_open(state)
     return state.logs.page(job_id, offset, limit)
 

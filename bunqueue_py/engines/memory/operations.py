@@ -1,0 +1,185 @@
+"""`MemoryOperations`: the function that runs each operation on the jobs in memory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from bunqueue_py.engines.memory import health, stats
+from bunqueue_py.engines.memory.ops import ack as ack_ops
+from bunqueue_py.engines.memory.ops import (
+    admit,
+    change,
+    control,
+    dead_letters,
+    expiry,
+    flows,
+    locking,
+    outbox,
+    query,
+    schedule,
+    search,
+    wait,
+    workers,
+)
+from bunqueue_py.engines.memory.ops import pull as pull_ops
+from bunqueue_py.engines.memory.ops import push as push_ops
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.operations import Operations, OutboxOperations
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def with_state(function: Callable[Concatenate[State, P], T]) -> Callable[Concatenate[Any, P], T]:
+    """A method that calls the function, which itself raises if the engine is closed."""
+
+    def method(self: MemoryOperations, /, *args: P.args, **options: P.kwargs) -> T:
+        return function(self.state, *args, **options)
+
+    return method
+
+
+def if_open(function: Callable[Concatenate[State, P], T]) -> Callable[Concatenate[Any, P], T]:
+    """A method that checks that the engine is open, then calls the function."""
+
+    def method(self: MemoryOperations, /, *args: P.args, **options: P.kwargs) -> T:
+        locking.check_open(self.state)
+        return function(self.state, *args, **options)
+
+    return method
+
+
+class MemoryOperations(Operations, OutboxOperations):
+    """The operations on one `State`. The owner of a shared file also has one of these for each
+    connected process."""
+
+    def __init__(self, state: State) -> None:
+        self.state = state
+
+    # jobs
+    get_job = with_state(query.get_job)
+    get_by_custom_id = if_open(query.get_by_custom_id)
+    get_state = if_open(query.get_state)
+    get_result = if_open(query.get_result)
+    log_page = with_state(workers.log_page)
+    get_jobs = if_open(query.get_jobs)
+    iter_jobs = if_open(query.iter_jobs)
+    find_jobs = with_state(search.find_jobs)
+    recent_flows = with_state(search.recent_flows)
+
+    # queues
+    make_queue = with_state(query.make_queue)
+    queue_names = if_open(query.queue_names)
+    counts = if_open(query.counts)
+    total_counts = if_open(query.total_counts)
+    counts_per_priority = if_open(query.counts_per_priority)
+    is_paused = if_open(query.is_paused)
+    overview = with_state(search.overview)
+    minute_counts = with_state(stats.minute_counts)
+
+    # dead letters
+    list_dead_letters = with_state(dead_letters.list_dead_letters)
+    count_dead_letters = with_state(dead_letters.count_dead_letters)
+    dead_letter_stats = with_state(dead_letters.dead_letter_stats)
+    dead_letter_causes = with_state(dead_letters.dead_letter_causes)
+
+    # schedulers
+    get_schedule = with_state(schedule.get_schedule)
+    list_schedules = with_state(schedule.list_schedules)
+    preview_schedule = with_state(schedule.preview_schedule)
+    schedule_history = with_state(schedule.schedule_history)
+
+    # adding
+    push = with_state(push_ops.push)
+    push_batch = with_state(push_ops.push_batch)
+    add_flows = with_state(flows.add_flows)
+
+    # running
+    pull = with_state(pull_ops.pull)
+    ack = with_state(ack_ops.ack)
+    ack_batch = with_state(ack_ops.ack_batch)
+    fail = with_state(ack_ops.fail)
+    wait_for_children = with_state(ack_ops.wait_for_children)
+    release = with_state(workers.release)
+    release_unstarted = with_state(workers.release_unstarted)
+    release_owner = with_state(workers.release_owner)
+    renew = with_state(workers.renew)
+    renew_batch = with_state(workers.renew_batch)
+    update_progress = with_state(workers.update_progress)
+    add_log = with_state(workers.add_log)
+    cancel = with_state(workers.cancel)
+    announce_closing = with_state(workers.announce_closing)
+
+    # waiting
+    wait_for_result = if_open(wait.wait_for_result)
+    wait_for_result_async = if_open(wait.wait_for_result_async)
+    wait_until_empty = with_state(wait.wait_until_empty)
+    flush = if_open(locking.flush)
+
+    # changing one job
+    remove_job = with_state(change.remove)
+    retry_job = with_state(change.retry)
+    promote = with_state(change.promote)
+    discard = with_state(change.discard)
+    update_data = with_state(change.update_data)
+    change_priority = with_state(change.change_priority)
+    change_delay = with_state(change.change_delay)
+
+    # changing many jobs
+    retry_all = with_state(change.retry_all)
+    promote_all = with_state(change.promote_all)
+    drain = with_state(control.drain)
+    obliterate = with_state(control.obliterate)
+    clean = with_state(control.clean)
+
+    # dependencies
+    dependency_results = with_state(flows.dependency_results)
+    failed_dependencies = with_state(flows.failed_dependencies)
+    ignored_failures = with_state(flows.ignored_failures)
+    unprocessed_children = with_state(flows.unprocessed_children)
+    remove_dependency = with_state(flows.remove_dependency)
+    remove_unprocessed_children = with_state(flows.remove_unprocessed_children)
+
+    # deduplication keys
+    key_owner = with_state(admit.key_owner)
+    release_key = with_state(admit.release_key)
+
+    # pauses, limits and groups
+    set_paused = with_state(control.set_paused)
+    set_group_paused = with_state(control.set_group_paused)
+    set_concurrency = with_state(control.set_concurrency)
+    set_worker_group_concurrency = with_state(control.set_worker_group_concurrency)
+    set_rate = with_state(control.set_rate)
+    clear_rate = with_state(control.clear_rate)
+    cool_down = with_state(control.cool_down)
+    limits_of = with_state(control.limits_of)
+    group_of = with_state(control.group_of)
+    group_names = with_state(control.group_names)
+    configure_stalls = with_state(expiry.configure_stalls)
+    get_stall_settings = if_open(expiry.get_stall_settings)
+
+    # dead letters
+    configure_dead_letters = with_state(dead_letters.configure_dead_letters)
+    get_dlq_settings = if_open(dead_letters.get_dlq_settings)
+    retry_dead_letter = with_state(dead_letters.retry_dead_letter)
+    retry_dead_letters = with_state(dead_letters.retry_dead_letters)
+    remove_dead_letter = with_state(dead_letters.remove_dead_letter)
+    purge_dead_letters = with_state(dead_letters.purge_dead_letters)
+
+    # schedulers
+    upsert_schedule = with_state(schedule.upsert_schedule)
+    remove_schedule = with_state(schedule.remove_schedule)
+    set_schedule_paused = with_state(schedule.set_schedule_paused)
+    run_schedule_now = with_state(schedule.run_schedule_now)
+
+    # metrics
+    manager_stats = with_state(stats.manager_stats)
+    read_figures = with_state(stats.read_figures)
+    worker_infos = if_open(health.worker_infos)
+
+    # outbox
+    register_outbox = with_state(outbox.register_outbox)
+    leave_deletion_to_adds = with_state(outbox.leave_deletion_to_adds)
+    watch_outbox = with_state(outbox.watch_outbox)
+    id_in_queue = with_state(outbox.id_in_queue)

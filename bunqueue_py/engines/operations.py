@@ -1,0 +1,590 @@
+"""Every operation on jobs and queues, as an abstract method. This is their only documentation.
+
+Each engine fills them in with one table in its own `operations.py`, and mypy checks that table.
+
+The client has checked the arguments, except for a new job's name, data and options. Durations and
+timestamps are milliseconds. Results, and data that replaces a job's data, are encoded already. If
+an operation takes both a job and a queue, a job of another queue is not found; `None` allows any
+queue. All operations raise `ManagerClosedError` once the engine is closed.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+from typing import Any
+
+from bunqueue_py.engines.values import (
+    FailResult,
+    Figures,
+    FlowParent,
+    Found,
+    GroupView,
+    LetterStats,
+    LimitsView,
+)
+from bunqueue_py.errors import StorageError
+from bunqueue_py.job import Job
+from bunqueue_py.model.figures import ManagerStats, MinuteCount, QueueOverview, WorkerInfo
+from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.logs import LogLine
+from bunqueue_py.model.options import JobSpec
+from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.model.search import CauseCount, JobFilter
+from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
+from bunqueue_py.model.timing import Timing
+from bunqueue_py.types import FailureReason, GroupChoice, JobCounts, JobState, Outcome
+
+
+class Queries(ABC):
+    """The operations that every engine has, including the one that only reads a file."""
+
+    # -- jobs ----------------------------------------------------------------------------------
+
+    @abstractmethod
+    def get_job(self, job_id: str, /) -> Job | None:
+        """The job; `None` if there is none."""
+
+    @abstractmethod
+    def get_by_custom_id(self, queue: str, custom_id: str, /) -> Job | None:
+        """The queue's newest job with that custom id; `None` if there is none."""
+
+    @abstractmethod
+    def get_state(self, job_id: str, /) -> JobState:
+        """The job's current state; `UNKNOWN` if there is no such job."""
+
+    @abstractmethod
+    def get_result(self, job_id: str, /) -> Any:
+        """The decoded result of a completed job; `None` in any other state. Raises
+        `ResultExpiredError` if the result was evicted."""
+
+    @abstractmethod
+    def log_page(self, job_id: str, offset: int, limit: int, /) -> tuple[list[LogLine], int]:
+        """A page of the job's log, and how many lines the job has ever written. Empty for an
+        unknown job."""
+
+    @abstractmethod
+    def get_jobs(
+        self,
+        queue: str,
+        states: Sequence[JobState],
+        offset: int,
+        limit: int,
+        /,
+        *,
+        newest_first: bool,
+        with_data: bool,
+    ) -> list[Job]:
+        """A page of the jobs in those states, in the order in which they entered them."""
+
+    @abstractmethod
+    def iter_jobs(self, queue: str, states: Sequence[JobState], /) -> Iterator[Job]:
+        """Every job of the queue in those states, read page by page. No job comes twice. A job that
+        changes or is added meanwhile may be missing."""
+
+    @abstractmethod
+    def find_jobs(
+        self,
+        queue: str,
+        states: Sequence[JobState],
+        wanted: JobFilter,
+        offset: int,
+        limit: int,
+        look_at: int,
+        /,
+    ) -> Found:
+        """Searches the `look_at` jobs that entered those states last."""
+
+    @abstractmethod
+    def recent_flows(self, limit: int, look_at: int, /) -> Found:
+        """The roots of flows among the `look_at` jobs that were added last, newest first."""
+
+    # -- queues --------------------------------------------------------------------------------
+
+    @abstractmethod
+    def make_queue(self, queue: str, /) -> None:
+        """Creates the queue if it is new. A read-only engine does nothing."""
+
+    @abstractmethod
+    def queue_names(self) -> list[str]:
+        """The names of all queues, sorted."""
+
+    @abstractmethod
+    def counts(self, queue: str, /) -> JobCounts:
+        """The number of the queue's jobs in each state."""
+
+    @abstractmethod
+    def total_counts(self) -> JobCounts:
+        """The sum of the counts of all queues, which may be read one after the other."""
+
+    @abstractmethod
+    def counts_per_priority(self, queue: str, /) -> dict[int, int]:
+        """The number of ready and delayed jobs for each priority."""
+
+    @abstractmethod
+    def is_paused(self, queue: str, /) -> bool:
+        """Whether the queue is paused."""
+
+    @abstractmethod
+    def overview(self) -> list[QueueOverview]:
+        """All queues, sorted by name. They may be read one after the other."""
+
+    @abstractmethod
+    def minute_counts(self, queue: str, which: int, /) -> list[MinuteCount]:
+        """How many of the queue's jobs completed (`which` is 0) or failed (1) in each minute,
+        oldest first. Minutes without any are left out."""
+
+    # -- dead letters --------------------------------------------------------------------------
+
+    @abstractmethod
+    def list_dead_letters(
+        self, queue: str, wanted: DeadLetterFilter, offset: int, limit: int, /
+    ) -> list[Job]:
+        """A page of the matching dead letters, in the order in which the jobs failed."""
+
+    @abstractmethod
+    def count_dead_letters(self, queue: str, /) -> int:
+        """The number of the queue's dead letters."""
+
+    @abstractmethod
+    def dead_letter_stats(self, queue: str, /) -> LetterStats:
+        """Statistics of all dead letters of the queue."""
+
+    @abstractmethod
+    def dead_letter_causes(self, queue: str, wanted: DeadLetterFilter, /) -> list[CauseCount]:
+        """The matching dead letters, grouped by job name and cause."""
+
+    # -- schedulers ----------------------------------------------------------------------------
+
+    @abstractmethod
+    def get_schedule(self, queue: str, schedule_id: str, /) -> Scheduler | None:
+        """The scheduler; `None` if there is none. Raises `SerializationError` if its data cannot be
+        decoded."""
+
+    @abstractmethod
+    def list_schedules(self, queue: str | None, with_data: bool, /) -> list[Scheduler]:
+        """The schedulers of the queue (`None`: of all queues), sorted by queue and id. Skips and
+        logs those whose data cannot be decoded."""
+
+    @abstractmethod
+    def preview_schedule(self, queue: str, schedule_id: str, n: int, /) -> list[datetime] | None:
+        """The next `n` scheduled times, or fewer if there are no more; `None` if there is no such
+        scheduler."""
+
+    @abstractmethod
+    def schedule_history(self, queue: str, schedule_id: str, /) -> list[ScheduledJob] | None:
+        """The scheduler's last jobs, newest first; `None` if there is no such scheduler."""
+
+
+class Operations(Queries):
+    """All operations of an engine that can change jobs."""
+
+    # -- adding --------------------------------------------------------------------------------
+
+    @abstractmethod
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any], /) -> Job:
+        """Adds a job, or returns the job that has its custom id or deduplication key. May empty
+        `options`. Raises `ValidationError`, `SerializationError` and `GroupFullError`."""
+
+    @abstractmethod
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]], /) -> list[Job]:
+        """Adds the jobs and returns them in the given order. An invalid entry refuses the whole
+        batch. If a job is refused because of what is in the queue, the jobs before it stay, and
+        `BulkAddError` names them."""
+
+    @abstractmethod
+    def add_flows(
+        self, plan: FlowPlan, /, *, chain: bool = False, parent: FlowParent | None = None
+    ) -> list[Job]:
+        """Adds all jobs of the plan or none, and returns them in its order. `chain`: each root
+        waits for the one before. Raises `FlowError` and the errors of `push`."""
+
+    # -- running -------------------------------------------------------------------------------
+
+    @abstractmethod
+    def pull(
+        self,
+        queue: str,
+        limit: int,
+        timeout_ms: int | None,
+        lease_ms: int | None,
+        owner: str | None,
+        group: GroupChoice,
+        /,
+    ) -> list[Job]:
+        """Starts up to `limit` jobs, each with a new token. Waits up to `timeout_ms` (`None`:
+        without limit) for the first. Without `lease_ms`, the jobs are not locked."""
+
+    @abstractmethod
+    def ack(self, job_id: str, token: str | None, result: bytes | None, /) -> Outcome:
+        """Completes the job of a run. Raises `LockError` for a token that was never issued."""
+
+    @abstractmethod
+    def ack_batch(
+        self, items: Sequence[tuple[str, str | None, bytes | None]], /
+    ) -> tuple[list[Outcome], StorageError | None]:
+        """`ack` for each (id, token, result), in order. A token that was never issued gives the
+        outcome `not_issued`. Also returns the error if durable jobs could not be written yet."""
+
+    @abstractmethod
+    def fail(
+        self,
+        job_id: str,
+        token: str | None,
+        text: str,
+        stack: tuple[str, ...],
+        error: BaseException | str,
+        /,
+        *,
+        unrecoverable: bool,
+        work_done: bool = False,
+        cause: FailureReason = FailureReason.UNKNOWN,
+        error_type: str | None = None,
+    ) -> FailResult:
+        """Ends a run that failed. Counts the attempt, then schedules a retry or fails the job.
+
+        `text`, `stack` and `error_type` are stored; a custom back-off gets `error`. `cause` is the
+        reason if the handler gave none. `work_done`: the handler had finished, and only its result
+        could not be used. Then even a run that was declared lost fails its job while that is
+        pending, so that the work is not done twice. Raises `StorageError` with `accepted` if a
+        durable job has failed permanently and that could not be written yet.
+        """
+
+    @abstractmethod
+    def wait_for_children(self, job_id: str, token: str | None, /) -> bool:
+        """Ends a run without using an attempt: the job waits for its children. It is ready at once
+        if they have completed, and fails at once if a child that it needs has failed. Returns False
+        if the run had ended. Raises `LockError` like `ack`."""
+
+    @abstractmethod
+    def release(self, job_id: str, token: str | None, delay_ms: int, /) -> bool:
+        """Requeues an active job without using an attempt: at its old position, or to run after
+        `delay_ms`. Returns False if the run had ended. Raises `LockError` like `ack`."""
+
+    @abstractmethod
+    def release_unstarted(self, items: Sequence[tuple[str, str | None]], /) -> None:
+        """Requeues jobs of one queue, by id and token, that were claimed together and whose
+        handlers have not started."""
+
+    @abstractmethod
+    def release_owner(self, owner: str, /) -> int:
+        """Requeues all active jobs of that owner without using an attempt. Returns how many."""
+
+    @abstractmethod
+    def renew(self, job_id: str, token: str | None, duration_ms: int | None, /) -> bool:
+        """Renews the lease of a run. `duration_ms` replaces its duration, also for later renewals.
+        For a run without a lease, this is a heartbeat. Returns False if the run has ended. Raises
+        `LockError` like `ack`."""
+
+    @abstractmethod
+    def renew_batch(self, items: Sequence[tuple[str, str | None]], /) -> list[bool]:
+        """`renew` for each (id, token). A token that was never issued gives False. Any other error
+        is raised only after all have been renewed, so that the other runs keep their leases."""
+
+    @abstractmethod
+    def update_progress(
+        self, job_id: str, token: str | None, percent: float, message: str | None, /
+    ) -> None:
+        """Stores the progress of the current run. Emits at most ten events a second for each job.
+        Raises `JobNotFoundError`, and `LockError` for any token but the current one."""
+
+    @abstractmethod
+    def add_log(self, job_id: str, token: str | None, text: str, level: str, /) -> None:
+        """Adds a line to the log of an active job. Raises the errors of `update_progress`."""
+
+    @abstractmethod
+    def cancel(self, job_id: str, queue: str | None, why: str | None, /) -> bool:
+        """Permanently fails an active job, with the reason `cancelled`, and signals its handler.
+        Returns False if the job has finished. Raises `JobNotFoundError`, and `JobStateError` for a
+        job that has not started."""
+
+    @abstractmethod
+    def announce_closing(self, job_id: str, token: str | None, /) -> None:
+        """Signals the handler of this run that its worker is closing. The run keeps its lease."""
+
+    # -- waiting -------------------------------------------------------------------------------
+
+    @abstractmethod
+    def wait_for_result(self, job_id: str, timeout_ms: int | None, /) -> Any:
+        """Returns the decoded result once the job has completed. Raises `JobFailedError`,
+        `JobNotFoundError`, `ResultExpiredError` and `WaitTimeoutError`."""
+
+    @abstractmethod
+    async def wait_for_result_async(self, job_id: str, timeout_ms: int | None, /) -> Any:
+        """`wait_for_result` for a coroutine. Blocks no thread."""
+
+    @abstractmethod
+    def wait_until_empty(self, queue: str, timeout_ms: int | None, /) -> None:
+        """Returns once all jobs of the queue have finished. Raises `WaitTimeoutError`."""
+
+    @abstractmethod
+    def flush(self, timeout_ms: int | None, /) -> None:
+        """Returns once everything that was accepted so far is on disk."""
+
+    # -- changing one job ----------------------------------------------------------------------
+
+    @abstractmethod
+    def remove_job(self, job_id: str, queue: str | None, /) -> None:
+        """Deletes a job. Raises `JobNotFoundError`, and `JobStateError` if the job is active."""
+
+    @abstractmethod
+    def retry_job(self, job_id: str, queue: str | None, /) -> None:
+        """Runs a failed or completed job again, with all its attempts. Raises `JobNotFoundError`;
+        `JobStateError` if the job has not finished or an unfinished job has its custom id; and
+        `DuplicateJobError` if an unfinished job has its deduplication key."""
+
+    @abstractmethod
+    def promote(self, job_id: str, queue: str | None, /) -> bool:
+        """Makes a delayed job ready, behind the jobs that are ready already. Returns False if the
+        job is ready. Raises `JobNotFoundError`, and `JobStateError` in any other state."""
+
+    @abstractmethod
+    def discard(self, job_id: str, queue: str | None, /) -> bool:
+        """Permanently fails a job that has not started, with the reason `discarded`. Raises
+        `JobNotFoundError`, and `JobStateError` for an active or finished job."""
+
+    @abstractmethod
+    def update_data(
+        self, job_id: str, queue: str | None, token: str | None, data: bytes, /
+    ) -> bool:
+        """Replaces the job's data. Returns False if the data is the same. With a token, this works
+        only for the current run. Without one, it works for a job that has not started, has failed,
+        or was pulled without a lease. Raises `LockError` if another run has the job,
+        `JobStateError` once the job has completed, and `JobNotFoundError`."""
+
+    @abstractmethod
+    def change_priority(
+        self, job_id: str, queue: str | None, priority: int, lifo: bool | None, /
+    ) -> bool:
+        """Changes the priority of a job that has not started, and `lifo` unless that is `None`.
+        Returns False if nothing changes. Raises the errors of `discard`."""
+
+    @abstractmethod
+    def change_delay(self, job_id: str, queue: str | None, delay_ms: int, /) -> bool:
+        """Schedules a ready or delayed job to run `delay_ms` from now. Returns False if nothing
+        changes. Raises `JobNotFoundError`, and `JobStateError` in any other state."""
+
+    # -- changing many jobs --------------------------------------------------------------------
+
+    @abstractmethod
+    def retry_all(self, queue: str, state: JobState, limit: int | None, /) -> int:
+        """Runs failed or completed jobs again, oldest first: at most `limit`, and only those that
+        exist at the start. Skips jobs whose key or custom id belongs to an unfinished job. Returns
+        how many run again."""
+
+    @abstractmethod
+    def promote_all(self, queue: str, limit: int | None, /) -> int:
+        """Makes delayed jobs ready, soonest first: at most `limit`, and at most as many as there
+        are at the start. Returns how many."""
+
+    @abstractmethod
+    def drain(self, queue: str, /, *, delayed: bool) -> int:
+        """Deletes the ready jobs, and with `delayed` also the delayed ones: at most as many as
+        there are at the start. Returns how many."""
+
+    @abstractmethod
+    def obliterate(self, queue: str, /, *, force: bool) -> int:
+        """Deletes all jobs of the queue, and returns how many. Raises `JobStateError` while jobs
+        are active, unless `force` is set; their handlers then find the job gone."""
+
+    @abstractmethod
+    def clean(self, queue: str, age_ms: int, state: JobState, limit: int, /) -> list[str]:
+        """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, oldest first.
+        Returns their ids."""
+
+    # -- dependencies --------------------------------------------------------------------------
+
+    @abstractmethod
+    def dependency_results(self, job_id: str, offset: int, limit: int | None, /) -> dict[str, Any]:
+        """The results of the job's completed dependencies by id, in the order in which they were
+        added: `limit` of them after the first `offset`. Raises `JobNotFoundError`, and
+        `ResultExpiredError` if a result was evicted."""
+
+    @abstractmethod
+    def failed_dependencies(self, job_id: str, /) -> dict[str, str]:
+        """The errors of the dependencies that failed permanently and were not ignored, by id."""
+
+    @abstractmethod
+    def ignored_failures(self, job_id: str, /) -> dict[str, str]:
+        """The errors of the dependencies that failed permanently and were ignored, by id."""
+
+    @abstractmethod
+    def unprocessed_children(self, job_id: str, /) -> list[str]:
+        """The ids of the job's children that have not finished."""
+
+    @abstractmethod
+    def remove_dependency(self, job_id: str, other: str, /) -> bool:
+        """Stops the job from waiting for the other job, which continues. Returns whether the job
+        depended on it. Raises `JobNotFoundError`, and `JobStateError` for a completed job."""
+
+    @abstractmethod
+    def remove_unprocessed_children(self, job_id: str, /) -> list[str]:
+        """Deletes the job's children that have not started, and their children if no other job
+        waits for them. Returns the ids of the job's own children. The job becomes ready if it waits
+        for nothing else. Raises the errors of `remove_dependency`."""
+
+    # -- deduplication keys --------------------------------------------------------------------
+
+    @abstractmethod
+    def key_owner(self, queue: str, key: str, /) -> str | None:
+        """The id of the job that holds the deduplication key; `None` if the key is free."""
+
+    @abstractmethod
+    def release_key(self, queue: str, key: str, /) -> bool:
+        """Frees the deduplication key. Returns whether a job held it."""
+
+    # -- pauses, limits and groups -------------------------------------------------------------
+
+    @abstractmethod
+    def set_paused(self, queue: str, paused: bool, /) -> None:
+        """Pauses or resumes the queue."""
+
+    @abstractmethod
+    def set_group_paused(self, queue: str, group: str, paused: bool, /) -> None:
+        """Pauses or resumes the group."""
+
+    @abstractmethod
+    def set_concurrency(self, queue: str, group: str | None, bound: int | None, /) -> None:
+        """Limits the queue or group to `bound` jobs at once; `None` removes the limit."""
+
+    @abstractmethod
+    def set_worker_group_concurrency(
+        self, queue: str, worker: object, bound: int | None, /
+    ) -> None:
+        """Sets the concurrency that a running worker wants for each group without a limit of its
+        own. `None` when the worker stops."""
+
+    @abstractmethod
+    def set_rate(
+        self, queue: str, group: str | None, max_starts: int, per_ms: int, ttl_ms: int | None, /
+    ) -> None:
+        """Limits the queue or group to `max_starts` in any window of `per_ms`. The limit lasts for
+        `ttl_ms` (`None`: until it is cleared)."""
+
+    @abstractmethod
+    def clear_rate(self, queue: str, group: str | None, /) -> None:
+        """Removes the rate limit of the queue or group."""
+
+    @abstractmethod
+    def cool_down(self, queue: str, group: str | None, duration_ms: int, /) -> None:
+        """Lets no job of the queue or group start for that long; 0 ends a cool-down."""
+
+    @abstractmethod
+    def limits_of(self, queue: str, /) -> LimitsView:
+        """The limits of the queue, and how much of them is in use."""
+
+    @abstractmethod
+    def group_of(self, queue: str, group: str, /) -> GroupView:
+        """The group; an empty one if there is none of that name."""
+
+    @abstractmethod
+    def group_names(self, queue: str, /) -> list[str]:
+        """The names of the groups that have jobs or settings, sorted."""
+
+    @abstractmethod
+    def configure_stalls(self, queue: str, settings: StallSettings, /) -> None:
+        """Sets how the queue detects stalled runs. Also applies to the current runs."""
+
+    @abstractmethod
+    def get_stall_settings(self, queue: str, /) -> StallSettings:
+        """How the queue detects stalled runs."""
+
+    # -- dead letters --------------------------------------------------------------------------
+
+    @abstractmethod
+    def configure_dead_letters(self, queue: str, settings: DlqSettings, /) -> None:
+        """Sets how the queue keeps its dead letters. Existing ones get new deadlines, and the
+        oldest beyond the maximum are deleted."""
+
+    @abstractmethod
+    def get_dlq_settings(self, queue: str, /) -> DlqSettings:
+        """How the queue keeps its dead letters."""
+
+    @abstractmethod
+    def retry_dead_letter(self, job_id: str, queue: str, /) -> None:
+        """`retry_job`, but raises `JobStateError` for a job that is not a dead letter."""
+
+    @abstractmethod
+    def retry_dead_letters(self, queue: str, wanted: DeadLetterFilter, spread_ms: int, /) -> int:
+        """Retries the matching dead letters that exist at the start; they become ready at even
+        intervals over `spread_ms`. Skips those that cannot be retried, with an event for each.
+        Returns how many were retried."""
+
+    @abstractmethod
+    def remove_dead_letter(self, job_id: str, queue: str, /) -> None:
+        """`remove_job`, but raises `JobStateError` for a job that is not a dead letter."""
+
+    @abstractmethod
+    def purge_dead_letters(self, queue: str, wanted: DeadLetterFilter, /) -> int:
+        """Deletes the matching dead letters that exist at the start. Returns how many."""
+
+    # -- schedulers ----------------------------------------------------------------------------
+
+    @abstractmethod
+    def upsert_schedule(
+        self,
+        queue: str,
+        schedule_id: str,
+        timing: Timing,
+        limit: int | None,
+        flags: tuple[bool, bool, bool, bool],
+        job: JobSpec,
+        /,
+    ) -> Scheduler:
+        """Adds or changes the scheduler; see `Definition` for `flags`. With the same definition
+        nothing changes. With another one the scheduler continues from its next run, and keeps its
+        count. Raises `ValidationError` and `SerializationError` for a bad `job`."""
+
+    @abstractmethod
+    def remove_schedule(self, queue: str, schedule_id: str, /) -> bool:
+        """Deletes the scheduler; the jobs that it has added stay. Returns whether there was one."""
+
+    @abstractmethod
+    def set_schedule_paused(self, queue: str, schedule_id: str, paused: bool, /) -> bool | None:
+        """Pauses the scheduler, or resumes it from now. Returns whether that changed anything;
+        `None` if there is no such scheduler."""
+
+    @abstractmethod
+    def run_schedule_now(self, queue: str, schedule_id: str, /) -> Job | None:
+        """Adds the scheduler's job at once, and waits until it is on disk. Returns `None` if there
+        is no such scheduler."""
+
+    # -- metrics -------------------------------------------------------------------------------
+
+    @abstractmethod
+    def manager_stats(self) -> ManagerStats:
+        """What `stats()` returns. The queues may be read one after the other."""
+
+    @abstractmethod
+    def read_figures(self) -> Figures:
+        """Everything that the Prometheus metrics are made from."""
+
+    @abstractmethod
+    def worker_infos(self) -> list[WorkerInfo]:
+        """The workers of all processes that have started and not ended, in the order of their
+        start."""
+
+
+class OutboxOperations(ABC):
+    """What an `OutboxTransaction` needs. PostgreSQL adds jobs in the application's transaction
+    itself, so it has none of these."""
+
+    @abstractmethod
+    def register_outbox(self, database: str, /) -> str:
+        """Stores that the database has an outbox, so that the next start looks there. Returns the
+        `target` of the rows that are meant for this engine."""
+
+    @abstractmethod
+    def leave_deletion_to_adds(self, database: str, /) -> None:
+        """Stores that the relay must not write to the database. From now on the application's own
+        connections delete the relayed rows, when they add jobs."""
+
+    @abstractmethod
+    def watch_outbox(self, database: str, row_id: str, /) -> list[str]:
+        """Reports that an open transaction has written that row. Returns the rows that the
+        transaction should delete; if it does not, a later one gets them."""
+
+    @abstractmethod
+    def id_in_queue(self, job_id: str, /) -> str | None:
+        """The id that a job from an outbox has in the queue; `None` if it has not arrived."""

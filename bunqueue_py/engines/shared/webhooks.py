@@ -1,0 +1,47 @@
+"""`RemoteWebhooks`: the webhooks of a shared file, which its owner stores and sends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from bunqueue_py.engines.runtime.webhooks import Webhooks
+from bunqueue_py.engines.shared.calls import OwnerCalls
+from bunqueue_py.model.webhooks import Webhook, WebhookTest
+
+
+class RemoteWebhooks(Webhooks):
+    """`manager.webhooks` in a connected process: each call is a message to the owner."""
+
+    def __init__(self, calls: OwnerCalls) -> None:
+        self._calls = calls
+
+    def __len__(self) -> int:
+        return len(self.list())
+
+    def add(
+        self,
+        url: str,
+        events: str | Iterable[str],
+        queue: Any = None,
+        secret: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> str:
+        name = getattr(queue, "name", queue)
+        return str(self._calls.once("webhooks", "add", url, events, name, secret, headers))
+
+    def list(self) -> list[Webhook]:
+        return [*self._calls.read("webhooks", "list")]
+
+    def remove(self, hook_id: str | Webhook) -> bool:
+        return bool(self._calls.once("webhooks", "remove", hook_id))
+
+    def enable(self, hook_id: str | Webhook) -> bool:
+        return bool(self._calls.once("webhooks", "enable", hook_id))
+
+    def disable(self, hook_id: str | Webhook) -> bool:
+        return bool(self._calls.once("webhooks", "disable", hook_id))
+
+    def test(self, hook_id: str | Webhook) -> WebhookTest:
+        result: WebhookTest = self._calls.read("webhooks", "test", hook_id)
+        return result

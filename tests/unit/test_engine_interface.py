@@ -1,0 +1,59 @@
+"""The interface between the client and the engines is checked: by mypy, and across processes."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py.engines.shared import codec
+
+TABLES = """
+from bunqueue_py.engines.memory import operations as memory
+from bunqueue_py.engines.memory.ops import query
+from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.postgres import operations as postgres
+from bunqueue_py.engines.postgres import query as postgres_query
+from bunqueue_py.engines.shared import operations as shared
+
+
+class Incomplete(Operations):
+    counts = memory.if_open(query.counts)
+
+
+Incomplete()  # abstract
+
+
+class Mistyped(Operations):
+    counts = memory.with_state(query.is_paused)  # assignment
+    is_paused = postgres.if_open(postgres_query.counts)  # assignment
+    drain = postgres.sql_change(Operations.promote, "drain")  # assignment
+    clean = shared.once(Operations.drain)  # assignment
+"""
+
+
+@pytest.mark.slow
+def test_mypy_finds_a_missing_or_mistyped_operation(tmp_path):
+    pytest.importorskip("mypy")
+    (tmp_path / "tables.py").write_text(TABLES)
+    done = subprocess.run(
+        [sys.executable, "-m", "mypy", "--follow-imports=silent", str(tmp_path / "tables.py")],
+        cwd=Path(__file__).parents[2],
+        capture_output=True,
+        text=True,
+    )
+    errors = [line for line in done.stdout.splitlines() if ": error: " in line]
+    assert [
+        (int(line.split(".py:")[1].split(":")[0]), line.rpartition("[")[2][:-1]) for line in errors
+    ] == [
+        (number, line.partition("  # ")[2])
+        for number, line in enumerate(TABLES.splitlines(), 1)
+        if "  # " in line
+    ]
+
+
+def test_the_classes_in_messages_between_processes_have_distinct_names():
+    for module in codec._MODULES:
+        for cls in vars(module).values():
+            if isinstance(cls, type) and cls.__module__.startswith("bunqueue_py."):
+                assert codec._CLASSES[cls.__name__] is cls
