@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple
 
 from typing_extensions import Self, TypeVar
 
-from bunqueue_py._util.durations import ms_to_moment, optional_moment
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
 from bunqueue_py.errors import JobNotFoundError, JobStateError, SerializationError
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import undecodable_of
@@ -20,7 +20,7 @@ from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_sn
 from bunqueue_py.types import Attempt, Duration, JobState, LogPage, TimelineEntry
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.base_manager import ManagerCalls
+    from bunqueue_py.client.base_manager import BaseManager
 
 
 R = TypeVar("R", default=Any, covariant=True)
@@ -39,7 +39,7 @@ class Job(JobSnapshot, Generic[R]):
     """
 
     __slots__ = ()
-    _manager: ManagerCalls
+    _manager: BaseManager
 
     def __repr__(self) -> str:
         return f"<Job {self._id} {self._name!r} of {self._queue!r}: {self._state}>"
@@ -113,30 +113,30 @@ class Job(JobSnapshot, Generic[R]):
     @property
     def created_at(self) -> datetime:
         """When the job was added."""
-        return ms_to_moment(self._created_ms)
+        return ms_to_datetime(self._created_ms)
 
     @property
     def run_at(self) -> datetime:
         """The earliest time of the job's next run."""
-        return ms_to_moment(self._run_at_ms)
+        return ms_to_datetime(self._run_at_ms)
 
     @property
     def entered_at(self) -> datetime:
         """When the job entered its current state."""
         # nothing is noted at the moment when a delayed job becomes due
         ready = self._state in (JobState.WAITING, JobState.PRIORITIZED)
-        return ms_to_moment(max(self._entered_ms, self._run_at_ms if ready else 0))
+        return ms_to_datetime(max(self._entered_ms, self._run_at_ms if ready else 0))
 
     @property
     def started_at(self) -> datetime | None:
         """When the job's latest run started."""
-        return optional_moment(self._started_ms)
+        return optional_datetime(self._started_ms)
 
     @property
     def finished_at(self) -> datetime | None:
         """When the job completed or failed permanently."""
         finished = self._state in (JobState.COMPLETED, JobState.FAILED)
-        return ms_to_moment(self._entered_ms) if finished else None
+        return ms_to_datetime(self._entered_ms) if finished else None
 
     @property
     def attempt(self) -> int:
@@ -261,7 +261,7 @@ class Job(JobSnapshot, Generic[R]):
             if self._state in (JobState.COMPLETED, JobState.FAILED):
                 steps = (*steps, (str(self._state), self._entered_ms))
             steps = steps[-self._options.max_timeline :]
-        return [TimelineEntry(step, ms_to_moment(at_ms)) for step, at_ms in steps]
+        return [TimelineEntry(step, ms_to_datetime(at_ms)) for step, at_ms in steps]
 
     @property
     def cancelled(self) -> Cancellation:
@@ -480,14 +480,14 @@ def dlq_entry(job: Job) -> DlqEntry:
     assert extras is not None and extras.failure is not None and extras.dead_letter is not None
     return DlqEntry(
         job=job,
-        entered_at=ms_to_moment(extras.dead_letter.since_ms),
+        entered_at=ms_to_datetime(extras.dead_letter.since_ms),
         reason=str(extras.failure.reason),
         error=extras.failure.error,
         attempts=job.failed_attempts,
         retry_count=extras.dlq_retries,
-        last_retry_at=optional_moment(extras.last_retry_ms),
-        next_retry_at=optional_moment(extras.dead_letter.next_retry_ms),
-        expires_at=optional_moment(extras.dead_letter.expires_ms),
+        last_retry_at=optional_datetime(extras.last_retry_ms),
+        next_retry_at=optional_datetime(extras.dead_letter.next_retry_ms),
+        expires_at=optional_datetime(extras.dead_letter.expires_ms),
     )
 
 
@@ -495,8 +495,8 @@ def _attempt_from(row: AttemptRow) -> Attempt:
     started = row.started_ms
     return Attempt(
         attempt=row.attempt,
-        started_at=optional_moment(started),
-        failed_at=ms_to_moment(row.failed_ms),
+        started_at=optional_datetime(started),
+        failed_at=ms_to_datetime(row.failed_ms),
         reason=str(row.failure.reason),
         error=row.failure.error,
         duration=None if started is None else (row.failed_ms - started) / 1000,
@@ -548,7 +548,7 @@ class UncommittedJob(Job[R]):
     @classmethod
     def written(
         cls,
-        manager: ManagerCalls,
+        manager: BaseManager,
         row: JobRow,
         find_id: Callable[[str], str | None],
         *,
@@ -603,7 +603,7 @@ class _AfterCommit:
     """
 
     def __init__(
-        self, job: UncommittedJob[Any], manager: ManagerCalls, find_id: Callable[[str], str | None]
+        self, job: UncommittedJob[Any], manager: BaseManager, find_id: Callable[[str], str | None]
     ) -> None:
         self.find_id = find_id
         self._job, self.manager, self.decode = job, manager, manager.decode

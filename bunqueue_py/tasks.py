@@ -371,7 +371,7 @@ class Tasks:
             queue: self._executors.get(queue, executor) for queue in queues or self._by_queue
         }
         for queue, kind in executors.items():
-            if manager.backend.crew_class is not None:
+            if manager.backend.executor_class is not None:
                 kind = "thread"  # the Harness runs all handlers on the test's thread
             own: dict[str, Any] = {**options, "executor": kind}
             if kind == "thread" and "process" in executors.values():

@@ -11,7 +11,7 @@ from typing import Any
 from bunqueue_py import BunqueueError
 from bunqueue_py.clock import SystemClock as SystemClock
 from bunqueue_py.engines.memory.ops import cleanup
-from bunqueue_py.engines.memory.ops.locking import check_gate
+from bunqueue_py.engines.memory.ops.locking import check_status
 from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.alarms import NEVER
@@ -30,7 +30,7 @@ def check(manager: Any) -> None:
 def _check_shards(state: State, shards: Sequence[Shard]) -> None:
     now = state.now()
     for shard in shards:
-        check_gate(state, shard)
+        check_status(state, shard)
         shard.deadlines.check()
         if shard.dirty is not None:
             shard.dirty.check()
@@ -51,7 +51,7 @@ def _check_shards(state: State, shards: Sequence[Shard]) -> None:
 def break_off(manager: Any) -> None:
     """Leaves every shard as an exception does that lands within a verb: the next call rebuilds."""
     for shard in () if manager._postgres else manager._state.shards.shards:
-        shard.gate = BROKEN
+        shard.status = BROKEN
 
 
 def is_open(manager: Any) -> bool:
@@ -101,7 +101,7 @@ def pass_time(manager: Any, clock: VirtualClock, seconds: float) -> int:
 
 
 def _clean_up_database(manager: Any) -> None:
-    manager._postgres.duties._next_cleanup = 0
+    manager._postgres.maintenance._next_cleanup = 0
     manager.run_pending()
 
 
@@ -124,14 +124,14 @@ def late_pass(manager: Any) -> None:
 
 def between_bites(manager: Any, call: Callable[[], None]) -> None:
     """Has `call` run wherever a long pass of the background gives way to other threads."""
-    manager._loop.give_way = call
+    manager._loop.let_others_run = call
     between_bites_of_the_clean_up(manager, call)
 
 
 def between_bites_of_the_clean_up(manager: Any, call: Callable[[], None]) -> None:
     """Has `call` run wherever the clean-up gives way to other threads."""
     (clean_up,) = (task for task in manager._loop._tasks if task.name == "clean-up")
-    clean_up.tick.__self__._give_way = call
+    clean_up.tick.__self__._let_others_run = call
 
 
 def watch_lock(manager: Any, queue: str) -> list[int]:

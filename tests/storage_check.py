@@ -8,8 +8,8 @@ from typing import Any
 
 from bunqueue_py import QueueManager
 from bunqueue_py.engines.memory.ops.archive import file_keeps_completed
-from bunqueue_py.engines.memory.ops.dependents import PROOF_KIND, edges_name, proof_body
-from bunqueue_py.engines.memory.ops.effects import QUEUE_KIND, held_key_body
+from bunqueue_py.engines.memory.ops.dependents import TOMBSTONE_KIND, edges_name, tombstone_body
+from bunqueue_py.engines.memory.ops.marks import QUEUE_KIND, held_key_body
 from bunqueue_py.engines.memory.registries.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
 from bunqueue_py.engines.memory.registries.results import LINES
 from bunqueue_py.engines.memory.shard.dirty import (
@@ -27,8 +27,9 @@ from bunqueue_py.model.job import COMPLETED, ExtrasRow, links_of
 from bunqueue_py.model.links import EDGES_KIND, INLINE_EDGES
 from bunqueue_py.model.logs import LOG_KIND
 from bunqueue_py.model.minutes import MINUTES_KIND, minutes_name
-from bunqueue_py.model.options import KeyTerms
+from bunqueue_py.model.options import DedupPolicy
 from bunqueue_py.model.rows import (
+    DEDUP,
     ENTERED,
     EXTRAS,
     ID,
@@ -37,7 +38,6 @@ from bunqueue_py.model.rows import (
     RESULT,
     RESULT_SIZE,
     RUN_AT,
-    TERMS,
     JobRow,
     stored_row,
 )
@@ -48,7 +48,7 @@ from bunqueue_py.model.schedule import (
     definition_body,
     schedule_name,
 )
-from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
 
 
 def check_storage(manager: QueueManager, path: str) -> None:
@@ -59,7 +59,7 @@ def check_storage(manager: QueueManager, path: str) -> None:
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as connection:
         decoder = RowDecoder(state.options.default)
         rows = list(stored_jobs(connection, decoder, path))
-        rest = {(kind, key): body for kind, key, body in stored_rest(connection, path)}
+        rest = {(kind, key): body for kind, key, body in stored_metadata(connection, path)}
         apart = dict(connection.execute("SELECT id, data FROM results"))
     found: dict[str, JobRow] = {}
     for row in rows:
@@ -91,8 +91,10 @@ def check_storage(manager: QueueManager, path: str) -> None:
             assert _that_matter(stored, now) == kept, "settings of a group"
         for holder in queue.unique_keys.deleted_owners():
             key = (HELD_KEY_KIND, held_key_name(queue.name, holder.unique_key or ""))
-            assert isinstance(holder.key_terms, KeyTerms), "a job that is gone holds a key"
-            assert rest.pop(key, None) == held_key_body(holder.id, holder.key_terms), "a held key"
+            assert isinstance(holder.dedup_policy, DedupPolicy), "a job that is gone holds a key"
+            assert rest.pop(key, None) == held_key_body(holder.id, holder.dedup_policy), (
+                "a held key"
+            )
     _check_figures(state, rest)
     for schedule in state.schedules.of(None):
         name = schedule_name(schedule.queue.name, schedule.id)
@@ -116,14 +118,14 @@ def _ties(state: Any, rest: dict[tuple[str, str], Any]) -> None:
             stored = rest.pop((EDGES_KIND, edges_name(record.id, i)))
             assert stored[::2] == chunk[::2], "edges on disk"
             assert list(map(_fixed, stored[1::2])) == list(map(_fixed, chunk[1::2])), "their kinds"
-    for job_id, proof in state.proofs.pinned.items():
-        stored = rest.pop((PROOF_KIND, job_id), None)
+    for job_id, proof in state.tombstones.pinned.items():
+        stored = rest.pop((TOMBSTONE_KIND, job_id), None)
         if stored is None:
             # one that stays in the file needs no proof there
             assert file_keeps_completed(state), "a proof that a dependent needs"
             continue
         result = state.results.pinned.get(job_id)
-        assert stored[:-1] == _as_json(proof_body(proof, result))[:-1], "a proof on disk"
+        assert stored[:-1] == _as_json(tombstone_body(proof, result))[:-1], "a proof on disk"
 
 
 def _fixed(code: int) -> int:
@@ -146,7 +148,7 @@ def _bare(row: JobRow, now: int, claimed: bool) -> tuple[Any, ...]:
     parts = list(row)
     parts[RESULT] = parts[-3] = None
     parts[OPTIONS] = options_text(row[OPTIONS])
-    extras, terms = row[EXTRAS], row[TERMS]
+    extras, terms = row[EXTRAS], row[DEDUP]
     if row[3] == 0 and row[RUN_AT] <= now:
         parts[ENTERED] = parts[RUN_AT] = 0
     if extras is not None:
@@ -159,7 +161,7 @@ def _bare(row: JobRow, now: int, claimed: bool) -> tuple[Any, ...]:
                     edges = len(edges)
             links = links._replace(edges=edges)
         extras = extras._replace(
-            anchored=extras.anchored and row[RUN_AT] > now,
+            by_wall_clock=extras.by_wall_clock and row[RUN_AT] > now,
             # the stacks of earlier runs are not kept
             attempts=tuple(
                 a._replace(failure=a.failure._replace(stack=())) for a in extras.attempts
@@ -171,7 +173,7 @@ def _bare(row: JobRow, now: int, claimed: bool) -> tuple[Any, ...]:
         )
         if extras == ExtrasRow():
             extras = None
-    parts[EXTRAS], parts[TERMS] = extras, terms
+    parts[EXTRAS], parts[DEDUP] = extras, terms
     return tuple(parts)
 
 
@@ -206,11 +208,11 @@ def _as_json(value: Any) -> Any:
 def _check_figures(state: State, rest: dict[tuple[str, str], Any]) -> None:
     """Takes out of `rest` the counts by the minute, the webhooks and the logs, which are as memory
     has them. Of the hour that goes on, the file may know less."""
-    deleted_tallies = {queue.name: queue.tally for queue in state.queues.values()}
+    deleted_counters = {queue.name: queue.counters for queue in state.queues.values()}
     for shard in state.shards.shards:
-        assert not shard.deleted_tallies.keys() & shard.queues.keys(), "counted twice"
-        deleted_tallies.update(shard.deleted_tallies)
-    for queue_name, tally in deleted_tallies.items():
+        assert not shard.deleted_counters.keys() & shard.queues.keys(), "counted twice"
+        deleted_counters.update(shard.deleted_counters)
+    for queue_name, tally in deleted_counters.items():
         for hour, text in ({} if tally is None else tally.closed).items():
             assert rest.pop((MINUTES_KIND, minutes_name(queue_name, hour))) == text, "an hour"
         if tally is not None:

@@ -79,7 +79,7 @@ def timeout_to_ms(value: Duration | None, option: str = "timeout") -> int | None
     return None if value is None else to_ms(value, option)
 
 
-def moment_to_ms(value: datetime, option: str) -> int:
+def datetime_to_ms(value: datetime, option: str) -> int:
     """Returns milliseconds since 1970, rounded up. Raises `ValidationError` for a `datetime`
     without a time zone."""
     if not isinstance(value, datetime):
@@ -109,11 +109,11 @@ def _zone_names() -> dict[str, str]:
     return {name.lower(): name for name in available_timezones()}
 
 
-def ms_to_moment(ms: int) -> datetime:
+def ms_to_datetime(ms: int) -> datetime:
     """Returns milliseconds since 1970 as an aware `datetime` in UTC."""
     return _EPOCH + timedelta(milliseconds=ms)
 
 
-def optional_moment(ms: int | None) -> datetime | None:
-    """Like `ms_to_moment`; `None` stays `None`."""
+def optional_datetime(ms: int | None) -> datetime | None:
+    """Like `ms_to_datetime`; `None` stays `None`."""
     return None if ms is None else _EPOCH + timedelta(milliseconds=ms)

@@ -26,7 +26,7 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.cli.place import Place, database_at, find_place
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import (
     BunqueueError,
     DuplicateJobError,
@@ -251,7 +251,7 @@ def _search_terms(given: Namespace) -> SearchTerms:
     return {"name": given.name, "error": given.error, "text": given.find}
 
 
-def _look_up(manager: ManagerCalls, text: str) -> Job:
+def _look_up(manager: BaseManager, text: str) -> Job:
     queue, slash, custom_id = text.partition("/")
     job = None
     with suppress(ValidationError):  # no job has such a name
@@ -432,14 +432,14 @@ def _report(given: Namespace, verb: str, done: int) -> int:
 
 
 def pause_queues(given: Namespace) -> int:
-    return _change_queues(given, ManagerCalls.pause, "paused")
+    return _change_queues(given, BaseManager.pause, "paused")
 
 
 def resume_queues(given: Namespace) -> int:
-    return _change_queues(given, ManagerCalls.resume, "resumed")
+    return _change_queues(given, BaseManager.resume, "resumed")
 
 
-def _change_queues(given: Namespace, change: Callable[[ManagerCalls, str], None], verb: str) -> int:
+def _change_queues(given: Namespace, change: Callable[[BaseManager, str], None], verb: str) -> int:
     with find_place(given).changing() as manager:
         _require_queues(given.queues, manager.queues())
         for name in given.queues:

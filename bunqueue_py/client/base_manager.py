@@ -1,4 +1,4 @@
-"""`ManagerCalls`: the calls of a manager. Each checks its arguments, calls one operation of the
+"""`BaseManager`: the calls of a manager. Each checks its arguments, calls one operation of the
 engine, and converts the result."""
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from weakref import WeakSet
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import ms_to_moment, shown, timeout_to_ms, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, shown, timeout_to_ms, to_ms
 from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py.client.queue_operations import PartCalls, identify, name_of_queue
+from bunqueue_py.client.queue_operations import QueueOperations, identify, name_of_queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
 from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
 from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
@@ -56,14 +56,14 @@ DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
 _STATE_NAMES = ", ".join(ALL_STATES)
 
-_JOINED: ContextVar[tuple[dict[ManagerCalls, Transaction], ...]] = ContextVar(
+_JOINED: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextVar(
     "bunqueue_py transactions", default=()
 )
 """The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
 asyncio task that was created inside keeps a copy of this tuple."""
 
 
-class ManagerCalls(PartCalls):
+class BaseManager(QueueOperations):
     """The methods that all managers have, regardless of their storage."""
 
     decode: Callable[[bytes], Any]
@@ -105,7 +105,7 @@ class ManagerCalls(PartCalls):
     @property
     def now(self) -> datetime:
         """The current time of the manager's clock."""
-        return ms_to_moment(self._engine.clock.timeline_ms())
+        return ms_to_datetime(self._engine.clock.timeline_ms())
 
     @contextmanager
     def _adding_to(self, transaction: Transaction) -> Iterator[None]:
@@ -439,7 +439,7 @@ class ManagerCalls(PartCalls):
         checked_int(offset, "offset", 0, 1 << 40)
         checked_int(limit, "limit", 0, 1_000_000)
         lines, total = self._engine.log_page(identify(job_id, None)[0], offset, limit)
-        return LogPage([LogEntry(x.level, ms_to_moment(x.at_ms), x.text) for x in lines], total)
+        return LogPage([LogEntry(x.level, ms_to_datetime(x.at_ms), x.text) for x in lines], total)
 
     def stats(self) -> ManagerStats:
         """Returns the manager's metrics: jobs by state, totals, throughput, latencies, storage and

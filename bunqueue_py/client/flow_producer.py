@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from bunqueue_py._util.durations import shown
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.checks import checked_int, read_past
@@ -101,7 +101,7 @@ class FlowProducer:
     `-- page 2 (pages) waiting
     """
 
-    def __init__(self, manager: ManagerCalls | None = None) -> None:
+    def __init__(self, manager: BaseManager | None = None) -> None:
         if manager is None:
             from bunqueue_py.client.default_manager import get_default_manager
 

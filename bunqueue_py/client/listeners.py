@@ -14,7 +14,7 @@ from weakref import WeakSet
 
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ValidationError
@@ -216,7 +216,7 @@ class Emitter(Generic[Name]):
 class EventHub:
     """`manager.events`: subscriptions to the events of all queues, or of one queue."""
 
-    def __init__(self, manager: ManagerCalls) -> None:
+    def __init__(self, manager: BaseManager) -> None:
         self._engine = manager.backend
         self._numbers = count(1)
         self._lock = make_lock("event hub", WORKER)

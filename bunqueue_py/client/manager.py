@@ -1,5 +1,5 @@
 """`QueueManager`: opens an engine in this process and closes it, at the latest when the program
-ends. Its calls are those of `ManagerCalls`.
+ends. Its calls are those of `BaseManager`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar,
 from typing_extensions import Self
 
 from bunqueue_py._util import forks
-from bunqueue_py._util.durations import optional_moment, shown, timeout_to_ms
+from bunqueue_py._util.durations import optional_datetime, shown, timeout_to_ms
 from bunqueue_py._util.sync import (
     MANAGER,
     child_is_ready,
@@ -31,14 +31,14 @@ from bunqueue_py._util.sync import (
     spawn,
     wait_for_event,
 )
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import EventHub
 from bunqueue_py.client.readonly import ReadonlyManager, open_readonly
 from bunqueue_py.clock import Clock, Ids, SystemClock, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import HOST
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.loop import TaskLoop
 from bunqueue_py.engines.runtime.webhooks import Webhooks
@@ -70,7 +70,7 @@ _LOCKING_PACKAGES = tuple(
 """Code in these packages and their subpackages may hold a lock that `close()` needs."""
 
 
-class QueueManager(ManagerCalls):
+class QueueManager(BaseManager):
     """Opens the storage, manages the queues and their jobs, and runs the maintenance tasks.
 
     `storage`: `None` or `MemoryStorage()` keep jobs in memory only. A path also keeps them in that
@@ -140,7 +140,7 @@ class QueueManager(ManagerCalls):
             # new ones each time, or a forked child would issue the tokens of its parent
             return _ids or SystemIds()
 
-        def own(**options: Any) -> LocalEngine:
+        def own(**options: Any) -> MemoryEngine:
             assert not isinstance(kept, PostgresStorage)
             threaded = background and not inert
             return self._make_engine(config, clock, ids(), kept, threaded=threaded, **options)
@@ -161,7 +161,7 @@ class QueueManager(ManagerCalls):
             shared = checked_share(share, kept, background=background)
             self._sharing = Sharing(
                 *(self, *shared, config, clock),
-                lambda before_judging: own(before_judging=before_judging),
+                lambda before_recovery: own(before_recovery=before_recovery),
             )
             engine = self._sharing.find_engine()
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
@@ -172,7 +172,7 @@ class QueueManager(ManagerCalls):
             from bunqueue_py.observe import tracing
 
             tracing.instrument(self, config.tracing)
-        self.metrics = Metrics(lambda: self._engine.read_figures())
+        self.metrics = Metrics(lambda: self._engine.read_metrics())
         self.workers = Workers(self)
         #: Blocking calls as coroutines.
         self.aio = AsyncCalls(self)
@@ -197,8 +197,8 @@ class QueueManager(ManagerCalls):
         *,
         threaded: bool,
         **options: Any,
-    ) -> LocalEngine:
-        return LocalEngine(self, config, clock, ids, storage, threaded=threaded, **options)
+    ) -> MemoryEngine:
+        return MemoryEngine(self, config, clock, ids, storage, threaded=threaded, **options)
 
     def _make_postgres_engine(
         self,
@@ -258,8 +258,8 @@ class QueueManager(ManagerCalls):
         return self._local.state
 
     @property
-    def _local(self) -> LocalEngine:
-        assert isinstance(self._engine, LocalEngine)
+    def _local(self) -> MemoryEngine:
+        assert isinstance(self._engine, MemoryEngine)
         return self._engine
 
     @property
@@ -455,7 +455,7 @@ class QueueManager(ManagerCalls):
 
     def next_due(self) -> datetime | None:
         """When the next deadline or delayed job is due; `None` if there is none."""
-        return optional_moment(self._engine.next_due())
+        return optional_datetime(self._engine.next_due())
 
     def health(self) -> HealthReport:
         """Reports the state of maintenance tasks, storage and workers, handlers that are overdue,
@@ -467,7 +467,7 @@ class QueueManager(ManagerCalls):
 class Workers:
     """`manager.workers`: the running workers."""
 
-    def __init__(self, manager: ManagerCalls) -> None:
+    def __init__(self, manager: BaseManager) -> None:
         self._manager = manager
 
     def list(self) -> list[WorkerInfo]:
@@ -494,7 +494,7 @@ _T = TypeVar("_T")
 
 
 def _off_loop(
-    call: Callable[Concatenate[ManagerCalls, _P], _T],
+    call: Callable[Concatenate[BaseManager, _P], _T],
 ) -> Callable[Concatenate[AsyncCalls, _P], Coroutine[Any, Any, _T]]:
     """Turns a call into a coroutine method. If the call may wait for a disk, it runs on another
     thread."""
@@ -534,20 +534,20 @@ class AsyncCalls:
     6
     """
 
-    def __init__(self, manager: ManagerCalls) -> None:
+    def __init__(self, manager: BaseManager) -> None:
         self._manager = manager
 
-    push = _off_loop(ManagerCalls.push)
-    push_batch = _off_loop(ManagerCalls.push_batch)
-    ack = _off_loop(ManagerCalls.ack)
-    ack_batch = _off_loop(ManagerCalls.ack_batch)
-    fail = _off_loop(ManagerCalls.fail)
-    release = _off_loop(ManagerCalls.release)
-    release_owner = _off_loop(ManagerCalls.release_owner)
-    get_job = _off_loop(ManagerCalls.get_job)
-    get_state = _off_loop(ManagerCalls.get_state)
-    get_result = _off_loop(ManagerCalls.get_result)
-    flush = _off_loop(ManagerCalls.flush)
+    push = _off_loop(BaseManager.push)
+    push_batch = _off_loop(BaseManager.push_batch)
+    ack = _off_loop(BaseManager.ack)
+    ack_batch = _off_loop(BaseManager.ack_batch)
+    fail = _off_loop(BaseManager.fail)
+    release = _off_loop(BaseManager.release)
+    release_owner = _off_loop(BaseManager.release_owner)
+    get_job = _off_loop(BaseManager.get_job)
+    get_state = _off_loop(BaseManager.get_state)
+    get_result = _off_loop(BaseManager.get_result)
+    flush = _off_loop(BaseManager.flush)
 
     async def pull(
         self,

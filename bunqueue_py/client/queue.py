@@ -9,7 +9,7 @@ from typing import Any, Literal
 from typing_extensions import Unpack
 
 from bunqueue_py._util.durations import MAX_DURATION_MS, shown
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import DlqEntry, Job, SearchResult
@@ -43,7 +43,7 @@ from bunqueue_py.types import (
 class QueuePart:
     """Base class of `queue.dlq`, `queue.limits` and so on."""
 
-    def __init__(self, manager: ManagerCalls, queue: str) -> None:
+    def __init__(self, manager: BaseManager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
 
@@ -113,7 +113,7 @@ class QueueGroup:
     """`queue.groups[name]`: one group of a queue. Its settings are kept even when the group has no
     jobs."""
 
-    def __init__(self, manager: ManagerCalls, queue: str, name: str) -> None:
+    def __init__(self, manager: BaseManager, queue: str, name: str) -> None:
         self._manager = manager
         self._queue = queue
         self._name = name
@@ -347,7 +347,7 @@ class Queue:
     """
 
     def __init__(
-        self, name: str, manager: ManagerCalls | None = None, *, defaults: JobOptions | None = None
+        self, name: str, manager: BaseManager | None = None, *, defaults: JobOptions | None = None
     ) -> None:
         checked_queue_name(name)
         if defaults is not None and not isinstance(defaults, dict):
@@ -382,7 +382,7 @@ class Queue:
         return self._name
 
     @property
-    def manager(self) -> ManagerCalls:
+    def manager(self) -> BaseManager:
         """The queue's manager."""
         return self._manager
 

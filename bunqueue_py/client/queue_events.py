@@ -14,7 +14,7 @@ from typing_extensions import Self
 
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import LEAF, WORKER, make_lock
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import ALL, Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine, EventSubscription
@@ -58,7 +58,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
     """
 
     def __init__(
-        self, queue: Queue | str | None = None, manager: ManagerCalls | None = None
+        self, queue: Queue | str | None = None, manager: BaseManager | None = None
     ) -> None:
         if isinstance(queue, Queue):
             if manager is not None and queue.manager is not manager:
@@ -154,7 +154,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
         return _Iterator(self._open_inbox())
 
     def __aiter__(self) -> AsyncIterator[JobEvent]:
-        self._engine.start_courier()
+        self._engine.start_loop_waker()
         return _AsyncIterator(self._open_inbox())
 
     def _update_subscription(self, names: frozenset[str]) -> None:

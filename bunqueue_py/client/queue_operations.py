@@ -1,5 +1,5 @@
-"""`PartCalls`: the calls of a manager behind `queue.dlq`, `queue.limits`, `queue.schedulers` and
-the other parts of a queue. `ManagerCalls` adds those about jobs and whole queues."""
+"""`QueueOperations`: the calls of a manager behind `queue.dlq`, `queue.limits`, `queue.schedulers`
+and the other parts of a queue. `BaseManager` adds those about jobs and whole queues."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import ms_to_moment, optional_moment, shown, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime, shown, to_ms
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import DlqEntry, Job, UncommittedJob, dlq_entry
 from bunqueue_py.model.limits import MAX_PER_WINDOW
@@ -49,7 +49,7 @@ T = TypeVar("T")
 MAX_PREVIEW = 1_000
 
 
-class PartCalls:
+class QueueOperations:
     """Dead letters, deduplication keys, stalls, limits, groups and schedulers."""
 
     _engine: Engine
@@ -107,8 +107,8 @@ class PartCalls:
                 name=group.name,
                 cause=group.cause,
                 count=group.count,
-                oldest=ms_to_moment(group.oldest_ms),
-                newest=ms_to_moment(group.newest_ms),
+                oldest=ms_to_datetime(group.oldest_ms),
+                newest=ms_to_datetime(group.newest_ms),
                 newest_id=group.newest_id,
                 error=group.error,
             )
@@ -127,8 +127,8 @@ class PartCalls:
             dict(found.by_reason.most_common()),
             found.retriable,
             found.retried,
-            optional_moment(found.oldest_ms),
-            optional_moment(found.newest_ms),
+            optional_datetime(found.oldest_ms),
+            optional_datetime(found.newest_ms),
         )
 
     def dlq_retry(self, queue: str, job: Job | str) -> bool:
@@ -234,10 +234,10 @@ class PartCalls:
             concurrency=view.concurrency,
             active=view.active,
             rate_limit=None if view.max is None else RateLimit(view.max, view.per_ms / 1000),
-            rate_limit_ends_at=optional_moment(view.ends_ms),
+            rate_limit_ends_at=optional_datetime(view.ends_ms),
             used=view.used,
-            cooling_until=optional_moment(view.cool_until_ms),
-            opens_at=optional_moment(view.opens_ms),
+            cooling_until=optional_datetime(view.cool_until_ms),
+            opens_at=optional_datetime(view.opens_ms),
         )
 
     def pause_group(self, queue: str, group: str, paused: bool) -> None:

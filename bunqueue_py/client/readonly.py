@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 from typing_extensions import Self
 
 from bunqueue_py._util.durations import shown
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.clock import Clock, SystemClock
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.readonly import ReadonlyEngine
@@ -66,7 +66,7 @@ def _unknown_serializer(written: object) -> Callable[[bytes], Any]:
     return loads
 
 
-class ReadonlyManager(ManagerCalls):
+class ReadonlyManager(BaseManager):
     """Reads the file of a manager without changing it; returned by `QueueManager.open_readonly`.
 
     Each call reads the file as it is at the time of the call. The manager's latest changes, up to
@@ -132,7 +132,7 @@ def _refusing_method(name: str) -> Callable[..., NoReturn]:
     return refuse
 
 
-for _name in {*dir(ManagerCalls), *_CALLS_OF_QUEUE_MANAGER} - READS:
+for _name in {*dir(BaseManager), *_CALLS_OF_QUEUE_MANAGER} - READS:
     if not _name.startswith("_"):
         setattr(ReadonlyManager, _name, _refusing_method(_name))
 for _name in ("events", "webhooks"):

@@ -11,7 +11,7 @@ from bunqueue_py.model.schedule import ScheduledJob, Scheduler
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.base_manager import ManagerCalls
+    from bunqueue_py.client.base_manager import BaseManager
     from bunqueue_py.job import Job
 
 # defined here, since `list` is a method in the classes below
@@ -34,7 +34,7 @@ class QueueSchedulers:
     (0, 1)
     """
 
-    def __init__(self, manager: ManagerCalls, queue: str) -> None:
+    def __init__(self, manager: BaseManager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
 
@@ -136,7 +136,7 @@ class ManagerSchedulers:
     """`manager.schedulers`: the schedulers of all queues. The methods are those of
     `queue.schedulers`, with the queue (its name or a `Queue`) as first argument."""
 
-    def __init__(self, manager: ManagerCalls) -> None:
+    def __init__(self, manager: BaseManager) -> None:
         self._manager = manager
 
     def __len__(self) -> int:

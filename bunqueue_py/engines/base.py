@@ -40,9 +40,9 @@ class EngineBase(Engine):
         self._attached: dict[int, tuple[ManagedWorker, BackgroundTask, WorkerEntry]] = {}
         self._worker_ids = count(1)
         #: the thread that wakes event loops, since a thread that holds a lock may not do that
-        self._courier = Mailbox("courier", lambda call: call(), clock.timeline_ms)
-        self._courier_runs = False
-        self._courier_lock = make_lock("courier's start", LEAF)
+        self._loop_waker = Mailbox("courier", lambda call: call(), clock.timeline_ms)
+        self._loop_waker_runs = False
+        self._loop_waker_lock = make_lock("courier's start", LEAF)
         #: makes blocking calls for coroutines
         self._threads = ThreadPool()
         self.clock = clock
@@ -107,17 +107,17 @@ class EngineBase(Engine):
         return Waiter()
 
     def async_handle(self, group: GroupChoice = ANY) -> LoopWaiter:
-        self.start_courier()
+        self.start_loop_waker()
         return LoopWaiter(self.post, group)
 
-    def start_courier(self) -> None:
-        with self._courier_lock:
-            if not self._courier_runs and self.runs_threads:
-                self._courier_runs = True
-                self._courier.start()
+    def start_loop_waker(self) -> None:
+        with self._loop_waker_lock:
+            if not self._loop_waker_runs and self.runs_threads:
+                self._loop_waker_runs = True
+                self._loop_waker.start()
 
     def post(self, fn: Callable[[], None]) -> None:
-        self._courier.offer(fn)
+        self._loop_waker.offer(fn)
 
     async def off_loop(self, fn: Callable[[], _T]) -> _T:
         return await self._threads(fn)

@@ -235,9 +235,9 @@ class Engine(Operations):
 
     # -- workers -----------------------------------------------------------------------------
 
-    crew_class: type[Any] | None = None
-    """The class of the crew that runs the jobs of its workers, if not the usual one. The testing
-    kit has one without threads."""
+    executor_class: type[Any] | None = None
+    """The class of the executor that runs the jobs of its workers, if not the usual one. The
+    testing kit has one without threads."""
 
     @abstractmethod
     def new_worker_name(self) -> str:
@@ -295,7 +295,7 @@ class Engine(Operations):
         made."""
 
     @abstractmethod
-    def start_courier(self) -> None:
+    def start_loop_waker(self) -> None:
         """Starts the thread that makes the calls of `post`, if it does not run yet."""
 
     @abstractmethod

@@ -16,13 +16,13 @@ from datetime import datetime
 from typing import Any
 
 from bunqueue_py.engines.values import (
+    DeadLetterStats,
     FailResult,
-    Figures,
     FlowParent,
     Found,
     GroupView,
-    LetterStats,
     LimitsView,
+    MetricsSnapshot,
 )
 from bunqueue_py.errors import StorageError
 from bunqueue_py.job import Job
@@ -148,7 +148,7 @@ class Queries(ABC):
         """The number of the queue's dead letters."""
 
     @abstractmethod
-    def dead_letter_stats(self, queue: str, /) -> LetterStats:
+    def dead_letter_stats(self, queue: str, /) -> DeadLetterStats:
         """Statistics of all dead letters of the queue."""
 
     @abstractmethod
@@ -557,7 +557,7 @@ class Operations(Queries):
         """What `stats()` returns. The queues may be read one after the other."""
 
     @abstractmethod
-    def read_figures(self) -> Figures:
+    def read_metrics(self) -> MetricsSnapshot:
         """Everything that the Prometheus metrics are made from."""
 
     @abstractmethod

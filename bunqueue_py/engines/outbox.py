@@ -41,10 +41,10 @@ def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -
     described = [
         {
             "job": row_parts(row),
-            "options": {k: v for k, v in own._asdict().items() if v != getattr(ONLY_NAMES, k)},
+            "options": {k: v for k, v in per_job._asdict().items() if v != getattr(ONLY_NAMES, k)},
             "data": b64encode(row[DATA] or b"").decode(),
         }
-        for row, own in jobs
+        for row, per_job in jobs
     ]
     return json.dumps({"format": FORMAT, "flow": flow, "jobs": described}, separators=(",", ":"))
 
@@ -79,20 +79,22 @@ class OutboxTransaction:
         return engine
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        record, own = draft(self._context, None, name, data, options)
-        if own is not None and own.depends_on:
-            link_dependencies(record, own)
-        job = self._finish_draft(queue, record, own)
+        record, per_job = draft(self._context, None, name, data, options)
+        if per_job is not None and per_job.depends_on:
+            link_dependencies(record, per_job)
+        job = self._finish_draft(queue, record, per_job)
         self._write([[job]], flow=False)
         return self._job_of(job[0])
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         drafts, batch = draft_batch(self._context, None, specs)
         jobs = []
-        for record, own in drafts:
+        for record, per_job in drafts:
             links = links_of(record)
             # ids in place of the specs that it depends on
-            named = own._replace(depends_on=tuple(links.edges)) if own and links else own
+            named = (
+                per_job._replace(depends_on=tuple(links.edges)) if per_job and links else per_job
+            )
             jobs.append(self._finish_draft(queue, record, named))
         order = range(len(jobs)) if batch is None else batch.order
         self._write([[jobs[i]] for i in order], flow=False)
@@ -102,20 +104,22 @@ class OutboxTransaction:
         flow = draft_flow(self._context, plan)
         link_flow(flow, chain=chain, parent_id=None)
         queues = [node.queue for node in plan.nodes]
-        jobs = list(map(self._finish_draft, queues, flow.records, flow.owns))
+        jobs = list(map(self._finish_draft, queues, flow.records, flow.per_job_options))
         self._write([jobs], flow=True)
         return [self._job_of(row, flow=True) for row, _ in jobs]
 
-    def _finish_draft(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> _Drafted:
-        own = own or ONLY_NAMES
+    def _finish_draft(
+        self, queue: str, record: JobRecord, per_job: PerJobOptions | None
+    ) -> _Drafted:
+        per_job = per_job or ONLY_NAMES
         record.queue = SimpleNamespace(name=checked_queue_name(queue))
         # for the `Job` that the caller gets; admission sets all these again
         record.created_ms = record.entered_ms = now = self._context.now()
-        record.run_at_ms = own.run_at_wall_ms or now + own.delay_ms
-        if own.tags or own.group is not None:
+        record.run_at_ms = per_job.run_at_wall_ms or now + per_job.delay_ms
+        if per_job.tags or per_job.group is not None:
             extras = record.need_extras()
-            extras.tags, extras.group = own.tags, own.group
-        return row_of(record, 0), own
+            extras.tags, extras.group = per_job.tags, per_job.group
+        return row_of(record, 0), per_job
 
     def _write(self, units: Sequence[Sequence[_Drafted]], *, flow: bool) -> None:
         """Writes a row for each unit, with the id of its last job."""

@@ -12,10 +12,10 @@ from functools import partial
 from itertools import islice
 from typing import Any, TypeVar
 
-from bunqueue_py._util.durations import ms_to_moment, shown
+from bunqueue_py._util.durations import ms_to_datetime, shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.operations import Queries
-from bunqueue_py.engines.values import Found, LetterStats
+from bunqueue_py.engines.values import DeadLetterStats, Found
 from bunqueue_py.errors import (
     ManagerClosedError,
     ResultExpiredError,
@@ -28,9 +28,9 @@ from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.figures import MinuteCount, QueueOverview, queue_overview
 from bunqueue_py.model.job import (
     ACTIVE,
+    BLOCKED,
     COMPLETED,
     FAILED,
-    GATED,
     PENDING,
     DeadLetterInfo,
     JobRecord,
@@ -70,9 +70,9 @@ from bunqueue_py.model.schedule import (
     definition_from,
     history_from,
     history_view,
-    planned_moments,
     progress_from,
     schedule_name,
+    scheduled_times,
     scheduler_view,
 )
 from bunqueue_py.model.search import (
@@ -92,13 +92,13 @@ from bunqueue_py.storage.sqlite.reader import (
     count_priorities,
     failed_jobs,
     find_job,
-    find_rest,
+    find_metadata,
     jobs_after,
     jobs_with_text,
     linked_jobs,
     list_jobs,
-    list_rest,
-    list_rest_of,
+    list_metadata,
+    list_metadata_of,
     oldest_ready,
     start_of_payload,
 )
@@ -116,7 +116,7 @@ _PAGE = 200
 _OPTIONS = Options(max_timeline=1_000)
 
 _STATES = {
-    GATED: JobState.WAITING_CHILDREN,
+    BLOCKED: JobState.WAITING_CHILDREN,
     ACTIVE: JobState.ACTIVE,
     COMPLETED: JobState.COMPLETED,
     FAILED: JobState.FAILED,
@@ -180,7 +180,7 @@ class ReadonlyEngine(Queries):
         def minutes_of(connection: Connection, name: str) -> list[int]:
             hours = {}
             for hour in last_two_hours(now):
-                rows = find_rest(connection, MINUTES_KIND, minutes_name(name, hour))
+                rows = find_metadata(connection, MINUTES_KIND, minutes_name(name, hour))
                 hours[hour] = next(self._parsed(rows, lambda _, body: unpacked(str(body))), [])
             return last_hour(hours, now)
 
@@ -320,7 +320,7 @@ class ReadonlyEngine(Queries):
         def read(connection: Connection) -> tuple[list[JobRecord], int]:
             rows, total = linked_jobs(connection, look_at)
             records = {record.id: record for record in _records(rows)}
-            chunks = list_rest(connection, EDGES_KIND)
+            chunks = list_metadata(connection, EDGES_KIND)
             for key, edges in self._parsed(chunks, lambda key, body: (key, read_chunk(body))):
                 record = records.get(key.partition("\0")[0])
                 links = None if record is None else links_of(record)
@@ -352,13 +352,13 @@ class ReadonlyEngine(Queries):
     def count_dead_letters(self, queue: str) -> int:
         return self.counts(queue).failed
 
-    def dead_letter_stats(self, queue: str) -> LetterStats:
+    def dead_letter_stats(self, queue: str) -> DeadLetterStats:
         def look(connection: Connection) -> list[tuple[str, bool, bool, int]]:
             return [_figures(record) for record in _records(failed_jobs(connection, queue))]
 
         found = self._read(look)
         moments = [since_ms for _, _, _, since_ms in found]
-        return LetterStats(
+        return DeadLetterStats(
             Counter(reason for reason, _, _, _ in found),
             sum(retriable for _, retriable, _, _ in found),
             sum(retried for _, _, retried, _ in found),
@@ -378,11 +378,11 @@ class ReadonlyEngine(Queries):
 
     def preview_schedule(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
         found = self._schedules(queue, schedule_id)
-        return planned_moments(found[0][2], found[0][3], n) if found else None
+        return scheduled_times(found[0][2], found[0][3], n) if found else None
 
     def schedule_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
         name = schedule_name(queue, schedule_id)
-        rows = self._read(lambda connection: find_rest(connection, HISTORY_KIND, name))
+        rows = self._read(lambda connection: find_metadata(connection, HISTORY_KIND, name))
         for history in self._parsed(rows, lambda _, body: history_from(body)):
             return history_view(history, self.get_state)
         return [] if self._schedules(queue, schedule_id) else None
@@ -393,8 +393,8 @@ class ReadonlyEngine(Queries):
         """Queue, id, definition and progress of one scheduler, or of all."""
 
         def look(connection: Connection) -> tuple[list[Any], dict[Any, Any]]:
-            progress = dict(list_rest(connection, PROGRESS_KIND))
-            return list_rest(connection, SCHEDULE_KIND), progress
+            progress = dict(list_metadata(connection, PROGRESS_KIND))
+            return list_metadata(connection, SCHEDULE_KIND), progress
 
         schedules, progress = self._read(look)
         found = []
@@ -412,7 +412,7 @@ class ReadonlyEngine(Queries):
         return found
 
     def log_page(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
-        found = self._read(lambda connection: list_rest_of(connection, LOG_KIND, job_id))
+        found = self._read(lambda connection: list_metadata_of(connection, LOG_KIND, job_id))
         lines = sorted(line for _, line in self._parsed(found, read_log_line))
         # the newest lines without a gap, like a manager that opens the file
         first = max(0, len(lines) - 1)
@@ -421,11 +421,11 @@ class ReadonlyEngine(Queries):
         return lines[first:][offset : offset + limit], lines[-1].number + 1 if lines else 0
 
     def minute_counts(self, queue: str, which: int) -> list[MinuteCount]:
-        found = self._read(lambda connection: list_rest_of(connection, MINUTES_KIND, queue))
+        found = self._read(lambda connection: list_metadata_of(connection, MINUTES_KIND, queue))
         points: list[tuple[int, int]] = []
         for part in self._parsed(found, partial(read_hour, which)):
             points += part
-        return [MinuteCount(ms_to_moment(at), n) for at, n in sorted(points)]
+        return [MinuteCount(ms_to_datetime(at), n) for at, n in sorted(points)]
 
     def _parsed(
         self, rows: list[tuple[Any, Any]], parse: Callable[[str, object], T]
@@ -534,7 +534,7 @@ def _figures(record: JobRecord) -> tuple[str, bool, bool, int]:
 def _settings(connection: Connection) -> dict[str, Any]:
     """The settings of each queue that has any."""
     found = {}
-    for key, body in list_rest(connection, "queue"):
+    for key, body in list_metadata(connection, "queue"):
         try:
             settings = json.loads(text_of(body))
         except (ValueError, RecursionError):

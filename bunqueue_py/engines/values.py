@@ -67,7 +67,7 @@ class FailResult(NamedTuple):
     will_retry: bool
 
 
-class LetterStats(NamedTuple):
+class DeadLetterStats(NamedTuple):
     """The number of dead letters by reason, and more figures. Moments are in milliseconds of the
     timeline."""
 
@@ -91,7 +91,7 @@ class FlowParent(NamedTuple):
     held: bool
 
 
-class Figures(NamedTuple):
+class MetricsSnapshot(NamedTuple):
     """What the families are made from. `deleted`: the totals of deleted queues, by shard."""
 
     stats: ManagerStats

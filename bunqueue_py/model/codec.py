@@ -15,10 +15,10 @@ from typing import Any
 
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.import_path import ByPath, import_path
-from bunqueue_py.model.job import STILL_GATED, AttemptRow, DeadLetterRow, ExtrasRow
+from bunqueue_py.model.job import STILL_BLOCKED, AttemptRow, DeadLetterRow, ExtrasRow
 from bunqueue_py.model.links import INLINE_EDGES, WAIT, LinksRow, check_edges
 from bunqueue_py.model.options import CHECKS, OPTION_FIELDS, REPLACE, SKIP, Keep, Options
-from bunqueue_py.model.rows import CUSTOM_ID, EXTRAS, OPTIONS, RESULT_SIZE, TERMS, JobRow, TermsRow
+from bunqueue_py.model.rows import CUSTOM_ID, DEDUP, EXTRAS, OPTIONS, RESULT_SIZE, DedupRow, JobRow
 from bunqueue_py.model.timing import DEFAULT_BACKOFF, Backoff, Plan, plan_from
 from bunqueue_py.serializers import _make_encode
 from bunqueue_py.types import FailureReason
@@ -116,7 +116,7 @@ def row_parts(row: JobRow) -> list[Any]:
         *row[:OPTIONS],
         _options_text(row[OPTIONS]),
         row[CUSTOM_ID],
-        row[TERMS],
+        row[DEDUP],
         None if extras is None else extras_parts(extras, every_edge=True),
         row[RESULT_SIZE],
     ]
@@ -152,7 +152,7 @@ def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20)
         *head,
         _read_options(options, max_timeline),
         custom_id,
-        None if terms is None else read_terms(terms),
+        None if terms is None else read_dedup(terms),
         None if extras is None else read_extras(extras),
         data,
         None,
@@ -160,7 +160,7 @@ def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20)
     )
 
 
-def read_terms(parts: Any) -> TermsRow:
+def read_dedup(parts: Any) -> DedupRow:
     """Reads the terms of a deduplication key."""
     key, ttl_ms, mode, held, until_ms = _checked(parts, list)
     _require(key.__class__ is str and held.__class__ is bool)
@@ -254,7 +254,7 @@ def _dead_letter(parts: Any) -> DeadLetterRow | None:
 
 
 def _timeline(parts: Any) -> tuple[tuple[str, int], ...] | int | None:
-    if parts is None or is_int(parts, STILL_GATED, LIMIT):
+    if parts is None or is_int(parts, STILL_BLOCKED, LIMIT):
         return parts  # type: ignore[no-any-return]
     return tuple((_checked(step, str), _time(at)) for step, at in _checked(parts, list))
 

@@ -15,7 +15,7 @@ from typing import Any, Literal, Protocol, get_args
 
 from cachetools import TTLCache
 
-from bunqueue_py._util.durations import ms_to_moment, optional_moment
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
 from bunqueue_py._util.sync import (
     LEAF,
     ExitForkedChild,
@@ -124,7 +124,7 @@ class JobEvent:
     @property
     def timestamp(self) -> datetime:
         """When it happened."""
-        return ms_to_moment(self._raw[3])
+        return ms_to_datetime(self._raw[3])
 
     @property
     def sequence(self) -> int:
@@ -159,13 +159,13 @@ class JobEvent:
     def retry_at(self) -> datetime | None:
         """When a failed job runs again."""
         carried = self._raw[5]
-        return None if carried is None else optional_moment(carried.get("retry_at_ms"))
+        return None if carried is None else optional_datetime(carried.get("retry_at_ms"))
 
     @property
     def planned_at(self) -> datetime | None:
         """The scheduled time of a scheduler's run."""
         carried = self._raw[5]
-        return None if carried is None else optional_moment(carried.get("planned_at_ms"))
+        return None if carried is None else optional_datetime(carried.get("planned_at_ms"))
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, JobEvent) and self._raw == other._raw

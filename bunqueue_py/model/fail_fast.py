@@ -10,7 +10,7 @@ _when: ContextVar[Callable[[], bool]] = ContextVar("bunqueue_py hurry", default=
 
 
 @contextmanager
-def hurried(when: Callable[[], bool] = lambda: True) -> Iterator[None]:
+def fail_fast(when: Callable[[], bool] = lambda: True) -> Iterator[None]:
     """Once `when()` holds, calls in the block raise `StorageError` if the server is away."""
     before = _when.set(when)
     try:
@@ -19,5 +19,5 @@ def hurried(when: Callable[[], bool] = lambda: True) -> Iterator[None]:
         _when.reset(before)
 
 
-def is_hurried() -> bool:
+def should_fail_fast() -> bool:
     return _when.get()()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from bunqueue_py._util.durations import optional_moment, shown
+from bunqueue_py._util.durations import optional_datetime, shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import JobCounts
 
@@ -105,7 +105,7 @@ def queue_overview(
 ) -> QueueOverview:
     """Converts what an engine has read. `minutes` has two counts for each minute."""
     age = None if waited_ms is None else max(0, waited_ms) / 1000
-    since = optional_moment(paused_ms) if paused else None
+    since = optional_datetime(paused_ms) if paused else None
     return QueueOverview(
         name, counts, age, paused, since, concurrency, tuple(minutes[::2]), tuple(minutes[1::2])
     )

@@ -17,17 +17,17 @@ from bunqueue_py.model.links import (
     LinksRow,
     links_from,
 )
-from bunqueue_py.model.options import AnyTerms, Options
+from bunqueue_py.model.options import AnyDedupPolicy, Options
 
-PENDING, GATED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
-STATE_NAMES = ("pending", "gated", "active", "completed", "failed", "removed")
+PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
+STATE_NAMES = ("pending", "blocked", "active", "completed", "failed", "removed")
 NOWHERE = -1
 """The `key` of a record that is neither ready nor delayed."""
 
-GATED_STEP = "waiting-children"
-"""The name of the state GATED in timelines."""
+BLOCKED_STEP = "waiting-children"
+"""The name of the state BLOCKED in timelines."""
 
-STILL_GATED = -1
+STILL_BLOCKED = -1
 """In place of a timeline: the job has waited for other jobs since it was added."""
 
 MAX_RETIRED = 8
@@ -102,7 +102,7 @@ class JobRecord:
     number; `requeue` deletes it.
     `entered_ms`: when it entered its state, so for a finished job when it finished.
     `last_token`: kept after the delivery has ended, to recognize late calls of its worker.
-    `unique_key`, `key_terms`: its deduplication key, and for how long and how it holds that.
+    `unique_key`, `dedup_policy`: its deduplication key, and for how long and how it holds that.
     `result_size`: in bytes, -1 if there is no result.
     """
 
@@ -123,7 +123,7 @@ class JobRecord:
     last_token: str | None
     custom_id: str | None
     unique_key: str | None
-    key_terms: AnyTerms
+    dedup_policy: AnyDedupPolicy
     extras: JobExtras | None
     state: int
 
@@ -140,7 +140,7 @@ class JobRecord:
         self.attempts_made = 0
         self.key = self.result_size = NOWHERE
         self.started_ms = self.delivery = self.last_token = None
-        self.custom_id = self.unique_key = self.key_terms = self.extras = None
+        self.custom_id = self.unique_key = self.dedup_policy = self.extras = None
         self.state = PENDING
 
     # -- transitions -------------------------------------------------------------------------
@@ -212,7 +212,7 @@ class JobRecord:
         charged: AttemptRow | None = None,
         lost: bool = False,
     ) -> None:
-        """active, pending or gated -> failed. `charged` and `lost` are those of `requeue`."""
+        """active, pending or blocked -> failed. `charged` and `lost` are those of `requeue`."""
         if self.state > ACTIVE:
             raise self._illegal("failed")
         extras = self._add_step("failed", now)
@@ -239,7 +239,7 @@ class JobRecord:
         extras.last_retry_ms = now + delay_ms  # its ttl starts then
         extras.stall_count = 0
         extras.progress, extras.progress_message, extras.progress_event_ms = 0, None, None
-        extras.anchored = False
+        extras.by_wall_clock = False
         self.attempts_made = 0
         self.result_size = -1
         self.started_ms = None
@@ -261,37 +261,37 @@ class JobRecord:
         extras = self._add_step(step, now)
         self.run_at_ms = run_at_ms
         self.entered_ms = now
-        extras.anchored = False
+        extras.by_wall_clock = False
 
-    def gate(self, now: int, *, new: bool = False) -> None:
-        """pending -> gated: it waits for other jobs. `new`: the job is just being added."""
+    def block(self, now: int, *, new: bool = False) -> None:
+        """pending -> blocked: it waits for other jobs. `new`: the job is just being added."""
         if self.state != PENDING:
-            raise self._illegal("gated")
+            raise self._illegal("blocked")
         if new:
-            self.need_extras().timeline = STILL_GATED
+            self.need_extras().timeline = STILL_BLOCKED
         else:
-            self._add_step(GATED_STEP, now)
+            self._add_step(BLOCKED_STEP, now)
         self.entered_ms = now
-        self.state = GATED
+        self.state = BLOCKED
 
     def park(self, now: int) -> None:
-        """active -> gated: it waits for other jobs. Its run ends and does not count as an
+        """active -> blocked: it waits for other jobs. Its run ends and does not count as an
         attempt."""
         if self.state != ACTIVE:
-            raise self._illegal("gated")
-        extras = self._add_step(GATED_STEP, now)
+            raise self._illegal("blocked")
+        extras = self._add_step(BLOCKED_STEP, now)
         self._retire(extras, lost=False)
         self.entered_ms = now
         self.key = NOWHERE
-        self.state = GATED
+        self.state = BLOCKED
         self.delivery = None
 
     def unblock(self, now: int) -> None:
-        """gated -> pending: it no longer waits for other jobs."""
-        if self.state != GATED:
+        """blocked -> pending: it no longer waits for other jobs."""
+        if self.state != BLOCKED:
             raise self._illegal("pending")
         extras = self.extras
-        if extras is not None and extras.timeline == STILL_GATED:
+        if extras is not None and extras.timeline == STILL_BLOCKED:
             extras.timeline = now
         else:
             self._add_step("unblocked", now)
@@ -372,10 +372,10 @@ def plain_timeline(
     steps: tuple[tuple[str, int], ...]
     if unblocked_ms is None:
         steps = (("delayed" if run_at_ms > created_ms else "waiting", created_ms),)
-    elif unblocked_ms == STILL_GATED:
-        steps = ((GATED_STEP, created_ms),)
+    elif unblocked_ms == STILL_BLOCKED:
+        steps = ((BLOCKED_STEP, created_ms),)
     else:
-        steps = ((GATED_STEP, created_ms), ("unblocked", unblocked_ms))
+        steps = ((BLOCKED_STEP, created_ms), ("unblocked", unblocked_ms))
     return steps if started_ms is None else (*steps, ("active", started_ms))
 
 
@@ -424,12 +424,12 @@ class JobExtras:
     `retired`: the tokens of earlier deliveries, each with whether that run was lost.
     `timeline`: the job's steps, if they cannot be worked out from the times of its record. An
     integer is short for a job that was added to wait for other jobs: the time at which it stopped
-    waiting, or `STILL_GATED`.
+    waiting, or `STILL_BLOCKED`.
     `common`: set if several children of one parent share this object; the row of it. Call
     `JobRecord.need_extras` before a change, which gives the job an object of its own.
     """
 
-    anchored: bool = False
+    by_wall_clock: bool = False
     attempts: tuple[AttemptRow, ...] = ()
     common: ExtrasRow | None = None
     dlq_retries: int = 0
@@ -461,7 +461,7 @@ class JobExtras:
 class ExtrasRow(NamedTuple):
     """An immutable copy of a `JobExtras`, for snapshots and storage."""
 
-    anchored: bool = False
+    by_wall_clock: bool = False
     attempts: tuple[AttemptRow, ...] = ()
     dlq_retries: int = 0
     failure: Failure | None = None
@@ -490,7 +490,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
     return _new(
         ExtrasRow,
         (
-            extras.anchored,
+            extras.by_wall_clock,
             extras.attempts,
             extras.dlq_retries,
             extras.failure,

@@ -13,7 +13,7 @@ from typing import Any, Literal, NamedTuple, TypedDict
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import MAX_DURATION_MS, moment_to_ms, shown, to_ms
+from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, shown, to_ms
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import MAX_NAME
 from bunqueue_py.model.checks import checked_bool as checked_bool
@@ -171,7 +171,7 @@ LOST = 0
 
 
 @dataclass(slots=True, eq=False)
-class KeyTerms:
+class DedupPolicy:
     """How, and for how long, one job holds its deduplication key.
 
     `mode`: SKIP, EXTEND or REPLACE. `held`: whether it was given hold="ttl". `until_ms`: when the
@@ -188,16 +188,16 @@ class KeyTerms:
         self.until_ms = None if self.ttl_ms is None else now + self.ttl_ms
 
 
-AnyTerms = KeyTerms | int | None
+AnyDedupPolicy = DedupPolicy | int | None
 """The terms of a record. `None`: it owns its key as long as it lives. An integer: at most that many
 milliseconds after its admission. Nearly all terms are one of these two, which saves creating an
 object for each job, and the garbage collector checking it.
 """
 
 
-def is_held(terms: AnyTerms) -> bool:
+def is_held(terms: AnyDedupPolicy) -> bool:
     """Whether the key stays taken after the job has ended."""
-    return isinstance(terms, KeyTerms) and terms.held
+    return isinstance(terms, DedupPolicy) and terms.held
 
 
 _MODES = {"skip": SKIP, "extend": EXTEND, "replace": REPLACE}
@@ -231,7 +231,7 @@ ONLY_NAMES = PerJobOptions()
 
 def per_job_options(
     given: dict[str, Any], wall: Callable[[], int]
-) -> tuple[PerJobOptions, str | None, str | None, AnyTerms]:
+) -> tuple[PerJobOptions, str | None, str | None, AnyDedupPolicy]:
     """Takes the options of one job out of `given` and checks them.
 
     Returns them with its custom id, its deduplication key and the terms of that. `wall` is that of
@@ -243,7 +243,7 @@ def per_job_options(
         raise ValidationError("give delay or run_at, not both")
     run_at_ms = None
     if run_at is not None:
-        run_at_ms = max(0, moment_to_ms(run_at, "run_at"))
+        run_at_ms = max(0, datetime_to_ms(run_at, "run_at"))
         if run_at_ms > wall() + MAX_DURATION_MS:
             raise ValidationError(
                 f"run_at must be at most 36,500 days from now, not {shown(run_at)}"
@@ -275,7 +275,7 @@ def per_job_options(
     return own, custom_id, key, terms
 
 
-def checked_key(value: object) -> tuple[str | None, AnyTerms]:
+def checked_key(value: object) -> tuple[str | None, AnyDedupPolicy]:
     """Returns the key and the terms of a `Deduplication`; `None` twice for `None`."""
     if value.__class__ is not Deduplication and not isinstance(value, Deduplication):
         if value is None:
@@ -304,7 +304,7 @@ def checked_key(value: object) -> tuple[str | None, AnyTerms]:
     held = hold == "ttl"
     if held and ttl_ms is None:
         raise ValidationError("deduplication: hold='ttl' needs a ttl, not None")
-    return key, KeyTerms(ttl_ms, _MODES[mode], held)
+    return key, DedupPolicy(ttl_ms, _MODES[mode], held)
 
 
 def _checked_trace(value: Any) -> str | None:
@@ -338,9 +338,14 @@ def _checked_tags(tags: Sequence[str]) -> tuple[str, ...]:
 # -- checking them all -----------------------------------------------------------------------------
 
 
-_NOTHING: tuple[PerJobOptions | None, str | None, str | None, AnyTerms] = (None, None, None, None)
+_NOTHING: tuple[PerJobOptions | None, str | None, str | None, AnyDedupPolicy] = (
+    None,
+    None,
+    None,
+    None,
+)
 
-Resolved = tuple["Options", int, PerJobOptions | None, str | None, str | None, AnyTerms]
+Resolved = tuple["Options", int, PerJobOptions | None, str | None, str | None, AnyDedupPolicy]
 """The shared options, the priority, the options of this job alone (`None` if it has none, and
 neither custom id nor key), its custom id, its deduplication key, and the terms of that."""
 

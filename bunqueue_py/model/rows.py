@@ -21,14 +21,14 @@ from bunqueue_py.model.job import (
     extras_from,
     extras_row,
 )
-from bunqueue_py.model.options import SKIP, AnyTerms, KeyTerms, Options
+from bunqueue_py.model.options import SKIP, AnyDedupPolicy, DedupPolicy, Options
 from bunqueue_py.types import JobState
 
 INLINE_BYTES = 4096
 """Up to this length, a payload or result is stored in the job's row. A longer one has a row of its
 own, so that a change of state does not write it again."""
 
-TermsRow = tuple[str, int | None, int, bool, int | None]
+DedupRow = tuple[str, int | None, int, bool, int | None]
 """key, ttl_ms, mode, held, until_ms"""
 
 JobRow = tuple[
@@ -45,7 +45,7 @@ JobRow = tuple[
     str,
     Options,
     str | None,
-    TermsRow | None,
+    DedupRow | None,
     ExtrasRow | None,
     bytes | None,
     bytes | None,
@@ -70,7 +70,7 @@ ATTEMPTS_MADE: Final = 9
 NAME: Final = 10
 OPTIONS: Final = 11
 CUSTOM_ID: Final = 12
-TERMS: Final = 13
+DEDUP: Final = 13
 EXTRAS: Final = 14
 DATA: Final = 15
 RESULT: Final = 16
@@ -95,7 +95,7 @@ def row_of(record: JobRecord, seq: int, result: bytes | None = None) -> JobRow:
         record.name,
         record.options,
         record.custom_id,
-        None if key is None else terms_row(key, record.key_terms),
+        None if key is None else dedup_row(key, record.dedup_policy),
         None if extras is None else extras_row(extras),
         record.data,
         result,
@@ -166,11 +166,11 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
         record.result_size,
     ) = row
     record.key = NOWHERE
-    record.delivery = record.last_token = record.unique_key = record.key_terms = record.extras = (
-        None
-    )
+    record.delivery = record.last_token = record.unique_key = record.dedup_policy = (
+        record.extras
+    ) = None
     if terms is not None:
-        record.unique_key, record.key_terms = _key_terms_from(terms)
+        record.unique_key, record.dedup_policy = _dedup_policy_from(terms)
     if extras is not None:
         record.extras = extras_from(extras, record.options.max_timeline)
     found = inline if data is None else data
@@ -182,35 +182,35 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
 _new = JobRecord.__new__
 
 
-def terms_row(key: str, terms: AnyTerms) -> TermsRow:
+def dedup_row(key: str, terms: AnyDedupPolicy) -> DedupRow:
     """Returns the terms of a key as they are in rows."""
-    if isinstance(terms, KeyTerms):
+    if isinstance(terms, DedupPolicy):
         return key, terms.ttl_ms, terms.mode, terms.held, terms.until_ms
     return key, terms, SKIP, False, None
 
 
-def _key_terms_from(row: TermsRow) -> tuple[str, AnyTerms]:
+def _dedup_policy_from(row: DedupRow) -> tuple[str, AnyDedupPolicy]:
     key, ttl_ms, mode, held, until_ms = row
     if mode == SKIP and not held and until_ms is None:
         return key, ttl_ms
-    return key, KeyTerms(ttl_ms, mode, held, until_ms)
+    return key, DedupPolicy(ttl_ms, mode, held, until_ms)
 
 
 class Marks(NamedTuple):
     """Changes that are not on disk: the latest value by key, `None` if it was deleted.
 
-    `payloads` and `results` have those with rows of their own. `rest` maps (kind, key) to all other
-    things, as data for JSON.
+    `payloads` and `results` have those with rows of their own. `metadata` maps (kind, key) to all
+    other things, as data for JSON.
     """
 
     jobs: dict[str, JobRow | None]
     payloads: dict[str, bytes | None]
     results: dict[str, bytes | None]
-    rest: dict[tuple[str, str], Any]
+    metadata: dict[tuple[str, str], Any]
 
     def size(self) -> int:
         """Number of rows to write."""
-        return len(self.jobs) + len(self.payloads) + len(self.results) + len(self.rest)
+        return len(self.jobs) + len(self.payloads) + len(self.results) + len(self.metadata)
 
     def merge_into(self, older: Marks) -> None:
         """Adds these changes to `older`, replacing its values for the same keys."""
@@ -221,7 +221,7 @@ class Marks(NamedTuple):
         older.jobs.update(self.jobs)
         older.payloads.update(self.payloads)
         older.results.update(self.results)
-        older.rest.update(self.rest)
+        older.metadata.update(self.metadata)
 
 
 def no_marks() -> Marks:
@@ -266,7 +266,7 @@ class JobSnapshot:
     _started_ms: int | None = _place(STARTED)
     _attempts_made: int = _place(ATTEMPTS_MADE)
     _custom_id: str | None = _place(CUSTOM_ID)
-    _terms: TermsRow | None = _place(TERMS)
+    _terms: DedupRow | None = _place(DEDUP)
     _extras: ExtrasRow | None = _place(EXTRAS)
 
     _manager: Any

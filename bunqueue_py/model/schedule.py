@@ -11,7 +11,7 @@ from datetime import datetime
 from types import NoneType
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import ms_to_moment, optional_moment, shown, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime, shown, to_ms
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_bool, checked_int, checked_name
 from bunqueue_py.model.codec import LIMIT
@@ -155,23 +155,23 @@ def scheduler_view(
         job=definition.spec(loads),
         runs=progress.runs,
         skipped=progress.skipped,
-        next_run_at=None if problem else optional_moment(progress.planned_ms),
-        last_run_at=optional_moment(progress.fired_ms),
-        last_planned_at=optional_moment(progress.last_ms),
+        next_run_at=None if problem else optional_datetime(progress.planned_ms),
+        last_run_at=optional_datetime(progress.fired_ms),
+        last_planned_at=optional_datetime(progress.last_ms),
         last_job_id=progress.job_id,
         problem=problem,
         paused=progress.paused,
     )
 
 
-def planned_moments(definition: Definition, progress: Progress, n: int) -> list[datetime]:
+def scheduled_times(definition: Definition, progress: Progress, n: int) -> list[datetime]:
     """Returns up to `n` planned times of the next runs."""
     if definition.limit is not None:
         n = min(n, definition.limit - progress.runs)
     found: list[datetime] = []
     moment, resume = progress.planned_ms, progress.resume_ms
     while moment is not None and len(found) < n:
-        found.append(ms_to_moment(moment))
+        found.append(ms_to_datetime(moment))
         moment = definition.timing.next_ms(moment if resume is None else resume)
         resume = None
     return found
@@ -234,7 +234,7 @@ def history_view(history: History, state_of: Callable[[str], JobState]) -> list[
     for job_id, (at_ms, end) in reversed(history.items()):
         state = state_of(job_id)
         jobs.append(
-            ScheduledJob(job_id, ms_to_moment(at_ms), end if state is JobState.UNKNOWN else state)
+            ScheduledJob(job_id, ms_to_datetime(at_ms), end if state is JobState.UNKNOWN else state)
         )
     return jobs
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from bunqueue_py._util.durations import moment_to_ms, shown, to_ms
+from bunqueue_py._util.durations import datetime_to_ms, shown, to_ms
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import checked_bool, checked_int
@@ -151,5 +151,5 @@ def _time_limit_ms(value: Duration | datetime | None, option: str, now: int) -> 
     if value is None:
         return None
     if isinstance(value, datetime):
-        return moment_to_ms(value, option)
+        return datetime_to_ms(value, option)
     return now - to_ms(value, option)

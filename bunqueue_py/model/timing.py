@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import MAX_DURATION_MS, moment_to_ms, shown, to_ms
+from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, shown, to_ms
 from bunqueue_py._util.sync import on_main_thread
 from bunqueue_py.errors import CronError, ValidationError
 from bunqueue_py.model.checks import checked_int
@@ -252,8 +252,8 @@ def checked_plan(value: Any) -> Plan | None:
     limit = value.limit
     if limit is not None:
         limit = checked_int(limit, "repeat: limit", 1, MAX_RUNS)
-    start = None if value.start is None else moment_to_ms(value.start, "repeat: start")
-    end = None if value.end is None else moment_to_ms(value.end, "repeat: end")
+    start = None if value.start is None else datetime_to_ms(value.start, "repeat: start")
+    end = None if value.end is None else datetime_to_ms(value.end, "repeat: end")
     if start is not None and end is not None and end < start:
         raise ValidationError("repeat: end must not be before start")
     return Plan(timing, limit, start, end)

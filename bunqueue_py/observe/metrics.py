@@ -12,7 +12,7 @@ from bunqueue_py.engines.rules.stats import (
     summed,
 )
 from bunqueue_py.engines.runtime.alarms import TaskStats
-from bunqueue_py.engines.values import Figures
+from bunqueue_py.engines.values import MetricsSnapshot
 from bunqueue_py.model.figures import (
     Distribution,
     ManagerStats,
@@ -54,7 +54,7 @@ class Family(NamedTuple):
 class Metrics:
     """`manager.metrics`: the manager's metrics for Prometheus."""
 
-    def __init__(self, read: Callable[[], Figures]) -> None:
+    def __init__(self, read: Callable[[], MetricsSnapshot]) -> None:
         self._read = read
         #: for `_count_others`, from the last call: the totals of each queue with a label; what all
         #: such queues have counted while they had one; and the totals of `OTHERS`

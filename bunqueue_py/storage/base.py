@@ -32,17 +32,17 @@ class Recovered(NamedTuple):
     """Content of a storage that was opened. `clean`: it is new, or was closed properly.
 
     `jobs` can be iterated once, before `start`, without holding a lock. Each row has its payload. A
-    row that cannot be decoded is replaced by an `UndecodableRowError`. `rest` has (kind, key, body)
-    of everything but jobs.
+    row that cannot be decoded is replaced by an `UndecodableRowError`. `metadata` has (kind, key,
+    body) of everything but jobs.
     """
 
     clean: bool
     jobs: Iterable[JobRow | StorageError]
-    rest: Iterable[tuple[str, str, Any]]
+    metadata: Iterable[tuple[str, str, Any]]
 
 
 class StorageHealth(NamedTuple):
-    """Figures of a storage.
+    """MetricsSnapshot of a storage.
 
     `rows_waiting`: changes that are not on disk. `lag_ms`: age of the oldest of them.
     `failing_since_ms` and `error`: `None` while writing works. `commits` and `rows_written`: since

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import count
 from threading import Lock
 
-from bunqueue_py._util.durations import moment_to_ms, ms_to_moment
+from bunqueue_py._util.durations import datetime_to_ms, ms_to_datetime
 from bunqueue_py.errors import BunqueueError, ValidationError
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -27,7 +27,7 @@ class VirtualClock:
     is_virtual = True
 
     def __init__(self, start: datetime = START) -> None:
-        now = moment_to_ms(start, "start")
+        now = datetime_to_ms(start, "start")
         #: the moments of the timeline and of the wall clock. They are read dozens of times for each
         #: job, so the readers are built-in functions
         self._moments = moments = [now, now]
@@ -38,7 +38,7 @@ class VirtualClock:
     @property
     def now(self) -> datetime:
         """The current virtual time."""
-        return ms_to_moment(self._moments[0])
+        return ms_to_datetime(self._moments[0])
 
     def advance(self, **parts: float) -> None:
         """Moves the timeline and the wall clock forward by `timedelta(**parts)`."""
@@ -50,7 +50,7 @@ class VirtualClock:
 
     def set_wall_clock(self, moment: datetime) -> None:
         """Sets only the wall clock."""
-        self._moments[1] = moment_to_ms(moment, "moment")
+        self._moments[1] = datetime_to_ms(moment, "moment")
 
     def _pass(self, ms: int) -> None:
         moments = self._moments

@@ -10,7 +10,7 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from bunqueue_py._util.durations import moment_to_ms, ms_to_moment, shown
+from bunqueue_py._util.durations import datetime_to_ms, ms_to_datetime, shown
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.config import ManagerConfig
@@ -44,7 +44,7 @@ from bunqueue_py.workers.worker import Worker
 
 _PARTS = ("weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds")
 MAX_WAITS = 1_000
-_LAST_MS = moment_to_ms(datetime(9000, 1, 1, tzinfo=timezone.utc), "")
+_LAST_MS = datetime_to_ms(datetime(9000, 1, 1, tzinfo=timezone.utc), "")
 _WAITS = (
     JobState.ACTIVE,
     JobState.WAITING,
@@ -410,7 +410,7 @@ class Harness:
         if to is not None:
             if parts:
                 raise ValidationError("advance() takes parts of a timedelta or to=, not both")
-            target = moment_to_ms(to, "to")
+            target = datetime_to_ms(to, "to")
         else:
             try:
                 # rounded up, as every duration is
@@ -422,7 +422,7 @@ class Harness:
         if target < now:
             raise ValidationError(
                 f"the timeline never goes back: it is {self.now.isoformat()}, and "
-                f"{ms_to_moment(target).isoformat()} has passed. Use set_wall_clock() to change "
+                f"{ms_to_datetime(target).isoformat()} has passed. Use set_wall_clock() to change "
                 "the wall clock; for an earlier start, use Harness(start=...)"
             )
         if target > _LAST_MS:
@@ -467,7 +467,7 @@ def handler_context(
     'hello ada, this is run 2'
     """
     checked_int(attempt, "attempt", 1, 1000)
-    moment_to_ms(now, "now")
+    datetime_to_ms(now, "now")
     options.setdefault("attempts", max(3, attempt))
     if attempt > options["attempts"]:
         raise ValidationError(

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.simulation import Simulation
-    from bunqueue_py.testing.stepping import SteppedCrew
+    from bunqueue_py.testing.stepping import SteppedExecutor
 
 SHOWN_JOBS = 12
 """Maximum number of jobs of one queue that are shown."""
@@ -32,7 +32,7 @@ _ORDER = (JobState.ACTIVE, JobState.FAILED, *_PENDING, JobState.COMPLETED)
 def describe_queues(sim: Simulation) -> str:
     """Every queue with the number of jobs in each state, its workers, and its jobs."""
     now = sim.clock.timeline_ms()
-    lines = [f"What is in the queues at {ms_to_moment(now).isoformat()}:"]
+    lines = [f"What is in the queues at {ms_to_datetime(now).isoformat()}:"]
     manager = sim.manager
     for name in sim.queue_names():
         counts = manager.counts(name)
@@ -41,8 +41,8 @@ def describe_queues(sim: Simulation) -> str:
             for state, n in vars(counts).items()
             if n and state != "total"
         ]
-        crews = [crew for crew in sim.crews if crew.queue == name]
-        lines.append(f"  {name}: {', '.join(counted) or 'empty'}; {_workers_text(crews)}")
+        executors = [executor for executor in sim.executors if executor.queue == name]
+        lines.append(f"  {name}: {', '.join(counted) or 'empty'}; {_workers_text(executors)}")
         room = SHOWN_JOBS
         found: list[Job] = []
         for state in _ORDER:
@@ -56,7 +56,7 @@ def describe_queues(sim: Simulation) -> str:
     if len(lines) == 1:
         lines.append("  nothing: no queue has been used")
     if sim.crashed_in_memory_at is not None:
-        at = ms_to_moment(sim.crashed_in_memory_at).isoformat()
+        at = ms_to_datetime(sim.crashed_in_memory_at).isoformat()
         lines.append(
             f"  (crash_and_restart() at {at} dropped all jobs: this harness keeps everything in "
             "memory. Harness(path) keeps it in a file)"
@@ -111,12 +111,12 @@ def _state_text(sim: Simulation, job: Job) -> str:
     return f"is {state}{error}"
 
 
-def _workers_text(crews: Sequence[SteppedCrew]) -> str:
-    if not crews:
+def _workers_text(executors: Sequence[SteppedExecutor]) -> str:
+    if not executors:
         return "no worker"
-    taken = sum(len(crew.unfinished) for crew in crews)
-    slots = sum(len(crew.slots) for crew in crews)
-    text = f"{len(crews)} worker{'s' if len(crews) > 1 else ''}"
+    taken = sum(len(executor.unfinished) for executor in executors)
+    slots = sum(len(executor.slots) for executor in executors)
+    text = f"{len(executors)} worker{'s' if len(executors) > 1 else ''}"
     if taken:
         text += f", {taken} of {slots} slots taken by handlers that have not ended"
     return text
@@ -206,20 +206,20 @@ def next_step(sim: Simulation, job: Job) -> str:
     if job.state is JobState.WAITING_CHILDREN:
         return _waits_for_others(sim, job)
     queue = job.queue
-    crews = [crew for crew in sim.crews if crew.queue == queue]
+    executors = [executor for executor in sim.executors if executor.queue == queue]
     if job.state is JobState.ACTIVE:
-        return _active_step(sim, job, crews)
+        return _active_step(sim, job, executors)
     if sim.manager.is_paused(queue):
         return f"{queue!r} is paused: resume() it first"
-    if not crews:
+    if not executors:
         return (
             f"No worker runs for {queue!r}: give it a worker with worker({queue!r}, handler), "
             f"and then {_until_due(sim, job)}"
         )
     if job.state is JobState.DELAYED:
         return f"{_until_due(sim, job)} runs it"
-    if all(len(crew.unfinished) >= len(crew.slots) for crew in crews):
-        taken = ", ".join(repr(j.name) for crew in crews for j in crew.unfinished)
+    if all(len(executor.unfinished) >= len(executor.slots) for executor in executors):
+        taken = ", ".join(repr(j.name) for executor in executors for j in executor.unfinished)
         return (
             f"Every slot of its workers is taken, by the handlers of {taken}: give the worker a "
             "higher concurrency, lose_worker(), or crash_and_restart()"
@@ -227,7 +227,7 @@ def next_step(sim: Simulation, job: Job) -> str:
     held = _group_hint(sim, job, sim.clock.timeline_ms())
     if held is not None:
         return held
-    if any(crew.may_run() for crew in crews):
+    if any(executor.may_run() for executor in executors):
         return "run_until_idle() runs it"
     return _advance_to_next(sim, queue) or "A limit or a paused group holds it back"
 
@@ -249,7 +249,7 @@ def _group_hint(sim: Simulation, job: Job, now: int) -> str | None:
 
 
 def _waits_for_others(sim: Simulation, job: Job) -> str:
-    """Which job a gated job waits for in the end, and what would bring that further."""
+    """Which job a blocked job waits for in the end, and what would bring that further."""
     seen = {job.id}
     while True:
         waited = sim.engine.waited_for(job.id)
@@ -273,8 +273,8 @@ def _until_due(sim: Simulation, job: Job) -> str:
     return advance_call(sim.engine.due_ms(job) - sim.clock.timeline_ms())
 
 
-def _active_step(sim: Simulation, job: Job, crews: Sequence[SteppedCrew]) -> str:
-    if not any(held == job for crew in crews for held in crew.unfinished):
+def _active_step(sim: Simulation, job: Job, executors: Sequence[SteppedExecutor]) -> str:
+    if not any(held == job for executor in executors for held in executor.unfinished):
         if (job.id, job.attempts_made) in sim.orphans:
             return "Its worker has died: advance() past its lock, or expire_lock(job)"
         return "It was pulled manually: ack() or fail() it, or advance() past its lock"

@@ -10,7 +10,7 @@ from typing import Any
 
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import JobEvent, RawEvent
-from bunqueue_py.model.rows import CUSTOM_ID, DATA, EXTRAS, NAME, OPTIONS, QUEUE, SEQ, TERMS
+from bunqueue_py.model.rows import CUSTOM_ID, DATA, DEDUP, EXTRAS, NAME, OPTIONS, QUEUE, SEQ
 
 
 @dataclass(frozen=True)
@@ -261,7 +261,7 @@ class JobHistory:
                 number = self._numbers[known] = len(self._shared)
                 # this reference keeps the identities from being used again
                 self._shared.append(shared)
-            own = (row[SEQ:NAME], row[CUSTOM_ID], row[TERMS], row[DATA:])
+            own = (row[SEQ:NAME], row[CUSTOM_ID], row[DEDUP], row[DATA:])
             rows.append((number, job._id, job.token, job.duplicate, *own))
         try:
             return marshal.dumps(rows)

@@ -10,24 +10,24 @@ from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import ManagedWorker
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
-from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.job import Job
 from bunqueue_py.storage.base import Storage
-from bunqueue_py.testing.stepping import CONFIG, SteppedCrew
+from bunqueue_py.testing.stepping import CONFIG, SteppedExecutor
 
 if TYPE_CHECKING:
-    from bunqueue_py.testing.local import SteppedLocalEngine
+    from bunqueue_py.testing.local import SteppedMemoryEngine
 
 
-class SteppedJoinedEngine(JoinedEngine):
+class SteppedSharedEngine(SharedEngine):
     """A joined engine whose workers the simulation steps, too."""
 
-    crew_class = SteppedCrew
+    executor_class = SteppedExecutor
 
-    def __init__(self, manager: Any, owner: SteppedLocalEngine) -> None:
+    def __init__(self, manager: Any, owner: SteppedMemoryEngine) -> None:
         self.simulation = owner.simulation
-        # what its crews ask of a `SteppedEngine`
+        # what its executors ask of a `SteppedEngine`
         self.has_job, self.ready_count = owner.has_job, owner.ready_count
         self.next_start_ms, self.lose = owner.next_start_ms, owner.lose
         super().__init__(manager, owner.context.config, owner.clock, lambda _: None, threaded=False)
@@ -71,9 +71,9 @@ class SteppedJoinedEngine(JoinedEngine):
 class JoinedManager(QueueManager):
     """The manager that `Harness.join` returns."""
 
-    _engine: SteppedJoinedEngine
+    _engine: SteppedSharedEngine
 
-    def __init__(self, owner: SteppedLocalEngine) -> None:
+    def __init__(self, owner: SteppedMemoryEngine) -> None:
         self._owner = owner
         super().__init__(config=CONFIG, clock=owner.clock, background=False)
 
@@ -86,5 +86,5 @@ class JoinedManager(QueueManager):
         *,
         threaded: bool,
         **options: Any,
-    ) -> SteppedJoinedEngine:
-        return SteppedJoinedEngine(self, self._owner)
+    ) -> SteppedSharedEngine:
+        return SteppedSharedEngine(self, self._owner)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.maintenance import worker_died
-from bunqueue_py.engines.memory.ops.locking import check_gate
+from bunqueue_py.engines.memory.ops.locking import check_status
 from bunqueue_py.engines.memory.shard.deadlines import LEASE, STALL, TIMEOUT, TTL, Entry, is_stale
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import BROKEN, CLOSED, OPEN
@@ -19,11 +19,11 @@ from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing.stepping import HeldGroup, SteppedEngine
 
 if TYPE_CHECKING:
-    from bunqueue_py.testing.joined import SteppedJoinedEngine
+    from bunqueue_py.testing.joined import SteppedSharedEngine
     from bunqueue_py.testing.simulation import Simulation
 
 
-class SteppedLocalEngine(SteppedEngine, LocalEngine):
+class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
     """Answers the simulation from the jobs in its memory."""
 
     #: the same in every process, since events carry the ids of workers
@@ -33,7 +33,7 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
         super().__init__(*of_a_manager, threaded=False)
         self.simulation = simulation
         self._queues = self.state.queues
-        self._joined: list[SteppedJoinedEngine] = []
+        self._joined: list[SteppedSharedEngine] = []
         #: whether nothing but time has passed since `TaskLoop.look_ahead`
         self._looked_ahead = False
 
@@ -97,7 +97,7 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
 
     def due_ms(self, job: Job) -> int:
         record = self.state.index.get(job.id)
-        if record is not None and record.queue.anchored.holds(record):
+        if record is not None and record.queue.by_wall_clock.holds(record):
             # `run_at` follows the wall clock
             return record.run_at_ms - self.clock.wall_ms() + self.clock.timeline_ms()
         return job._run_at_ms
@@ -166,7 +166,7 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
         state = self.state
         looked_ahead, self._looked_ahead = self._looked_ahead, False
         # after an exception only a whole pass repairs the shard
-        if looked_ahead and not state.shards.shards[0].gate:
+        if looked_ahead and not state.shards.shards[0].status:
             self.loop.run_ahead()
         else:
             self.loop.run_pass()
@@ -193,17 +193,17 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
         record = state.index[job_id]
         shard = record.queue.shard
         with record.queue.lock:
-            check_gate(state, shard)
+            check_status(state, shard)
             delivery = record.delivery
             if delivery is None or delivery.lease_ms is None:
                 return False
             now = state.now()
-            shard.gate = BROKEN
+            shard.status = BROKEN
             if delivery.deadline_ms is not None:
                 shard.deadlines.count_stale()
             delivery.expires_ms = delivery.deadline_ms = now
             shard.deadlines.push(now, LEASE, delivery)
-            shard.gate = OPEN
+            shard.status = OPEN
         # before the heartbeats, which would renew it
         self._run_due_tasks()
         return True
@@ -214,7 +214,7 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
             # every call that has returned is committed
             storage.step()
         for shard in self.state.shards.shards:
-            shard.gate = CLOSED
+            shard.status = CLOSED
         if storage is not None:
             storage._abandon()  # type: ignore[attr-defined]
 
@@ -224,7 +224,7 @@ class SteppedLocalEngine(SteppedEngine, LocalEngine):
 
 def _is_timed(queue: QueueState) -> bool:
     """Whether passing time may give the queue a job. For most queues it cannot."""
-    if queue.delayed.members or queue.anchored.members:
+    if queue.delayed.members or queue.by_wall_clock.members:
         return True
     return queue.groups is not None or queue.limits is not None
 

@@ -18,7 +18,7 @@ from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import SeededIds, VirtualClock
-from bunqueue_py.testing.local import SteppedLocalEngine
+from bunqueue_py.testing.local import SteppedMemoryEngine
 from bunqueue_py.testing.stepping import CONFIG, EndlessWaitError, EndlessWaits, EventRecorder
 from bunqueue_py.types import Duration, JobState
 
@@ -34,7 +34,7 @@ class SteppedManager(QueueManager):
     """A manager without threads. After `crash`, queues and jobs made before go on with what the
     storage has kept."""
 
-    _engine: SteppedLocalEngine | SteppedPostgresEngine
+    _engine: SteppedMemoryEngine | SteppedPostgresEngine
     _handler_package = __package__
 
     def __init__(
@@ -73,8 +73,8 @@ class SteppedManager(QueueManager):
         *,
         threaded: bool,
         **options: Any,
-    ) -> SteppedLocalEngine:
-        return SteppedLocalEngine(self._simulation, self, config, clock, ids, storage)
+    ) -> SteppedMemoryEngine:
+        return SteppedMemoryEngine(self._simulation, self, config, clock, ids, storage)
 
     def _make_postgres_engine(self, *settings: Any, **options: Any) -> SteppedPostgresEngine:
         assert self._processes is not None

@@ -23,7 +23,12 @@ from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import SeededIds
 from bunqueue_py.testing.history import EventHistory, JobHistory
 from bunqueue_py.testing.manager import SteppedManager
-from bunqueue_py.testing.stepping import EndlessWaitError, SteppedClock, SteppedCrew, SteppedEngine
+from bunqueue_py.testing.stepping import (
+    EndlessWaitError,
+    SteppedClock,
+    SteppedEngine,
+    SteppedExecutor,
+)
 from bunqueue_py.types import JobState
 from bunqueue_py.workers.worker import Worker
 
@@ -52,8 +57,8 @@ class Simulation:
         #: the last exception of each job's handler
         self.errors: dict[str, BaseException] = {}
         self.workers: list[Worker] = []
-        #: the crews of these workers, in the order in which the workers started
-        self.crews: tuple[SteppedCrew, ...] = ()
+        #: the executors of these workers, in the order in which the workers started
+        self.executors: tuple[SteppedExecutor, ...] = ()
         self._listeners: tuple[Listeners, ...] = ()
         #: what `crash` starts again: worker, queue, handler and options
         self.restartable: list[tuple[Worker, str, Any, dict[str, Any]]] = []
@@ -100,19 +105,19 @@ class Simulation:
         """A worker has started."""
         assert isinstance(worker, Worker)
         self.workers.append(worker)
-        self._find_crews()
+        self._find_executors()
 
     def worker_left(self, worker: ManagedWorker) -> None:
         """A worker has ended. Delivers the events that its listeners have not had."""
         assert isinstance(worker, Worker)
         if worker in self.workers:
             self.workers.remove(worker)
-            self._find_crews()
+            self._find_executors()
         if worker._listeners.mailbox is not None:
             worker._listeners.mailbox.drain()
 
-    def _find_crews(self) -> None:
-        self.crews = tuple(map(_crew, self.workers))
+    def _find_executors(self) -> None:
+        self.executors = tuple(map(_executor, self.workers))
         self._listeners = tuple(worker._listeners for worker in self.workers)
 
     def jobs_added(self, jobs: Iterable[Job]) -> None:
@@ -176,12 +181,12 @@ class Simulation:
             did = self._after_step(seen)
             while busy:
                 busy = False
-                for crew in self.crews:
-                    if not crew.may_run():
+                for executor in self.executors:
+                    if not executor.may_run():
                         continue
                     if self.runs - began >= most:
-                        raise self._runaway(self.runs - began, crew.queue)
-                    if crew.step():
+                        raise self._runaway(self.runs - began, executor.queue)
+                    if executor.step():
                         busy = True
                         did = self._after_step(seen)
                 if not busy and did:
@@ -246,11 +251,11 @@ class Simulation:
         """The next moment at which something happens by itself."""
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
         due, busy = NEVER, False
-        for crew in self.crews:
-            moment = crew.next_ms(now, wall)
+        for executor in self.executors:
+            moment = executor.next_ms(now, wall)
             if moment is not None and moment < due:
                 due = moment
-            if not busy and crew.is_busy:
+            if not busy and executor.is_busy:
                 busy = True
         due = self.engine.next_background_ms(now, due, busy)
         return None if due >= NEVER else due
@@ -291,9 +296,11 @@ class Simulation:
         """The next moment that brings a job further. The leases that workers renew, and the
         deadlines of finished jobs, do not."""
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
-        crews = self.crews
-        held = {job.token for crew in crews for job in crew.unfinished}
-        best = min((m for m in (crew.next_ms(now, wall) for crew in crews) if m), default=NEVER)
+        executors = self.executors
+        held = {job.token for executor in executors for job in executor.unfinished}
+        best = min(
+            (m for m in (executor.next_ms(now, wall) for executor in executors) if m), default=NEVER
+        )
         best = self.engine.next_deadline_ms(best, held)
         return None if best >= NEVER else max(best, now + 1)
 
@@ -309,11 +316,11 @@ class Simulation:
                 return True
             if self.handlers_running and self._run_one_job():
                 continue
-            if not any(crew.send_outcomes() for crew in self.crews):
+            if not any(executor.send_outcomes() for executor in self.executors):
                 return False
 
     def _run_one_job(self) -> bool:
-        return any(crew.may_run() and crew.step() for crew in self.crews)
+        return any(executor.may_run() and executor.step() for executor in self.executors)
 
     # -- trouble -----------------------------------------------------------------------------
 
@@ -338,30 +345,32 @@ class Simulation:
 
     def lose(self, worker: Worker) -> None:
         """Simulates that the worker's process dies: it renews, acks and takes nothing any more."""
-        crew = _crew(worker)
-        crew.lose()
+        executor = _executor(worker)
+        executor.lose()
         with worker._lock:
             worker._stopping = True
             worker._ended.set()
-        crew._engine.lose(worker)
+        executor._engine.lose(worker)
         if worker._options.group_concurrency is not None:
-            crew._engine.set_worker_group_concurrency(crew.queue, crew, None)
+            executor._engine.set_worker_group_concurrency(executor.queue, executor, None)
 
     def crash(self) -> None:
         """Simulates that the process dies and is started again, with the workers that the harness
         had made."""
         again = [
-            entry for entry in self.restartable if not entry[0].is_closed or _crew(entry[0]).lost
+            entry
+            for entry in self.restartable
+            if not entry[0].is_closed or _executor(entry[0]).lost
         ]
         for worker in tuple(self.workers):
-            crew = _crew(worker)
-            if crew._engine.is_remote and crew._engine is not self.engine:
+            executor = _executor(worker)
+            if executor._engine.is_remote and executor._engine is not self.engine:
                 continue  # another process, which needs only the database
-            crew.lose()
+            executor.lose()
             worker._stopping = True
             worker._ended.set()
             self.workers.remove(worker)
-        self._find_crews()
+        self._find_executors()
         if self.manager.storage is None:
             self.crashed_in_memory_at = self.clock.timeline_ms()
         self.manager.crash()
@@ -376,7 +385,7 @@ class Simulation:
             worker.start()
 
 
-def _crew(worker: Worker) -> SteppedCrew:
-    crew = worker._crew
-    assert isinstance(crew, SteppedCrew)
-    return crew
+def _executor(worker: Worker) -> SteppedExecutor:
+    executor = worker._executor
+    assert isinstance(executor, SteppedExecutor)
+    return executor

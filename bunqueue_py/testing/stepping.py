@@ -21,12 +21,12 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.events import Inbox, Mailbox, RawEvent
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.testing.clock import VirtualClock
-from bunqueue_py.workers.executor import CrewSetup, Slot
+from bunqueue_py.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.workers.options import Handler
-from bunqueue_py.workers.threads import Crew
+from bunqueue_py.workers.threads import ThreadExecutor
 
 if TYPE_CHECKING:
-    from bunqueue_py.testing.local import SteppedLocalEngine
+    from bunqueue_py.testing.local import SteppedMemoryEngine
     from bunqueue_py.testing.postgres import SteppedPostgresEngine
     from bunqueue_py.testing.simulation import Simulation
 
@@ -197,16 +197,16 @@ class EventRecorder(Mailbox):
         return 0
 
 
-class SteppedCrew(Crew):
-    """The crew of a worker whose slots run one after the other on the calling thread.
+class SteppedExecutor(ThreadExecutor):
+    """The executor of a worker whose slots run one after the other on the calling thread.
 
-    The code that a slot runs is `Crew`'s own. If a handler hangs, its slot stays taken, as its
-    thread would be, and heartbeats go on for its job.
+    The code that a slot runs is `ThreadExecutor`'s own. If a handler hangs, its slot stays taken,
+    as its thread would be, and heartbeats go on for its job.
     """
 
-    _engine: SteppedLocalEngine | SteppedPostgresEngine
+    _engine: SteppedMemoryEngine | SteppedPostgresEngine
 
-    def __init__(self, setup: CrewSetup, call: Handler) -> None:
+    def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         if setup.options.prefetch is None:
             # handlers take no time here, so "auto" would take more and more jobs at once
             setup = replace(setup, options=replace(setup.options, prefetch=1))
@@ -374,7 +374,7 @@ class HeldGroup(NamedTuple):
 class SteppedEngine(EngineBase):
     """What a simulation needs of an engine besides its verbs, wherever the jobs are."""
 
-    crew_class: type[Any] | None = SteppedCrew
+    executor_class: type[Any] | None = SteppedExecutor
     simulation: Simulation
 
     @abstractmethod

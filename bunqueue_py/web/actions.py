@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import ms_to_moment
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import ValidationError
 
 Query = Mapping[str, str]
@@ -22,11 +22,11 @@ def number_in(query: Query, name: str, most: int) -> int:
 
 def letter_filters(query: Query) -> dict[str, Any]:
     """The dead letters that a button means. `until` leaves out those that came after its page."""
-    until = ms_to_moment(number_in(query, "until", 1 << 44)) if "until" in query else None
+    until = ms_to_datetime(number_in(query, "until", 1 << 44)) if "until" in query else None
     return {"name": query.get("name"), "cause": query.get("cause"), "older_than": until}
 
 
-def _retry_letters(manager: ManagerCalls, query: Query) -> int:
+def _retry_letters(manager: BaseManager, query: Query) -> int:
     spread = number_in(query, "spread", 7 * 86_400)
     return manager.dlq_retry_all(query["queue"], spread=spread, **letter_filters(query))
 
@@ -35,7 +35,7 @@ class Action(NamedTuple):
     """`needs`: names in the address. `done`: what the next page says; `{}` stands for the jobs."""
 
     needs: tuple[str, ...]
-    run: Callable[[ManagerCalls, Query], object]
+    run: Callable[[BaseManager, Query], object]
     done: str
 
 
@@ -68,7 +68,7 @@ ACTIONS = {
 }
 
 
-def act(manager: ManagerCalls, query: Query, back: Query) -> dict[str, Any]:
+def act(manager: BaseManager, query: Query, back: Query) -> dict[str, Any]:
     """Does what the query asks for. Returns that of the next page, which is `back`."""
     action = ACTIONS.get(query.get("do", ""))
     if action is None or any(name not in query for name in action.needs):

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
 from bunqueue_py._util.durations import shown
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.errors import (
     BunqueueError,
@@ -95,13 +95,13 @@ class Dashboard:
 
     def __init__(
         self,
-        manager: ManagerCalls | Callable[[], ManagerCalls],
+        manager: BaseManager | Callable[[], BaseManager],
         *,
         may: Callable[[Any], str | Awaitable[str | None] | None],
         hide: Iterable[str] = (),
         title: str = "bunqueue_py",
     ) -> None:
-        if not isinstance(manager, ManagerCalls) and not callable(manager):
+        if not isinstance(manager, BaseManager) and not callable(manager):
             raise ValidationError(
                 f"manager must be a manager or a function that returns one, not {shown(manager)}"
             )
@@ -168,7 +168,7 @@ class Dashboard:
         try:
             query = _parse_query(request.query)
             manager: object = self._manager() if callable(self._manager) else self._manager
-            if not isinstance(manager, ManagerCalls):
+            if not isinstance(manager, BaseManager):
                 kind = "None" if manager is None else f"a {type(manager).__name__}"
                 return self._problem(503, f"The manager function returned {kind}, not a manager.")
             may_change = may_change and not isinstance(manager, ReadonlyManager)

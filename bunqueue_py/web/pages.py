@@ -12,8 +12,8 @@ from operator import attrgetter
 from typing import Any, TypeVar
 
 from bunqueue_py._util.display import counted
-from bunqueue_py._util.durations import moment_to_ms, shown
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py._util.durations import datetime_to_ms, shown
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.job import Job, SearchResult
@@ -48,7 +48,7 @@ TABS = {
 class Visit:
     """One request for a page."""
 
-    def __init__(self, manager: ManagerCalls, query: Query, hider: Hider, may_change: bool) -> None:
+    def __init__(self, manager: BaseManager, query: Query, hider: Hider, may_change: bool) -> None:
         self.manager, self.query, self.hider, self.may_change = manager, query, hider, may_change
         #: `None` for a read-only view, which knows no workers
         self.running_manager = manager if isinstance(manager, QueueManager) else None
@@ -219,7 +219,7 @@ def confirm_page(visit: Visit) -> Values:
     causes = visit.manager.dlq_causes(query.get("queue"), **letter_filters(query))
     newest = max((cause.newest for cause in causes), default=visit.manager.now)
     count = sum(cause.count for cause in causes)
-    return {"job": None, "back": back, "count": count, "until": moment_to_ms(newest, "until")}
+    return {"job": None, "back": back, "count": count, "until": datetime_to_ms(newest, "until")}
 
 
 def flows_page(visit: Visit) -> Values:

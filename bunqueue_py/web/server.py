@@ -10,7 +10,7 @@ from socketserver import ThreadingMixIn
 from typing import Any
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.clock import new_secret
 from bunqueue_py.web.dashboard import Dashboard
 
@@ -37,7 +37,7 @@ class LocalServer(ThreadingMixIn, WSGIServer):
 
     def __init__(
         self,
-        connect: Callable[[], AbstractContextManager[ManagerCalls]],
+        connect: Callable[[], AbstractContextManager[BaseManager]],
         port: int,
         hide: Sequence[str],
         *,

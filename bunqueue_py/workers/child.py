@@ -27,7 +27,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from bunqueue_py import errors
 from bunqueue_py._util import windows
-from bunqueue_py._util.durations import ms_to_moment, shown, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, shown, to_ms
 from bunqueue_py._util.sync import (
     CONNECTION,
     MANAGER,
@@ -572,7 +572,7 @@ class ChildManager:
     @property
     def now(self) -> datetime:
         """The current time."""
-        return ms_to_moment(self._process.clock.timeline_ms())
+        return ms_to_datetime(self._process.clock.timeline_ms())
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
         """See `Engine.cancellation`."""

@@ -25,9 +25,15 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.events import LogThrottle
-from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.rows import CURRENT_JOB
-from bunqueue_py.workers.executor import AsyncCrewStatus, CrewBase, CrewSetup, Finished, next_pause
+from bunqueue_py.workers.executor import (
+    AsyncExecutorStatus,
+    Executor,
+    ExecutorSetup,
+    Finished,
+    next_pause,
+)
 from bunqueue_py.workers.options import BatchSettings, coroutine_error, results_of
 
 GRACE_MS = 250
@@ -56,7 +62,7 @@ class HandlerCall:
         self.begun = self.returned = False
 
 
-class AsyncCrew(CrewBase):
+class AsyncExecutor(Executor):
     """Runs the jobs of one worker on an event loop.
 
     `beat`, `stop`, `wind_up`, `pause` and `resume` are called on any thread, everything else on the
@@ -64,7 +70,7 @@ class AsyncCrew(CrewBase):
     """
 
     def __init__(
-        self, setup: CrewSetup, handler: Callable[[Any], Any], threads: ThreadPool | None = None
+        self, setup: ExecutorSetup, handler: Callable[[Any], Any], threads: ThreadPool | None = None
     ) -> None:
         super().__init__(setup)
         options = setup.options
@@ -87,7 +93,7 @@ class AsyncCrew(CrewBase):
         self._interrupts: deque[tuple[str, str]] = deque()
         self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
         self._paused = False
-        self.status = AsyncCrewStatus(
+        self.status = AsyncExecutorStatus(
             *(setup.name, options.concurrency, options.lease_ms, options.beat_ms),
             *(self._count_jobs, self._running_jobs, self._is_alive),
         )
@@ -104,7 +110,7 @@ class AsyncCrew(CrewBase):
         self._threads = threads
 
     def switch_engine(self, engine: Engine) -> None:
-        """See `CrewBase.use`."""
+        """See `Executor.use`."""
         super().switch_engine(engine)
         self._call_soon(self._leave_engine)
 
@@ -286,7 +292,7 @@ class AsyncCrew(CrewBase):
             call.reason = call.reason or CLOSING
             for token, job in call.left.copy().items():
                 self._release(call, job, token)
-        with hurried():
+        with fail_fast():
             self._resend_at_close()
         self._close_threads()
         if not self._over.is_set():
@@ -571,7 +577,7 @@ class AsyncCrew(CrewBase):
         self._calls.pop(token, None)
         return call.left.pop(token, None) is not None
 
-    @hurried()
+    @fail_fast()
     def _release(self, call: HandlerCall, job: Job, token: str) -> None:
         if self._take_over(call, token):
             # first, for a close on another thread
@@ -660,7 +666,7 @@ class AsyncCrew(CrewBase):
         return [(job.id, job.token) for job in held]
 
     def beat(self) -> tuple[int, int | None]:
-        """See `CrewBase.beat`. Does not need the event loop, so jobs keep their locks while a
+        """See `Executor.beat`. Does not need the event loop, so jobs keep their locks while a
         handler blocks it."""
         loop = self._loop
         if loop is not None and loop.is_closed():

@@ -1,5 +1,5 @@
-"""A crew runs the handlers of one worker. This is what all kinds of crews have in common: the
-status that the manager sees, events, runs that fail, and heartbeats.
+"""A executor runs the handlers of one worker. This is what all kinds of executors have in common:
+the status that the manager sees, events, runs that fail, and heartbeats.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ class Slot:
 MAX_SILENCE_MS = 10_000
 
 
-class CrewStatus:
+class ExecutorStatus:
     """The figures of one worker; see `WorkerStatus`. Other threads read them
     without a lock, so they may be of slightly different times."""
 
@@ -121,11 +121,11 @@ class CrewStatus:
         self._slots = slots
         self._beat_ms = min(beat_ms, MAX_SILENCE_MS)
         self._lock = make_lock(f"status of {name}", LEAF)
-        #: when the crew will send the next heartbeats, timeline ms
+        #: when the executor will send the next heartbeats, timeline ms
         self.next_beat_ms = 0
         self.processed = 0
         self.failed = 0
-        #: returns how many jobs it holds, for crews whose slots do not show that
+        #: returns how many jobs it holds, for executors whose slots do not show that
         self.held: Callable[[], int] | None = None
         self.paused = False
         #: the event loop that its handlers run on; `None` for threads and processes
@@ -190,8 +190,8 @@ class CrewStatus:
             self.failed += failed
 
 
-class AsyncCrewStatus(CrewStatus):
-    """The status of an `AsyncCrew`, which has no slots.
+class AsyncExecutorStatus(ExecutorStatus):
+    """The status of an `AsyncExecutor`, which has no slots.
 
     `held` returns the number of jobs whose runs have not ended, `running_jobs` the jobs of each
     call of the handler, and `is_alive` whether the event loop may still run.
@@ -232,12 +232,12 @@ class AsyncCrewStatus(CrewStatus):
 
 
 @dataclass(frozen=True)
-class CrewSetup:
-    """What a worker passes to its crew.
+class ExecutorSetup:
+    """What a worker passes to its executor.
 
     `emit` calls the listeners of an event. `report` logs an error of the worker itself. `ended` is
-    called when the crew has ended. `close_for_error` closes the worker because of an error that it
-    cannot recover from.
+    called when the executor has ended. `close_for_error` closes the worker because of an error that
+    it cannot recover from.
     """
 
     engine: Engine
@@ -251,10 +251,10 @@ class CrewSetup:
     close_for_error: Callable[[BaseException], None]
 
 
-class CrewBase:
-    """Base class of crews. Subclasses decide how handlers run."""
+class Executor:
+    """Base class of executors. Subclasses decide how handlers run."""
 
-    def __init__(self, setup: CrewSetup) -> None:
+    def __init__(self, setup: ExecutorSetup) -> None:
         self._engine = setup.engine
         self._queue = setup.queue
         self._name = setup.name
@@ -268,7 +268,7 @@ class CrewBase:
         self._holder.on_end = self._run_ended
         self._holder.on_progress = None
         #: set by the subclass
-        self.status: CrewStatus
+        self.status: ExecutorStatus
         #: the events that have listeners
         self.wanted_events: frozenset[str] = frozenset()
         self.stopping = False

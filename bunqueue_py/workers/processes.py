@@ -37,9 +37,9 @@ from bunqueue_py.workers.child import (
     send,
     unpack_ends,
 )
-from bunqueue_py.workers.executor import CrewSetup, Finished, Slot
+from bunqueue_py.workers.executor import ExecutorSetup, Finished, Slot
 from bunqueue_py.workers.options import Handler
-from bunqueue_py.workers.threads import BatchCrew, Crew, Pace
+from bunqueue_py.workers.threads import PrefetchTuner, ThreadBatchExecutor, ThreadExecutor
 
 KILL_S = 5.0
 """How long to wait for the end of a process that was killed."""
@@ -276,7 +276,7 @@ def _is_stray_copy() -> bool:
     )
 
 
-class _EvenPace(Pace):
+class _EvenPace(PrefetchTuner):
     """A pace at which no slot keeps the turn: processes do not compete for one GIL."""
 
     __slots__ = ()
@@ -290,11 +290,11 @@ class ChildDied(Exception):
     """The process of a slot has died. With an argument: before it received the jobs."""
 
 
-class ProcessCrew(Crew):
-    """A crew with a process for each slot. The thread of the slot sends it jobs and receives their
-    results; only the parent knows tokens and locks."""
+class ProcessExecutor(ThreadExecutor):
+    """A executor with a process for each slot. The thread of the slot sends it jobs and receives
+    their results; only the parent knows tokens and locks."""
 
-    def __init__(self, setup: CrewSetup, handler: Any, call: Handler) -> None:
+    def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
         engine, options = setup.engine, setup.options
         if self._pace.learns:
@@ -327,7 +327,7 @@ class ProcessCrew(Crew):
         super().start()
 
     def stop(self) -> None:
-        """See `Crew.stop`. Also kills processes that are not ready yet."""
+        """See `ThreadExecutor.stop`. Also kills processes that are not ready yet."""
         super().stop()
         for child in list(self._children.values()):
             if not child.is_ready:
@@ -340,7 +340,7 @@ class ProcessCrew(Crew):
                 child.notify("cancel", [token, CLOSING])
 
     def wind_up(self, deadline: int | None) -> tuple[list[str], bool]:
-        """See `Crew.wind_up`. Kills a process before its job goes back to the queue."""
+        """See `ThreadExecutor.wind_up`. Kills a process before its job goes back to the queue."""
         wound_up = super().wind_up(deadline)
         if not wound_up[1]:
             self.join(self._engine.clock.timeline_ms() + round(KILL_S * 1000))
@@ -553,7 +553,7 @@ class ProcessCrew(Crew):
     # -- heartbeats --------------------------------------------------------------------------
 
     def beat(self) -> tuple[int, int | None]:
-        """See `Crew.beat`. Also kills processes whose handlers did not return after a
+        """See `ThreadExecutor.beat`. Also kills processes whose handlers did not return after a
         cancellation."""
         now = self._engine.clock.timeline_ms()
         if now >= self.status.next_beat_ms:
@@ -576,18 +576,18 @@ class _KillAtExit:
     """Called by `atexit` if a worker was not closed: kills its processes. Otherwise multiprocessing
     would wait for them."""
 
-    def __init__(self, crew: ProcessCrew) -> None:
-        self._crew = weakref.ref(crew)
+    def __init__(self, executor: ProcessExecutor) -> None:
+        self._executor = weakref.ref(executor)
 
     def __call__(self) -> None:
-        crew = self._crew()
-        if crew is not None:
+        executor = self._executor()
+        if executor is not None:
             try:
-                crew.stop()
-                crew.wind_up(crew._engine.clock.timeline_ms() + AT_EXIT_MS)
+                executor.stop()
+                executor.wind_up(executor._engine.clock.timeline_ms() + AT_EXIT_MS)
             except ManagerClosedError:
                 pass
-            for child in list(crew._children.values()):
+            for child in list(executor._children.values()):
                 child.kill(CLOSING)
 
 
@@ -617,8 +617,8 @@ def _function_path(fn: Any) -> str:
     return path
 
 
-class ProcessBatchCrew(ProcessCrew, BatchCrew):
-    """A `ProcessCrew` whose processes run one batch at a time.
+class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
+    """A `ProcessExecutor` whose processes run one batch at a time.
 
     If a process is killed because of one job, the other jobs of its batch go back to the queue;
     that does not count as an attempt. A cancelled job ends with its batch.

@@ -1,4 +1,5 @@
-"""Runs plain handlers on threads: one job at a time (`Crew`), or several (`BatchCrew`)."""
+"""Runs plain handlers on threads: one job at a time (`ThreadExecutor`), or several
+(`ThreadBatchExecutor`)."""
 
 from __future__ import annotations
 
@@ -21,21 +22,21 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import OPTIONS
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
-    CrewBase,
-    CrewSetup,
-    CrewStatus,
+    Executor,
+    ExecutorSetup,
+    ExecutorStatus,
     Finished,
     Slot,
     next_pause,
 )
 from bunqueue_py.workers.options import BatchSettings, Handler, coroutine_error, results_of
 
-GIVE_WAY_MS = 1
+LET_OTHERS_RUN_MS = 1
 AUTO_PREFETCH = 256
 """Maximum number of jobs that a thread takes at once with `prefetch="auto"`."""
 KEEP_TURN_AT = 16
@@ -46,7 +47,7 @@ PROBE_EVERY = 64
 alone, to measure whether the handlers still wait."""
 
 
-class Turn:
+class ClaimLock:
     """Decides which slot may claim jobs. The others wait without using the CPU.
 
     A slot passes the turn on before it runs its jobs. If jobs are very short, it keeps the turn
@@ -94,9 +95,9 @@ class Turn:
             self.lock.release()
 
 
-class Pace:
+class PrefetchTuner:
     """Decides how many jobs a slot takes at once, by how long earlier ones took. All slots share
-    one `Pace` without a lock: the worst effect is a bad guess."""
+    one `PrefetchTuner` without a lock: the worst effect is a bad guess."""
 
     __slots__ = ("_handlers_wait", "_rounds", "batch_ms", "jobs_at_once", "learns")
 
@@ -129,20 +130,20 @@ class Pace:
             self._handlers_wait = cpu_ms * 3 < took_ms
 
 
-class Crew(CrewBase):
+class ThreadExecutor(Executor):
     """Runs the jobs of one worker on threads, one in each slot.
 
     Outcomes and unstarted jobs are kept in the slot for some milliseconds, so that several jobs
     need one call. The heartbeat thread makes sure that this does not take longer; see `beat`.
     """
 
-    def __init__(self, setup: CrewSetup, call: Handler) -> None:
+    def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         super().__init__(setup)
         engine, options = setup.engine, setup.options
         self._handler = call
         fixed = 1 if options.rate is not None or options.batch is not None else options.prefetch
-        self._pace = Pace(fixed, engine.batch_ms)
-        self._turn = Turn()
+        self._pace = PrefetchTuner(fixed, engine.batch_ms)
+        self._turn = ClaimLock()
         #: the slots that wait for the turn, and the jobs that the slot before has claimed for them
         self._idle: set[Slot] = set()
         self._for_idle: deque[Job] = deque()
@@ -154,18 +155,18 @@ class Crew(CrewBase):
         self._acking: dict[int, list[Finished]] = {}
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
-        self._lock = make_lock(f"crew {self._name}", LEAF)
+        self._lock = make_lock(f"executor {self._name}", LEAF)
         self._live_threads = 0
         self._paused: threading.Event | None = None
-        #: released when the crew stops. Waits for a time use it, so that a stop ends them
+        #: released when the executor stops. Waits for a time use it, so that a stop ends them
         self._stop_bell = threading.Lock()
         self._stop_bell.acquire()
         self.slots = [Slot(engine) for _ in range(options.concurrency)]
-        self.status = CrewStatus(self._name, self.slots, options.lease_ms, options.beat_ms)
+        self.status = ExecutorStatus(self._name, self.slots, options.lease_ms, options.beat_ms)
         self.status.window = self._window
 
     def switch_engine(self, engine: Engine) -> None:
-        """See `CrewBase.switch_engine`."""
+        """See `Executor.switch_engine`."""
         with self._lock:
             before = [slot.source for slot in self.slots]
             super().switch_engine(engine)
@@ -250,7 +251,7 @@ class Crew(CrewBase):
             engine, handle = slot.source
             try:
                 engine.cancel_wait(self._queue, handle)
-                with hurried():
+                with fail_fast():
                     self._return_queued(slot)
             except ManagerClosedError:
                 return
@@ -298,7 +299,7 @@ class Crew(CrewBase):
 
     @property
     def runs_caller(self) -> bool:
-        """Whether this is called on a thread of the crew, such as by a handler."""
+        """Whether this is called on a thread of the executor, such as by a handler."""
         me = threading.current_thread()
         return any(slot.thread is me for slot in self.slots)
 
@@ -401,24 +402,24 @@ class Crew(CrewBase):
     def _claim_jobs(self, slot: Slot) -> list[Job]:
         wanted, lease_ms = self._pace.jobs_at_once, self._options.lease_ms
         if self._contended():
-            self._give_way()
+            self._let_others_run()
         engine, handle = slot.source
         if engine.is_remote:
             self._flush_left(slot)
         if wanted > 1 or not engine.is_remote or self._window is not None:
             return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
         if len(self._idle) + 1 < self._last_claimed:
-            self._give_way()  # jobs that began together often end together
+            self._let_others_run()  # jobs that began together often end together
         wanted += len(self._idle)
         jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle, begun=True)
         self._last_claimed = len(jobs)
         self._for_idle.extend(jobs[1:])
         return jobs[:1]
 
-    def _give_way(self) -> None:
+    def _let_others_run(self) -> None:
         """Sleeps a moment, so that the thread that has the queue's lock gets the GIL and goes on.
         If this thread waited for the lock instead, the two would switch at every job."""
-        self._engine.clock.wait(self._stop_bell, GIVE_WAY_MS)
+        self._engine.clock.wait(self._stop_bell, LET_OTHERS_RUN_MS)
 
     def _await_window(self, window: RateWindow) -> bool:
         """Waits until the worker's own rate limit allows another start. Returns False if the worker
@@ -490,7 +491,7 @@ class Crew(CrewBase):
                 slot.held.append((job, data))
                 if not slot.queued or job._id in self._watched:
                     if self._contended():
-                        self._give_way()
+                        self._let_others_run()
                     self._flush(slot)
         slot.current = None
 
@@ -584,7 +585,7 @@ class Crew(CrewBase):
         return [(job.id, job.token) for part in parts for job, _ in tuple(part)]
 
     def beat(self) -> tuple[int, int | None]:
-        """See `CrewBase.beat`. Also acks jobs that are held for too long, gives back jobs that wait
+        """See `Executor.beat`. Also acks jobs that are held for too long, gives back jobs that wait
         too long for their start, and takes away a turn that is kept for too long."""
         now = self._engine.clock.timeline_ms()
         busy = [s for s in self.slots if s.current is not None or s.queued or s.held]
@@ -627,11 +628,11 @@ class Crew(CrewBase):
         return any(job.id in self._watched for job, _ in tuple(slot.held))
 
 
-class BatchCrew(Crew):
-    """A crew whose slots run one batch at a time. All jobs of a batch are marked as started when
-    they are claimed. Heartbeats renew their locks while the batch fills and while it runs."""
+class ThreadBatchExecutor(ThreadExecutor):
+    """A executor whose slots run one batch at a time. All jobs of a batch are marked as started
+    when they are claimed. Heartbeats renew their locks while the batch fills and while it runs."""
 
-    def __init__(self, setup: CrewSetup, call: Handler) -> None:
+    def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         super().__init__(setup, call)
         assert setup.options.batch is not None
         self._batch: BatchSettings = setup.options.batch
@@ -771,5 +772,6 @@ class BatchCrew(Crew):
         return [(job.id, job.token) for job in self._started_jobs()] + self._unacked()
 
     def beat(self) -> tuple[int, int | None]:
-        """See `CrewBase.beat`. The other duties of `Crew.beat` do not apply to batches."""
-        return CrewBase.beat(self)
+        """See `Executor.beat`. The other duties of `ThreadExecutor.beat` do not apply to
+        batches."""
+        return Executor.beat(self)

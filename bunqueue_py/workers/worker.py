@@ -16,18 +16,18 @@ from typing_extensions import Self
 
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
 from bunqueue_py._util.sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
-from bunqueue_py.client.base_manager import ManagerCalls
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import DirectMailbox, LogThrottle, log
-from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
-from bunqueue_py.workers.executor import CrewSetup
+from bunqueue_py.workers.executor import ExecutorSetup
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
@@ -46,10 +46,10 @@ from bunqueue_py.workers.options import (
     checked_recycle,
     parse_paths,
 )
-from bunqueue_py.workers.threads import BatchCrew, Crew
+from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
 
 if TYPE_CHECKING:
-    from bunqueue_py.workers.coroutines import AsyncCrew
+    from bunqueue_py.workers.coroutines import AsyncExecutor
 
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -119,7 +119,7 @@ class Worker(Emitter[WorkerEvent]):
         queue: Queue | str,
         handler: Handler | str | Mapping[str, Handler | str],
         *,
-        manager: ManagerCalls | None = None,
+        manager: BaseManager | None = None,
         name: str | None = None,
         concurrency: int = 1,
         executor: Literal["thread", "process"] = "thread",
@@ -165,7 +165,7 @@ class Worker(Emitter[WorkerEvent]):
         self._manager = queue.manager
         self._engine = engine = queue.manager.backend
         check_no_generator(handler, engine.serializer)
-        if engine.crew_class is None and not engine.runs_threads and not engine.is_inert:
+        if engine.executor_class is None and not engine.runs_threads and not engine.is_inert:
             raise ValidationError(
                 "a Worker needs threads, and this manager has background=False: call pull(), "
                 "ack() and run_pending() manually instead, or test with "
@@ -180,7 +180,7 @@ class Worker(Emitter[WorkerEvent]):
             self._lock,
             EVENTS,
             "bunqueue_py.worker",
-            lambda names: self._crew.set_wanted_events(names),
+            lambda names: self._executor.set_wanted_events(names),
         )
         #: ends the subscription to the queue's `empty` events
         self._unsubscribe: Callable[[], None] | None = None
@@ -193,8 +193,8 @@ class Worker(Emitter[WorkerEvent]):
         self._unfinished: list[str] = []
         #: a close has reached its timeout while it waited for handlers
         self._close_timed_out = False
-        self._crew = _make_crew(
-            CrewSetup(
+        self._executor = _make_executor(
+            ExecutorSetup(
                 engine=engine,
                 queue=self._queue,
                 name=self.name,
@@ -213,7 +213,7 @@ class Worker(Emitter[WorkerEvent]):
 
     def _switch_engine(self, engine: Engine) -> None:
         old, self._engine = self._engine, engine
-        self._crew.switch_engine(engine)
+        self._executor.switch_engine(engine)
         if self._started and not self._ended.is_set():
             with contextlib.suppress(BunqueueError):  # the old engine may be closed
                 old.detach(self)
@@ -228,10 +228,10 @@ class Worker(Emitter[WorkerEvent]):
     def _attach_to(self, engine: Engine) -> None:
         bound = self._options.group_concurrency
         if bound is not None:
-            engine.set_worker_group_concurrency(self._queue, self._crew, bound)
+            engine.set_worker_group_concurrency(self._queue, self._executor, bound)
             if self._ended.is_set():  # another thread has closed it meanwhile
-                engine.set_worker_group_concurrency(self._queue, self._crew, None)
-        engine.attach(self, self._crew.beat, self._queue, self._crew.status)
+                engine.set_worker_group_concurrency(self._queue, self._executor, None)
+        engine.attach(self, self._executor.beat, self._queue, self._executor.status)
 
     def __repr__(self) -> str:
         return f"<Worker {self.name!r} of {self._queue!r}>"
@@ -242,7 +242,7 @@ class Worker(Emitter[WorkerEvent]):
         """Starts the worker, unless it is already running. Coroutine handlers run on the worker's
         own event loop. Raises `BunqueueError` if the worker is closed, `ManagerClosedError` if the
         manager is closed."""
-        return self._start(self._crew.start)
+        return self._start(self._executor.start)
 
     def _start(self, start: Callable[[], None]) -> Self:
         if self._engine.is_inert:
@@ -268,7 +268,7 @@ class Worker(Emitter[WorkerEvent]):
             _log,
             logging.INFO,
             "%r has started and runs up to %d jobs at once",
-            *(self, self._crew.status.concurrency),
+            *(self, self._executor.status.concurrency),
         )
         self._emit("ready")
         return self
@@ -286,10 +286,12 @@ class Worker(Emitter[WorkerEvent]):
         await self._close_on_loop()
 
     def _start_on_loop(self) -> Self:
-        from bunqueue_py.workers.coroutines import AsyncCrew
+        from bunqueue_py.workers.coroutines import AsyncExecutor
 
-        crew = self._crew
-        return self._start(crew.start_here if isinstance(crew, AsyncCrew) else crew.start)
+        executor = self._executor
+        return self._start(
+            executor.start_here if isinstance(executor, AsyncExecutor) else executor.start
+        )
 
     async def serve(self) -> None:
         """Starts the worker on the running event loop, and returns when it is closed. If this call
@@ -297,7 +299,7 @@ class Worker(Emitter[WorkerEvent]):
         cancels the handlers too."""
         import asyncio
 
-        if self._engine.crew_class is not None and len(asyncio.all_tasks()) < 2:
+        if self._engine.executor_class is not None and len(asyncio.all_tasks()) < 2:
             raise BunqueueError(self._never_ends("serve()"))
         self._start_on_loop()
         loop, ended = asyncio.get_running_loop(), asyncio.Event()
@@ -321,16 +323,16 @@ class Worker(Emitter[WorkerEvent]):
 
     async def _close_on_loop(self) -> bool:
         """`close` as a coroutine."""
-        from bunqueue_py.workers.coroutines import AsyncCrew
+        from bunqueue_py.workers.coroutines import AsyncExecutor
 
-        crew = self._crew
-        if not isinstance(crew, AsyncCrew) or not crew.runs_caller:
+        executor = self._executor
+        if not isinstance(executor, AsyncExecutor) or not executor.runs_caller:
             return await self._engine.off_loop(self.close)
         timeout_ms = self._options.close_timeout_ms
         deadline = None if timeout_ms is None else self._engine.clock.timeline_ms() + timeout_ms
         self._set_stopping()
-        crew.stop()
-        returned = self._note_unfinished(await crew.wind_up_here(deadline))
+        executor.stop()
+        returned = self._note_unfinished(await executor.wind_up_here(deadline))
         self._finish()
         if self._listeners.mailbox is not None:
             await self._engine.off_loop(lambda: self._listeners.close(LISTENERS_S))
@@ -381,7 +383,7 @@ class Worker(Emitter[WorkerEvent]):
     @property
     def is_paused(self) -> bool:
         """Whether this worker is paused. Its queue may be paused independently."""
-        return self._crew.is_paused
+        return self._executor.is_paused
 
     @property
     def is_closed(self) -> bool:
@@ -398,12 +400,12 @@ class Worker(Emitter[WorkerEvent]):
         """Takes no more jobs until `resume()`. Running handlers and other workers continue;
         `queue.pause()` pauses all workers of the queue."""
         check_process(self._engine)
-        self._crew.pause()
+        self._executor.pause()
 
     def resume(self) -> None:
         """Resumes the worker."""
         check_process(self._engine)
-        self._crew.resume()
+        self._executor.resume()
 
     def cancel(self, job: Job | str, reason: str | None = None) -> bool:
         """Permanently fails an active job of the queue, with the reason `cancelled`. `reason` is
@@ -439,15 +441,15 @@ class Worker(Emitter[WorkerEvent]):
         if not self._set_stopping():
             self._finish()
             return True
-        self._crew.stop()
-        with hurried():
-            returned = self._note_unfinished(self._crew.wind_up(deadline))
-        if returned and not self._crew.runs_caller:
-            # otherwise the last thread of the crew does it; until then heartbeats go on
+        self._executor.stop()
+        with fail_fast():
+            returned = self._note_unfinished(self._executor.wind_up(deadline))
+        if returned and not self._executor.runs_caller:
+            # otherwise the last thread of the executor does it; until then heartbeats go on
             self._finish()
             left = None if deadline is None else max(0, deadline - now()) / 1000
             self._listeners.close(left)
-        if not self._crew.runs_caller:
+        if not self._executor.runs_caller:
             # callers that wait for the end do not wait for a handler that never returns
             self._call_at_end()
         return returned
@@ -464,7 +466,7 @@ class Worker(Emitter[WorkerEvent]):
 
     def _note_unfinished(self, wound_up: tuple[list[str], bool]) -> bool:
         unfinished, returned = wound_up
-        if not returned and not self._crew.runs_caller:
+        if not returned and not self._executor.runs_caller:
             self._close_timed_out = True
         self._unfinished += [job_id for job_id in unfinished if job_id not in self._unfinished]
         return returned
@@ -480,11 +482,11 @@ class Worker(Emitter[WorkerEvent]):
             unsubscribe, self._unsubscribe = self._unsubscribe, None
         if self._options.group_concurrency is not None and self._started:
             with contextlib.suppress(ManagerClosedError):
-                self._engine.set_worker_group_concurrency(self._queue, self._crew, None)
+                self._engine.set_worker_group_concurrency(self._queue, self._executor, None)
         if unsubscribe is not None:
             unsubscribe()
         if self._started:
-            status = self._crew.status
+            status = self._executor.status
             log(
                 _log,
                 logging.INFO,
@@ -537,8 +539,10 @@ class Worker(Emitter[WorkerEvent]):
         self._emit("error", error)
 
 
-def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew | AsyncCrew:
-    """Returns a crew for that handler. Raises `ValidationError` for options that exclude each
+def _make_executor(
+    setup: ExecutorSetup, handler: Any, checked: CheckedHandler
+) -> ThreadExecutor | AsyncExecutor:
+    """Returns a executor for that handler. Raises `ValidationError` for options that exclude each
     other."""
     engine, options = setup.engine, setup.options
     batch = options.batch
@@ -550,13 +554,13 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
         raise ValidationError(
             "batch: one function takes all jobs of a batch, so handler must not be a mapping"
         )
-    if engine.crew_class is not None:
+    if engine.executor_class is not None:
         if options.executor != "thread" or batch is not None:
             raise ValidationError(
                 "the Harness runs every handler on the test's own thread, one job at a time: omit "
                 "executor and batch, and test those options on a QueueManager"
             )
-        return engine.crew_class(  # type: ignore[no-any-return]
+        return engine.executor_class(  # type: ignore[no-any-return]
             setup, setup.tracing.wrap(checked.call)
         )
     if checked.is_async and options.executor == "thread":
@@ -565,23 +569,25 @@ def _make_crew(setup: CrewSetup, handler: Any, checked: CheckedHandler) -> Crew 
                 "prefetch is for handlers on threads: a coroutine handler starts each of its "
                 "`concurrency` jobs immediately"
             )
-        from bunqueue_py.workers.coroutines import AsyncCrew
+        from bunqueue_py.workers.coroutines import AsyncExecutor
 
         threads, call = None, checked.call
         if isinstance(call, HandlersByName) and call.are_mixed:
             threads = ThreadPool(f"{setup.name}-hand", options.concurrency)
             call = call.on_threads(threads)
-        return AsyncCrew(setup, setup.tracing.wrap(call), threads)
+        return AsyncExecutor(setup, setup.tracing.wrap(call), threads)
     if batch is not None and options.prefetch is not None:
         raise ValidationError(
             "prefetch cannot be combined with batch: a thread takes one batch at a time"
         )
     if options.executor == "process":
-        from bunqueue_py.workers.processes import ProcessBatchCrew, ProcessCrew
+        from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
 
-        kind = ProcessCrew if batch is None else ProcessBatchCrew
+        kind = ProcessExecutor if batch is None else ProcessBatchExecutor
         return kind(setup, handler, checked.call)
-    return (Crew if batch is None else BatchCrew)(setup, setup.tracing.wrap(checked.call))
+    return (ThreadExecutor if batch is None else ThreadBatchExecutor)(
+        setup, setup.tracing.wrap(checked.call)
+    )
 
 
 # -- Worker.run ------------------------------------------------------------------------------------
@@ -599,7 +605,7 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
     began, returned = now(), True
     for worker in workers[1:]:  # they would take jobs while the first waits for its handlers
         if worker.is_running:
-            worker._crew.stop()
+            worker._executor.stop()
     for worker in workers:
         most_ms = worker._options.close_timeout_ms if given_ms is None else given_ms
         left = None if most_ms is None else max(0, began + most_ms - now()) / 1000
@@ -610,7 +616,7 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
 def run_until_closed(workers: Sequence[Worker]) -> None:
     """`Worker.run` for several workers of a manager. If one of them ends, all do."""
     engine = workers[0]._engine
-    if engine.crew_class is not None:
+    if engine.executor_class is not None:
         raise BunqueueError(workers[0]._never_ends("run()"))
     if not engine.is_inert:
         _run_until_signal(workers)

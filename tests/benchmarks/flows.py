@@ -4,7 +4,7 @@ Units: the rate of a chain in units of that of the same jobs without ties (one
 thread pulls and acks, or a worker of one slot runs them; adding is not in it);
 the time for a parent with its
 children, from adding to the parent's end, in units of that of the same jobs
-without a parent; the time of a cycle beside 10,000 gated jobs that wait for
+without a parent; the time of a cycle beside 10,000 blocked jobs that wait for
 something else, in units of the same without them.
 """
 
@@ -121,13 +121,13 @@ def batch(jobs: int, on_disk: bool) -> float:
         return (perf_counter() - start) / jobs
 
 
-def beside(jobs: int, gated: int) -> float:
+def beside(jobs: int, blocked: int) -> float:
     """Seconds for a cycle of a job of another queue, beside jobs that wait for something else."""
     with opened(False) as manager:
         blocker = manager.push("blocked", name="blocker", delay=3600)
-        if gated:
+        if blocked:
             FlowProducer(manager).add_bulk(
-                [FlowNode("blocked", "x", depends_on=[blocker]) for _ in range(gated)]
+                [FlowNode("blocked", "x", depends_on=[blocker]) for _ in range(blocked)]
             )
         start = perf_counter()
         for _ in range(jobs):
@@ -172,6 +172,8 @@ def measure(settings: Settings) -> list[Row]:
             )
             row.note = f"{rate(found.measured)}; without a parent {rate(found.baseline)}"
             rows.append(row)
-    row = Row("a cycle beside 10,000 gated", "x time alone", samples["beside"].cost(), "lower", 1.1)
+    row = Row(
+        "a cycle beside 10,000 blocked", "x time alone", samples["beside"].cost(), "lower", 1.1
+    )
     rows.append(row)
     return rows

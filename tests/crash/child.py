@@ -108,7 +108,7 @@ def inject(journal: Journal, killer: Killer) -> None:
 
     methods = (
         *("add", "mark", "make_rows", "delete"),
-        *("set_result", "set_payload", "mark_rest", "move_to"),
+        *("set_result", "set_payload", "mark_metadata", "move_to"),
     )
     for name in methods:
         point = "swap" if name == "move_to" else "mark"

@@ -9,7 +9,7 @@ from pathlib import Path
 from bunqueue_py import QueueManager
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status
 from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
-from bunqueue_py.model.job import COMPLETED, FAILED, GATED, JobRecord, links_of
+from bunqueue_py.model.job import BLOCKED, COMPLETED, FAILED, JobRecord, links_of
 from bunqueue_py.model.links import (
     FAIL,
     FAILED_CHILD,
@@ -123,23 +123,23 @@ def no_effect_is_half_applied(manager: QueueManager, found: Found) -> None:
         seen = {other: dependency_status(state, other) for other in links.edges}
         kinds = {other: found_.kind for other, found_ in seen.items()}
         for other, code in links.edges.items():
-            assert not (record.state == GATED and status_of(code) == UNMET and seen[other].left)
+            assert not (record.state == BLOCKED and status_of(code) == UNMET and seen[other].left)
             _edge_makes_sense(record, code, kinds[other], f"{record.id} of {other}")
             if record.state < COMPLETED and status_of(code) == MET and kinds[other] == DONE:
                 found["results read"] += 1
-        if record.state == GATED:
+        if record.state == BLOCKED:
             assert links.unmet, "it waits for nothing"
         failure = None if record.extras is None else record.extras.failure
         if record.state == FAILED and failure and failure.reason == "dependency_failed":
             assert any(kind in (DEAD, GONE, LIVE, DONE) for kind in kinds.values())
-        if record.state in (GATED, FAILED):
+        if record.state in (BLOCKED, FAILED):
             values = manager.children_values(record.id)
             assert all(value == f"result of {other}" for other, value in values.items())
 
 
 def _edge_makes_sense(record: JobRecord, code: int, kind: int, what: str) -> None:
     status, policy = status_of(code), policy_of(code)
-    if status == UNMET and record.state == GATED:
+    if status == UNMET and record.state == BLOCKED:
         assert kind == LIVE or (kind == DEAD and policy == WAIT), f"{what}: waits for what ended"
     elif status == UNMET:
         assert record.state == FAILED, f"{what}: went on without it"
@@ -148,7 +148,7 @@ def _edge_makes_sense(record: JobRecord, code: int, kind: int, what: str) -> Non
 
 
 def finish_all(manager: QueueManager) -> None:
-    """Runs all jobs that can run; then only dependents of failed jobs are gated."""
+    """Runs all jobs that can run; then only dependents of failed jobs are blocked."""
     while True:
         ran = 0
         for queue in manager.queues():
@@ -160,8 +160,8 @@ def finish_all(manager: QueueManager) -> None:
     state = manager._state
     for record in state.index.values():
         links = links_of(record)
-        if record.state != GATED or links is None:
+        if record.state != BLOCKED or links is None:
             continue
         for other in links.waited_for():
             seen = state.index[other]
-            assert seen.state in (GATED, FAILED), "it would wait forever"
+            assert seen.state in (BLOCKED, FAILED), "it would wait forever"

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.engines.memory.engine import LocalEngine
-from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink, SocketLink
 from bunqueue_py.engines.shared.server import PROTOCOL, Greeting, Server
 from bunqueue_py.engines.shared.takeover import Takeover
@@ -79,10 +79,10 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     metafunc.parametrize("joined", ways, indirect=True)
 
 
-class JoinedForTests(JoinedEngine):
+class JoinedForTests(SharedEngine):
     """A joined engine that steps its owner."""
 
-    def __init__(self, manager: Any, owner: LocalEngine) -> None:
+    def __init__(self, manager: Any, owner: MemoryEngine) -> None:
         self.owner = owner
         threaded = owner.runs_threads
         super().__init__(

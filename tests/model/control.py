@@ -33,7 +33,7 @@ class Control(Core):
 
     # -- leases ------------------------------------------------------------------------------
 
-    def give_back(self, job: ModelJob, delay: int = 0) -> None:
+    def requeue_run(self, job: ModelJob, delay: int = 0) -> None:
         """The active job is pending again, uncharged: in its old place, or after that delay."""
         job.retire(False)
         job.state, job.entered = PENDING, self.now
@@ -41,18 +41,18 @@ class Control(Core):
             job.run_at, job.number = self.now + delay, self.number()
 
     def release(self, job_id: str, token: str | None, delay: int) -> bool:
-        """`give_back` by the current holder of the job."""
+        """`requeue_run` by the current holder of the job."""
         job = self.find(job_id)
         if self.refusal(job, token) is not None or job is None:
             return False
-        self.give_back(job, delay)
+        self.requeue_run(job, delay)
         return True
 
     def release_owner(self, owner: str) -> int:
-        """`give_back` of all that the owner holds."""
+        """`requeue_run` of all that the owner holds."""
         held = [job for job in self.jobs if job.state == ACTIVE and job.owner == owner]
         for job in held:
-            self.give_back(job)
+            self.requeue_run(job)
         return len(held)
 
     def heartbeat(self, job_id: str, token: str | None, duration: int | None = None) -> bool:
@@ -93,7 +93,7 @@ class Control(Core):
     # -- what waits --------------------------------------------------------------------------
 
     def _move(self, job: ModelJob, run_at: int) -> None:
-        job.run_at, job.entered, job.anchored = run_at, self.now, False
+        job.run_at, job.entered, job.by_wall_clock = run_at, self.now, False
         job.moved_from, job.vague = None, False
         job.number = self.number()
 
@@ -109,7 +109,7 @@ class Control(Core):
         """The same for all, soonest first."""
         now, wall = self.now, self.wall
         delayed = [job for job in self.of(queue, PENDING) if not job.is_ready(now, wall)]
-        delayed.sort(key=lambda job: (job.due_ms(now, wall), job.anchored, job.number))
+        delayed.sort(key=lambda job: (job.due_ms(now, wall), job.by_wall_clock, job.number))
         for job in delayed[:limit]:
             self._move(job, now)
         return len(delayed[:limit])
@@ -118,7 +118,7 @@ class Control(Core):
         """It runs that long from now."""
         job = self.get_pending(job_id)
         due, ready = self.now + delay, job.is_ready(self.now, self.wall)
-        if (due == job.run_at and not job.anchored) or (ready and not delay):
+        if (due == job.run_at and not job.by_wall_clock) or (ready and not delay):
             return False
         self._move(job, due)
         return True
@@ -132,7 +132,7 @@ class Control(Core):
         job.priority, job.lifo = priority, lifo
         if job.is_ready(self.now, self.wall):
             # whether one that has come due by time counts as ready from now on is left open
-            job.vague = job.anchored or job.run_at > job.created or job.moved_from is not None
+            job.vague = job.by_wall_clock or job.run_at > job.created or job.moved_from is not None
             job.entered = job.entered if job.vague else self.now
         job.moved_from = None
         return True
@@ -211,7 +211,7 @@ class Control(Core):
         job.dead_until = job.next_retry = job.reason = None
         job.state, job.run_at, job.entered = PENDING, self.now, self.now
         job.attempts_made = job.stalls = 0
-        job.progress, job.anchored, job.moved_from = 0, False, None
+        job.progress, job.by_wall_clock, job.moved_from = 0, False, None
         job.started, job.last_retry = None, self.now
         self._take_key(job)
         job.number = self.number()
@@ -341,7 +341,7 @@ class Control(Core):
         """The process ended, in good order or not, and another has opened the file. What only
         memory knows is gone: tokens, proofs, results beside those on disk. Runs that were under
         way are given back, or after a crash lost deliveries."""
-        self.proofs, self.results = {}, []
+        self.tombstones, self.results = {}, []
         for queue in self.queues.values():
             queue.passed_over = {}
             of_queue = [job for job in self.jobs if job.queue is queue and job.started is not None]
@@ -360,13 +360,13 @@ class Control(Core):
                 self.arm_letter(job)
             if job.moved_from is not None and job.state == PENDING:
                 # that it was moved was not worth a row
-                job.run_at, job.moved_from, job.anchored = job.moved_from, None, True
+                job.run_at, job.moved_from, job.by_wall_clock = job.moved_from, None, True
         self.last_number += 1
         self.in_recovery = True
         for job in self.jobs[:]:
             lost = job.state == ACTIVE
             if lost and clean:
-                self.give_back(job)
+                self.requeue_run(job)
             elif lost:
                 self.end_run(job, "worker_lost", by_sweep=True)
             job.retired, job.last_token = [], None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from bunqueue_py import ANY, GroupFullError, KeepJobs, LockError, Outcome
-from tests.model.times import moment_to_ms, to_ms
+from tests.model.times import datetime_to_ms, to_ms
 
 from .jobs import ACTIVE, COMPLETED, FAILED, GONE, PENDING, ModelJob, ModelQueue
 
@@ -25,7 +25,7 @@ class Core:
         self.queues: dict[str, ModelQueue] = {}
         self.keys: dict[tuple[str, str], ModelJob] = {}
         self.results: list[tuple[str, Any]] = []
-        self.proofs: dict[str, bool] = {}
+        self.tombstones: dict[str, bool] = {}
         self.last_number = self.last_armed = 0
         self.in_recovery = False
         self.logs: dict[str, list[str]] = {}
@@ -88,9 +88,9 @@ class Core:
             self.forget(holder, remember=True)
         job.run_at = job.entered = self.now
         if "run_at" in options:
-            moment = moment_to_ms(options["run_at"], "run_at")
-            job.anchored = moment > self.wall
-            job.run_at = moment if job.anchored else max(0, self.now - (self.wall - moment))
+            moment = datetime_to_ms(options["run_at"], "run_at")
+            job.by_wall_clock = moment > self.wall
+            job.run_at = moment if job.by_wall_clock else max(0, self.now - (self.wall - moment))
         elif "delay" in options:
             job.run_at += to_ms(options["delay"], "delay")
         self.jobs.append(job)
@@ -149,12 +149,12 @@ class Core:
     def move_due(self, queue: str) -> None:
         """A pull: jobs that are due by the wall clock no longer depend on it from now on."""
         for job in self.of(queue, PENDING):
-            if job.anchored and job.is_ready(self.now, self.wall):
+            if job.by_wall_clock and job.is_ready(self.now, self.wall):
                 job.moved_from = job.run_at
                 # by a jump of the clock, if its moment was before it came in
                 job.vague |= job.due_ms(self.now, self.wall) < job.entered
                 job.entered = job.run_at = max(0, job.due_ms(self.now, self.wall))
-                job.anchored = False
+                job.by_wall_clock = False
 
     def next_ones(self, queue: str, group: Any = ANY) -> list[ModelJob]:
         """The jobs of which one must come next; one alone, but for the turn of groups."""
@@ -368,7 +368,7 @@ class Core:
         self._free_key(job)
         has_result = job.state == COMPLETED and job.result is not None
         if remember and job.state in (COMPLETED, FAILED):
-            self.proofs[job.id] = has_result
+            self.tombstones[job.id] = has_result
         elif has_result:
             self.drop_result(job.id)
         job.retire(False)

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-GATED, READY, ACTIVE, COMPLETED, FAILED = "gated", "ready", "active", "completed", "failed"
-LIVE = (GATED, READY, ACTIVE)
+BLOCKED, READY, ACTIVE, COMPLETED, FAILED = "blocked", "ready", "active", "completed", "failed"
+LIVE = (BLOCKED, READY, ACTIVE)
 
 
 @dataclass
@@ -60,7 +60,7 @@ class FlowModel:
         parent.edges[child.id] = child.on_failure
         parent.children.append(child.id)
         if parent.state == READY:
-            parent.state = GATED
+            parent.state = BLOCKED
         self.jobs[child.id] = child
         self.judge(child)
 
@@ -70,8 +70,8 @@ class FlowModel:
             self.settle(job, other)
             if job.state == FAILED:
                 return
-        if job.state in (READY, GATED):
-            job.state = GATED if job.unmet else READY
+        if job.state in (READY, BLOCKED):
+            job.state = BLOCKED if job.unmet else READY
 
     # -- what ends ---------------------------------------------------------------------------
 
@@ -87,7 +87,7 @@ class FlowModel:
             job.settled[other_id] = "met"
             return
         if (other is not None and other.state in LIVE and not gone) or job.state not in (
-            GATED,
+            BLOCKED,
             READY,
         ):
             return
@@ -113,9 +113,9 @@ class FlowModel:
                 if ended is not None and ended.state == COMPLETED:
                     job.settled[job_id] = "met"
                 continue
-            if job.state == GATED:
+            if job.state == BLOCKED:
                 self.settle(job, job_id)
-                if job.state == GATED and not job.unmet:
+                if job.state == BLOCKED and not job.unmet:
                     job.state = READY
             else:
                 ended = self.jobs.get(job_id) or self.left.get(job_id)
@@ -162,7 +162,7 @@ class FlowModel:
 
     def park(self, job: FlowJob) -> None:
         """An active job waits for its children."""
-        job.state = GATED
+        job.state = BLOCKED
         self.judge(job)
 
     def drop(self, job: FlowJob, other_id: str) -> bool:
@@ -173,7 +173,7 @@ class FlowModel:
             job.settled.pop(other_id, None)
             if other_id in job.children:
                 job.children.remove(other_id)
-        if job.state == GATED and not job.unmet:
+        if job.state == BLOCKED and not job.unmet:
             job.state = READY
         return known
 
@@ -189,7 +189,7 @@ class FlowModel:
             if child is None:
                 continue
             below = self._waiting_children(child)
-            if child.state in (GATED, READY):
+            if child.state in (BLOCKED, READY):
                 self.remove(child)
                 stack += [other for other in below if not self._is_needed(other)]
             else:
@@ -202,7 +202,7 @@ class FlowModel:
             for other in job.unmet
             if other in job.children
             and other in self.jobs
-            and self.jobs[other].state in (GATED, READY)
+            and self.jobs[other].state in (BLOCKED, READY)
         ]
 
     def _is_needed(self, job_id: str) -> bool:

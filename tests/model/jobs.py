@@ -131,7 +131,7 @@ class ModelJob:
     priority: int = 0
     lifo: bool = False
     run_at: int = 0
-    anchored: bool = False
+    by_wall_clock: bool = False
     moved_from: int | None = None
     entered: int = 0
     vague: bool = False
@@ -229,11 +229,11 @@ class ModelJob:
 
     def due_ms(self, now: int, wall: int) -> int:
         """When it may run, by the timeline."""
-        return now + self.run_at - wall if self.anchored else self.run_at
+        return now + self.run_at - wall if self.by_wall_clock else self.run_at
 
     def is_ready(self, now: int, wall: int) -> bool:
         """Whether it is pending and its moment has come."""
-        return self.state == PENDING and self.run_at <= (wall if self.anchored else now)
+        return self.state == PENDING and self.run_at <= (wall if self.by_wall_clock else now)
 
     def shown(self, now: int, wall: int) -> str:
         """Its state as users see it."""
@@ -248,7 +248,7 @@ class ModelJob:
         if not self.is_ready(now, wall):
             return self.entered
         due = self.due_ms(now, wall)
-        return due if self.anchored else max(self.entered, due)
+        return due if self.by_wall_clock else max(self.entered, due)
 
     def place(self) -> tuple[int, ...]:
         """Its place among the ready: smaller runs first."""

@@ -216,7 +216,7 @@ class ModelSchedules:
 
 class ModelSeries:
     """One job that repeats, and its successors: `due` is when the next may start, by the wall clock
-    if `anchored`, else by the timeline."""
+    if `by_wall_clock`, else by the timeline."""
 
     def __init__(
         self,
@@ -233,14 +233,14 @@ class ModelSeries:
         self.limit = limit
         self.end = end
         self.run = 1
-        self.anchored = start is not None and start > wall
-        first = start if start is not None and self.anchored else wall
+        self.by_wall_clock = start is not None and start > wall
+        first = start if start is not None and self.by_wall_clock else wall
         self.planned = first if times.by_wall else now + first - wall
-        self.due = first if self.anchored else now
+        self.due = first if self.by_wall_clock else now
 
     def is_due(self, now: int, wall: int) -> bool:
         """Whether the next run may start."""
-        return self.due <= (wall if self.anchored else now)
+        return self.due <= (wall if self.by_wall_clock else now)
 
     def succeed(self, now: int, wall: int) -> bool:
         """A run has ended well; says whether there is another."""
@@ -257,5 +257,5 @@ class ModelSeries:
             return False
         self.run += 1
         self.planned = self.due = moment
-        self.anchored = by_wall
+        self.by_wall_clock = by_wall
         return True

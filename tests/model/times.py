@@ -15,14 +15,14 @@ def to_ms(value: Any, option: str = "") -> int:
     return max(math.ceil(round(seconds * 1000, 6)), int(seconds > 0))
 
 
-def moment_to_ms(value: datetime, option: str = "") -> int:
+def datetime_to_ms(value: datetime, option: str = "") -> int:
     """The moment in milliseconds, rounded up."""
     return -(-(value - _EPOCH) // timedelta(milliseconds=1))
 
 
-def ms_to_moment(ms: int) -> datetime:
+def ms_to_datetime(ms: int) -> datetime:
     return _EPOCH + timedelta(milliseconds=ms)
 
 
-def optional_moment(ms: int | None) -> datetime | None:
-    return None if ms is None else ms_to_moment(ms)
+def optional_datetime(ms: int | None) -> datetime | None:
+    return None if ms is None else ms_to_datetime(ms)

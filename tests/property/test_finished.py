@@ -6,7 +6,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from bunqueue_py.engines.memory.registries.results import Proof, ProofStore
+from bunqueue_py.engines.memory.registries.results import Tombstone, TombstoneStore
 from bunqueue_py.engines.memory.shard.finished import CHUNK, Finished
 from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
@@ -92,12 +92,12 @@ def test_a_completed_job_is_found_among_many_of_the_same_millisecond() -> None:
 
 
 def test_the_newest_proofs_are_kept() -> None:
-    store = ProofStore()
+    store = TombstoneStore()
     count = 2 * store.LIMIT
     for number in range(count):
-        store.put(f"job{number}", Proof("q", number, False, None))
+        store.put(f"job{number}", Tombstone("q", number, False, None))
     for number in range(count, count + 2_500):
-        store.put(f"job{number}", Proof("q", number, True, None))
+        store.put(f"job{number}", Tombstone("q", number, True, None))
     count += 2_500
     assert store.LIMIT <= len(store) <= store.LIMIT + store.CHUNK
     for number in range(count - store.LIMIT, count):
@@ -109,11 +109,11 @@ def test_the_newest_proofs_are_kept() -> None:
 
 
 def test_a_job_deleted_twice_has_its_later_proof() -> None:
-    store = ProofStore()
-    store.put("job", Proof("q", 1, False, None))
+    store = TombstoneStore()
+    store.put("job", Tombstone("q", 1, False, None))
     for n in range(store.CHUNK):
-        store.put(f"other{n}", Proof("q", 2, False, None))
-    store.put("job", Proof("q", 3, True, None))
+        store.put(f"other{n}", Tombstone("q", 2, False, None))
+    store.put("job", Tombstone("q", 3, True, None))
     proof = store.get("job")
     assert proof is not None
     assert proof.finished_ms == 3

@@ -20,7 +20,15 @@ from bunqueue_py.model.job import (
     JobExtras,
     JobRecord,
 )
-from bunqueue_py.model.options import EXTEND, REPLACE, SKIP, AnyTerms, Keep, KeyTerms, Options
+from bunqueue_py.model.options import (
+    EXTEND,
+    REPLACE,
+    SKIP,
+    AnyDedupPolicy,
+    DedupPolicy,
+    Keep,
+    Options,
+)
 from bunqueue_py.model.rows import (
     DATA,
     INLINE_BYTES,
@@ -96,7 +104,7 @@ def letters(draw: Any) -> DeadLetterInfo:
 @st.composite
 def sides(draw: Any) -> JobExtras:
     extras = JobExtras()
-    extras.anchored = draw(st.booleans())
+    extras.by_wall_clock = draw(st.booleans())
     extras.attempts = tuple(draw(st.lists(attempts, max_size=3)))
     extras.dlq_retries = draw(counts)
     extras.failure = draw(st.none() | failures)
@@ -113,13 +121,13 @@ def sides(draw: Any) -> JobExtras:
 
 
 @st.composite
-def claims(draw: Any) -> AnyTerms:
+def claims(draw: Any) -> AnyDedupPolicy:
     ttl_ms = draw(st.none() | durations)
     mode = draw(st.sampled_from([SKIP, EXTEND, REPLACE]))
     held, until_ms = draw(st.booleans()), draw(st.none() | moments)
     if mode == SKIP and not held and until_ms is None:
         return ttl_ms
-    return KeyTerms(ttl_ms, mode, held, until_ms)
+    return DedupPolicy(ttl_ms, mode, held, until_ms)
 
 
 @st.composite
@@ -138,7 +146,7 @@ def records(draw: Any) -> tuple[JobRecord, bytes | None]:
     record.result_size = -1 if result is None else len(result)
     record.custom_id = draw(st.none() | texts)
     record.unique_key = draw(st.none() | texts)
-    record.key_terms = None if record.unique_key is None else draw(claims())
+    record.dedup_policy = None if record.unique_key is None else draw(claims())
     record.extras = draw(st.none() | sides())
     return record, result
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bunqueue_py import Totals
-from bunqueue_py.engines.memory.shard.counters import COMPLETED, FAILED, TICK_MS, Tally
+from bunqueue_py.engines.memory.shard.counters import COMPLETED, FAILED, TICK_MS, MinuteCounters
 from bunqueue_py.model.minutes import MINUTE_MS, packed, unpacked
 
 HOUR_MS = 60 * MINUTE_MS
@@ -25,15 +25,15 @@ STEPS = st.lists(
 def test_every_finished_job_is_counted_once_in_its_minute(
     start: int, steps: list[tuple[int, int, int]]
 ) -> None:
-    now, tally_due_ms, ended = start, 0, [0, 0]
-    tally = Tally(Totals(), now)
+    now, counters_due_ms, ended = start, 0, [0, 0]
+    tally = MinuteCounters(Totals(), now)
     expected: tuple[Counter[int], Counter[int]] = Counter(), Counter()
     for wait, kind, n in steps:
         now += wait
         for _ in range(n):
             # what `record_minute` does
-            if now >= tally_due_ms:
-                tally_due_ms = (now // TICK_MS + 1) * TICK_MS
+            if now >= counters_due_ms:
+                counters_due_ms = (now // TICK_MS + 1) * TICK_MS
                 if now >= tally.next_ms:
                     tally.update(Totals(0, *ended), now)
             ended[kind] += 1
@@ -50,7 +50,7 @@ def test_every_finished_job_is_counted_once_in_its_minute(
 @given(start=st.integers(0, HOUR_MS), waits=st.lists(st.integers(0, 5000), max_size=30))
 def test_throughput_is_never_negative_and_falls_to_zero(start: int, waits: list[int]) -> None:
     now = start
-    tally = Tally(Totals(), now)
+    tally = MinuteCounters(Totals(), now)
     done = 0
     for wait in waits:
         now += wait
@@ -72,7 +72,7 @@ def test_an_hour_is_read_back_equal_and_damage_is_noticed() -> None:
 
 
 def test_hours_that_are_too_old_are_deleted() -> None:
-    tally = Tally(Totals(), 0)
+    tally = MinuteCounters(Totals(), 0)
     tally.update(Totals(1, 1, 0), HOUR_MS)
     tally.update(Totals(2, 2, 0), 2 * HOUR_MS)
     assert tally.delete_before(1) == [0]

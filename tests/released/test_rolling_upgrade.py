@@ -73,7 +73,7 @@ def test_a_new_process_is_refused_while_an_old_one_owns_the_file(old_package, tm
     path = tmp_path / "jobs.db"
     with old_process(old_package, path) as (old, first_line):
         assert first_line == "open"
-        with pytest.raises(StorageLockedError, match="the versions are incompatible"):
+        with pytest.raises(StorageLockedError, match=r"protocol 4 .* protocol 5"):
             QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
         assert "waiting for the owner" in caplog.text
         add(old, "the old owner still works")
@@ -95,7 +95,7 @@ def test_a_new_process_gets_all_jobs_when_the_old_ones_have_exited(old_package, 
         old_process(old_package, path) as (survivor, _),
     ):
         opening = pool.submit(QueueManager, SqliteStorage(path, lock_timeout=TIMEOUT), share=True)
-        until(lambda: "versions are incompatible" in caplog.text, "the new process waits")
+        until(lambda: "waiting for the owner" in caplog.text, "the new process waits")
         add(survivor, "before the kill")
         owner.kill()
         add(survivor, "after the kill")

@@ -8,7 +8,7 @@ from typing import Any
 from bunqueue_py import Job, JobCounts, QueueManager, ResultExpiredError
 from tests.checks import check
 from tests.model import Model, ModelJob, ModelQueue
-from tests.model.times import moment_to_ms
+from tests.model.times import datetime_to_ms
 
 KEYS = ("k", "l")
 
@@ -48,7 +48,7 @@ def _compare_jobs(manager: QueueManager, model: Model, queue: ModelQueue) -> Non
         job = there.pop(seen.id, None)
         assert job is not None, f"{seen.id} is listed twice, or is none of the model's"
         compare_job(seen, job, now, wall)
-        if not job.vague and not (job.anchored and job.is_ready(now, wall)):
+        if not job.vague and not (job.by_wall_clock and job.is_ready(now, wall)):
             since = job.since(now, wall)
             assert since >= latest, f"{seen.id} is listed after one that came later"
             latest = since
@@ -168,7 +168,7 @@ def compare_result(manager: QueueManager, model: Model, job_id: str, on_disk: bo
     """The result of the job, which reading marks as used."""
     job = model.find(job_id)
     if job is None:
-        has = model.proofs.get(job_id, False)
+        has = model.tombstones.get(job_id, False)
     else:
         has = job.state == "completed" and job.result is not None
     kept = [entry for entry in model.results if entry[0] == job_id]
@@ -187,4 +187,4 @@ def compare_result(manager: QueueManager, model: Model, job_id: str, on_disk: bo
 
 
 def _ms(moment: Any) -> int | None:
-    return None if moment is None else moment_to_ms(moment, "moment")
+    return None if moment is None else datetime_to_ms(moment, "moment")

@@ -102,7 +102,7 @@ class QueueControlRules(Base):
         model, bound = self.model, self.model.now - round(age * 1000)
         now, wall = model.now, model.wall
         there = [j for j in model.jobs if j.queue.name == queue and j.shown(now, wall) == state]
-        sure = [job for job in there if not (job.vague or job.anchored)]
+        sure = [job for job in there if not (job.vague or job.by_wall_clock)]
         old = [job for job in sure if job.since(now, wall) <= bound]
         assert set(gone) <= {*old, *(set(there) - set(sure))}, "cleaned, and not so old"
         assert len(gone) == limit or set(old) <= set(gone), "left, though it is old"

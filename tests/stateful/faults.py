@@ -41,7 +41,7 @@ SCHEDULE_MUTATIONS = (
     ),
     Mutation(
         "a scheduler's times that are the same begin anew",
-        "engines/memory/ops/schedule.py",
+        "engines/rules/schedules.py",
         r"if timing != old\.timing:",
         "if True:",
         SCHEDULES,
@@ -55,7 +55,7 @@ SCHEDULE_MUTATIONS = (
     ),
     Mutation(
         "a missed run is caught up with unasked",
-        "engines/memory/ops/schedule.py",
+        "engines/rules/schedules.py",
         r"not missed or definition\.catch_up",
         "True",
         SCHEDULES,
@@ -107,21 +107,21 @@ SCHEDULE_MUTATIONS = (
     ),
     Mutation(
         "a run at once beside one that is near",
-        "engines/memory/ops/schedule.py",
+        "engines/rules/schedules.py",
         r"\(first - now\) \* 2 < second - first",
         "False",
         SCHEDULES,
     ),
     Mutation(
         "a job repeats once more than its limit",
-        "engines/memory/ops/admit.py",
+        "engines/rules/repeats.py",
         r"plan\.run >= plan\.limit",
         "plan.run > plan.limit",
         SCHEDULES,
     ),
     Mutation(
         "a job repeats beyond its end",
-        "engines/memory/ops/admit.py",
+        "engines/rules/repeats.py",
         r"if plan\.end_ms is not None and \(moment if by_wall",
         "if plan.end_ms == -1 and (moment if by_wall",
         SCHEDULES,
@@ -284,7 +284,7 @@ MUTATIONS = (
     Mutation(
         "held key freed with its job",
         "engines/memory/shard/unique_keys.py",
-        r"if not is_held\(record\.key_terms\) and self\.owners\.get\(key\) is record",
+        r"if not is_held\(record\.dedup_policy\) and self\.owners\.get\(key\) is record",
         "if self.owners.get(key) is record",
     ),
     Mutation(
@@ -325,7 +325,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a deletion is not written",
-        "engines/memory/ops/effects.py",
+        "engines/memory/ops/marks.py",
         r"dirty\.delete\(record\.id, len\(record\.data\), record\.result_size\)",
         "dirty.jobs.pop(record.id, None)",
         SQLITE,
@@ -333,8 +333,8 @@ MUTATIONS = (
     Mutation(
         "attempts not charged on recovery",
         "engines/memory/ops/persist.py",
-        r"if clean:\n                give_back",
-        "if True:\n                give_back",
+        r"if clean:\n                requeue_run",
+        "if True:\n                requeue_run",
         SQLITE,
     ),
     Mutation(
@@ -361,8 +361,8 @@ MUTATIONS = (
     Mutation(
         "a held key forgotten by a restart",
         "engines/memory/ops/persist.py",
-        r"if record\.state > ACTIVE and is_held\(record\.key_terms\)",
-        "if record.state < ACTIVE and is_held(record.key_terms)",
+        r"if record\.state > ACTIVE and is_held\(record\.dedup_policy\)",
+        "if record.state < ACTIVE and is_held(record.dedup_policy)",
         SQLITE,
     ),
     Mutation(
@@ -381,7 +381,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a line of a log under another's name on disk",
-        "engines/memory/ops/effects.py",
+        "engines/memory/ops/marks.py",
         r"\{number % LINES\}",
         "{number % 7}",
         ("tests/unit/test_job_logs.py",),
@@ -389,14 +389,14 @@ MUTATIONS = (
     Mutation(
         "the minute of the look, not of the count",
         "engines/memory/shard/counters.py",
-        r"at = 2 \* \(self\.updated_ms // MINUTE_MS % _MINUTES\)",
-        "at = 2 * ((self.updated_ms + 60_000) // MINUTE_MS % _MINUTES)",
+        r"at = 2 \* \(self\.updated_ms // MINUTE_MS % HOUR_MINUTES\)",
+        "at = 2 * ((self.updated_ms + 60_000) // MINUTE_MS % HOUR_MINUTES)",
         ("tests/unit/test_stats.py",),
     ),
     Mutation(
         "what is counted is marked at the close alone",
         "engines/memory/ops/counters.py",
-        r"shard\.unsaved_tallies\[queue\] = None",
+        r"shard\.unsaved_counters\[queue\] = None",
         "pass",
         ("tests/unit/test_stats.py",),
     ),
@@ -444,28 +444,28 @@ MUTATIONS = (
     ),
     Mutation(
         "a queue that was touched between two rounds is not looked at",
-        "engines/rules/health.py",
+        "engines/memory/health.py",
         r"if seen\.pop\(name, None\) != number:",
         "if seen.pop(name, number) != number:",
         ("tests/unit/test_health_checks.py",),
     ),
     Mutation(
         "a webhook is registered and not kept",
-        "engines/runtime/webhooks.py",
+        "engines/memory/webhooks.py",
         r"            self\._store\(hook_id\)",
         "            pass",
         SQLITE,
     ),
     Mutation(
         "a webhook that hangs keeps all senders",
-        "engines/runtime/webhooks.py",
+        "engines/memory/webhooks.py",
         r"self\._busy\[delivery\.hook_id\] < SENDERS_PER_WEBHOOK",
         "True",
         ("tests/threads/test_webhook_server.py",),
     ),
     Mutation(
         "deliveries to a disabled webhook are tried on",
-        "engines/runtime/webhooks.py",
+        "engines/memory/webhooks.py",
         r"if not self\._wanted\(delivery\.hook_id\):",
         "if False:",
         ("tests/unit/test_webhooks.py",),
@@ -487,7 +487,7 @@ MUTATIONS = (
     Mutation(
         "the clean-up frees keys whose time was extended",
         "engines/memory/shard/unique_keys.py",
-        r"if terms_apply\(record, now\):\n( +heappush)",
+        r"if policy_applies\(record, now\):\n( +heappush)",
         r"if False:\n\1",
         ("tests/unit/test_deduplication.py",),
     ),
@@ -515,7 +515,7 @@ MUTATIONS = (
     Mutation(
         "a late pass does not give way",
         "engines/memory/ops/expiry.py",
-        r"            give_way\(\)\n",
+        r"            let_others_run\(\)\n",
         "",
         ("tests/unit/test_give_way.py",),
     ),
@@ -596,7 +596,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a rebuild does not release jobs without unfinished dependencies",
-        "engines/memory/ops/locking.py",
+        "engines/memory/ops/rebuild.py",
         r"if not links\.unmet:\n( +record\.unblock)",
         r"if False:\n\1",
         (

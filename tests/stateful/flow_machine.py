@@ -18,9 +18,9 @@ from bunqueue_py.testing import Harness
 from tests.checks import check
 from tests.model.flows import (
     ACTIVE,
+    BLOCKED,
     COMPLETED,
     FAILED,
-    GATED,
     READY,
     FlowJob,
     FlowModel,
@@ -31,7 +31,7 @@ QUEUES = ("a", "b", "c")
 MOST = 40
 LEASE_MS = 10**9
 SHOWN = {
-    GATED: ("waiting-children",),
+    BLOCKED: ("waiting-children",),
     READY: ("waiting", "delayed"),
     ACTIVE: ("active",),
     COMPLETED: ("completed",),
@@ -221,14 +221,14 @@ class FlowMachine(RuleBasedStateMachine):
 
     @rule(pick=PICK)
     def remove(self, pick: int) -> None:
-        job = self.some(pick, GATED, READY, COMPLETED, FAILED)
+        job = self.some(pick, BLOCKED, READY, COMPLETED, FAILED)
         if job is not None:
             self.manager.remove(job.id)
             self.model.remove(job)
 
     @rule(pick=PICK)
     def discard(self, pick: int) -> None:
-        job = self.some(pick, GATED, READY)
+        job = self.some(pick, BLOCKED, READY)
         if job is not None:
             self.manager.discard(job.id)
             self.model.fail(job, "discarded")
@@ -304,7 +304,7 @@ class FlowMachine(RuleBasedStateMachine):
             assert seen.parent_id == job.parent
             if job.state == FAILED:
                 assert seen.failed_reason == job.reason
-            if job.state in (GATED, READY, ACTIVE):
+            if job.state in (BLOCKED, READY, ACTIVE):
                 try:
                     values = seen.children_values()
                 except BunqueueError:

@@ -44,7 +44,7 @@ class PostgresModel(Model):
 
     def push(self, queue: str, job_id: str, data: Any, options: dict[str, Any]) -> ModelJob:
         job = super().push(queue, job_id, data, options)
-        job.anchored = False
+        job.by_wall_clock = False
         return job
 
     def configure_dlq(self, queue: str, settings: Dlq) -> None:
@@ -155,7 +155,7 @@ class PostgresMachine(OnPostgres, MemoryMachine):
         """All of it, without the deadlines that `run_pending` would meet first."""
         self.tick()
         STATISTICS["clean-up"] += 1
-        self.manager._postgres.duties._clean_up()
+        self.manager._postgres.maintenance._clean_up()
 
     @needs(1)
     @rule()

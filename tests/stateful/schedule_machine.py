@@ -29,7 +29,7 @@ from tests.model.schedules import (
     Times,
     Wish,
 )
-from tests.model.times import moment_to_ms, ms_to_moment, optional_moment
+from tests.model.times import datetime_to_ms, ms_to_datetime, optional_datetime
 from tests.stateful.base import STATISTICS
 
 STARTS = [
@@ -54,9 +54,9 @@ MOST = 40
 @lru_cache(maxsize=4096)
 def moments_of(expression: str, tz: str, block: int) -> list[int]:
     """What the expression means on one day of UTC."""
-    before = ms_to_moment(block * BLOCK) - timedelta(seconds=1)
+    before = ms_to_datetime(block * BLOCK) - timedelta(seconds=1)
     found = following(expression, tz, before, 1 << 30, 2)
-    return [m for m in (moment_to_ms(each, "") for each in found) if m < (block + 1) * BLOCK]
+    return [m for m in (datetime_to_ms(each, "") for each in found) if m < (block + 1) * BLOCK]
 
 
 class Cron:
@@ -182,7 +182,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         STATISTICS[f"event {event.type} {event.reason or ''}".strip()] += 1
         carried: Any = event.reason if event.type == "cron_skipped" else event.count
         if event.type == "cron_fired":
-            carried = moment_to_ms(event.planned_at, "")
+            carried = datetime_to_ms(event.planned_at, "")
         self.received[event.type, event.scheduler, carried] += 1
 
     @property
@@ -263,7 +263,7 @@ class ScheduleMachine(RuleBasedStateMachine):
     def add(self, times: Any, limit: int | None, bounds: tuple[int | None, int | None]) -> None:
         rule_of, given = times_of(times)
         moments = [None if m is None else self.wall + m for m in bounds]
-        start, end = map(optional_moment, moments)
+        start, end = map(optional_datetime, moments)
         repeat = Repeat(**given, limit=limit, start=start, end=end)
         self.serial += 1
         name = f"r{self.serial}"
@@ -320,7 +320,7 @@ class ScheduleMachine(RuleBasedStateMachine):
             for schedule in self.model.by_id.values()
             if schedule.planned is not None
         ]
-        waits += [s.due - (self.wall if s.anchored else self.now) for s in self.series]
+        waits += [s.due - (self.wall if s.by_wall_clock else self.now) for s in self.series]
         if waits:
             wait = max(0, waits[pick % len(waits)]) + late
             # not into the next year, for one that a clock was set back from
@@ -346,7 +346,7 @@ class ScheduleMachine(RuleBasedStateMachine):
             STATISTICS["kill"] += 1
             self.manager.flush()
             for shard in self.manager._state.shards.shards:
-                shard.gate = 2
+                shard.status = 2
             self.storage._abandon()
             self.manager.close()
             self.come_back(ms, 0, LATE)
@@ -374,7 +374,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         for name, expected in self.model.by_id.items():
             ours = found[name]
             seen = (ours.runs, ours.skipped, ours.next_run_at, ours.last_planned_at)
-            planned, last = optional_moment(expected.planned), optional_moment(expected.last)
+            planned, last = optional_datetime(expected.planned), optional_datetime(expected.last)
             assert seen == (expected.runs, expected.skipped, planned, last), name
             self.look_ahead(name, expected)
         waits = {job.name: job for job in self.manager.get_jobs("r", limit=1000)}
@@ -382,14 +382,14 @@ class ScheduleMachine(RuleBasedStateMachine):
         for series in self.series:
             if not series.is_due(self.now, self.wall):
                 job = waits[series.name]
-                assert (job.state, moment_to_ms(job.run_at, "")) == ("delayed", series.due)
+                assert (job.state, datetime_to_ms(job.run_at, "")) == ("delayed", series.due)
 
     def look_ahead(self, name: str, expected: Any) -> None:
         """The times that `preview` returns."""
         wanted, moment, resume = [], expected.planned, expected.resume
         left = 3 if expected.wish.limit is None else expected.wish.limit - expected.runs
         while moment is not None and len(wanted) < min(3, left):
-            wanted.append(ms_to_moment(moment))
+            wanted.append(ms_to_datetime(moment))
             moment, resume = expected.wish.times.next(resume or moment), None
         assert self.queue.schedulers.preview(name, 3) == wanted
 

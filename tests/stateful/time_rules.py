@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from tests.checks import sweep_deadlines
-from tests.model.times import moment_to_ms
+from tests.model.times import datetime_to_ms
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE
 
@@ -49,7 +49,7 @@ class TimeRules(Base):
         self.sweep_both()
         for _ in range(MOMENTS):
             ahead = self.manager.next_due()
-            moments = [self.model.next_due(), ahead and moment_to_ms(ahead, "ahead")]
+            moments = [self.model.next_due(), ahead and datetime_to_ms(ahead, "ahead")]
             due = min((m for m in moments if m and m > self.model.now), default=end + 1)
             if due > end:
                 break

@@ -277,8 +277,8 @@ def clean_and_walk_of_groups(world: World) -> Verb:
 @scenario
 def automatic_retry_of_grouped_jobs_with_keys(world: World) -> Verb:
     world.letters.configure(auto_retry=True, retry_interval=60)
-    world.fail_for_good(group="a", deduplication=Deduplication("k"))
-    world.fail_for_good(group="a", deduplication=Deduplication("taken"))
+    world.fail_permanently(group="a", deduplication=Deduplication("k"))
+    world.fail_permanently(group="a", deduplication=Deduplication("taken"))
     world.push(delay=100, deduplication=Deduplication("taken"))
     Queue("q", world.manager).groups["a"].set_concurrency(1)
     world.clock.advance(seconds=60)

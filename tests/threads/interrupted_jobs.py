@@ -15,7 +15,7 @@ from bunqueue_py import (
     KeepJobs,
     Queue,
 )
-from bunqueue_py.engines.memory.maintenance import LatePasses, judge_deadlines
+from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
 from tests.checks import check, sweep_deadlines
 from tests.threads.interruption import DAY, LEASE, Verb, World, scenario
 
@@ -202,7 +202,7 @@ def push_with_the_custom_id_of_a_completed_job(world: World) -> Verb:
 
 @scenario
 def push_with_the_custom_id_of_a_failed_job(world: World) -> Verb:
-    old = world.fail_for_good(custom_id="mine")
+    old = world.fail_permanently(custom_id="mine")
     world.may_go.add(old.id)
     return lambda: world.push("new", custom_id="mine")
 
@@ -336,7 +336,7 @@ def fail_the_last_attempt(world: World) -> Verb:
 
 
 @scenario
-def fail_for_good(world: World) -> Verb:
+def fail_permanently(world: World) -> Verb:
     job = world.hold(custom_id="mine")
     return lambda: world.manager.fail(job, "for good", unrecoverable=True)
 
@@ -351,7 +351,7 @@ def fail_of_a_job_that_leaves(world: World) -> Verb:
 @scenario
 def fail_of_a_job_kept_by_count(world: World) -> Verb:
     keep = KeepJobs(count=1, age=3600)
-    first = world.fail_for_good(remove_on_fail=keep)
+    first = world.fail_permanently(remove_on_fail=keep)
     job = world.hold(remove_on_fail=keep, attempts=1)
     world.may_go |= {first.id, job.id}
     return lambda: world.manager.fail(job, "for good")
@@ -438,7 +438,7 @@ def ttl_of_pending_jobs(world: World) -> Verb:
 @scenario
 def age_of_finished_jobs(world: World) -> Verb:
     done = world.complete(remove_on_complete=KeepJobs(age=3))
-    dead = world.fail_for_good(remove_on_fail=KeepJobs(age=3))
+    dead = world.fail_permanently(remove_on_fail=KeepJobs(age=3))
     world.may_go |= {done.id, dead.id}
     world.clock.advance(seconds=4)
     return world.manager.run_pending
@@ -462,7 +462,7 @@ def remove_a_delayed_job(world: World) -> Verb:
 
 @scenario
 def remove_finished_jobs(world: World) -> Verb:
-    done, dead = world.complete(), world.fail_for_good()
+    done, dead = world.complete(), world.fail_permanently()
     world.may_go |= {done.id, dead.id}
 
     def verb() -> None:
@@ -474,7 +474,7 @@ def remove_finished_jobs(world: World) -> Verb:
 
 @scenario
 def retry_a_dead_letter(world: World) -> Verb:
-    job = world.fail_for_good(custom_id="mine", ttl=1000)
+    job = world.fail_permanently(custom_id="mine", ttl=1000)
     some_neighbours(world)
     return lambda: world.letters.retry(job)
 
@@ -497,7 +497,7 @@ def drain(world: World) -> Verb:
 @scenario
 def obliterate(world: World) -> Verb:
     world.complete(custom_id="mine")
-    world.fail_for_good()
+    world.fail_permanently()
     world.hold(timeout=10)
     some_neighbours(world)
     world.may_go |= set(world.pushed)
@@ -577,8 +577,8 @@ def change_delays(world: World) -> Verb:
 
 @scenario
 def retry_all_jobs(world: World) -> Verb:
-    world.fail_for_good(remove_on_fail=KeepJobs(age=9999, count=5))
-    world.fail_for_good(ttl=9999)
+    world.fail_permanently(remove_on_fail=KeepJobs(age=9999, count=5))
+    world.fail_permanently(ttl=9999)
     world.complete()
 
     def verb() -> None:
@@ -591,7 +591,7 @@ def retry_all_jobs(world: World) -> Verb:
 @scenario
 def clean_jobs(world: World) -> Verb:
     world.complete(custom_id="mine")
-    world.fail_for_good(remove_on_fail=KeepJobs(age=9999, count=5))
+    world.fail_permanently(remove_on_fail=KeepJobs(age=9999, count=5))
     world.push("late", delay=60, ttl=999)
     some_neighbours(world)
     world.may_go |= set(world.pushed)
@@ -727,7 +727,7 @@ def release_of_a_key(world: World) -> Verb:
 
 @scenario
 def retry_of_a_job_with_a_key(world: World) -> Verb:
-    job = world.fail_for_good(deduplication=Deduplication("k", 10))
+    job = world.fail_permanently(deduplication=Deduplication("k", 10))
     world.complete(deduplication=Deduplication("k", 100, hold="ttl"))
     some_neighbours(world)
 
@@ -741,7 +741,7 @@ def retry_of_a_job_with_a_key(world: World) -> Verb:
 
 @scenario
 def configure_dead_letters(world: World) -> Verb:
-    jobs = [world.fail_for_good() for _ in range(3)]
+    jobs = [world.fail_permanently() for _ in range(3)]
     world.may_go |= {job.id for job in jobs}
     return lambda: world.letters.configure(True, 60, 3, DAY, 2)
 
@@ -749,8 +749,8 @@ def configure_dead_letters(world: World) -> Verb:
 @scenario
 def automatic_retry_of_dead_letters(world: World) -> Verb:
     world.letters.configure(auto_retry=True, retry_interval=60)
-    world.fail_for_good(custom_id="mine", ttl=1000)
-    world.fail_for_good()
+    world.fail_permanently(custom_id="mine", ttl=1000)
+    world.fail_permanently()
     world.letters.configure(auto_retry=True, retry_interval=60, max_age=None)
     some_neighbours(world)
     world.clock.advance(seconds=60)
@@ -760,7 +760,7 @@ def automatic_retry_of_dead_letters(world: World) -> Verb:
 @scenario
 def death_after_an_automatic_retry(world: World) -> Verb:
     world.letters.configure(auto_retry=True, retry_interval=60)
-    world.fail_for_good()
+    world.fail_permanently()
     world.clock.advance(seconds=60)
     world.manager.run_pending()
     job = world.manager.pull("q", lock_duration=LEASE)
@@ -772,7 +772,7 @@ def death_after_an_automatic_retry(world: World) -> Verb:
 @scenario
 def success_after_an_automatic_retry(world: World) -> Verb:
     world.letters.configure(auto_retry=True, retry_interval=60)
-    world.fail_for_good()
+    world.fail_permanently()
     world.clock.advance(seconds=60)
     world.manager.run_pending()
     job = world.manager.pull("q", lock_duration=LEASE)
@@ -784,7 +784,7 @@ def success_after_an_automatic_retry(world: World) -> Verb:
 @scenario
 def expiry_of_dead_letters(world: World) -> Verb:
     world.letters.configure(max_age=60)
-    world.may_go |= {world.fail_for_good(custom_id=name).id for name in ("a", "b")}
+    world.may_go |= {world.fail_permanently(custom_id=name).id for name in ("a", "b")}
     world.clock.advance(seconds=60)
     return world.manager.run_pending
 
@@ -792,7 +792,7 @@ def expiry_of_dead_letters(world: World) -> Verb:
 @scenario
 def overflow_of_dead_letters(world: World) -> Verb:
     world.letters.configure(max_entries=1)
-    world.may_go.add(world.fail_for_good().id)
+    world.may_go.add(world.fail_permanently().id)
     job = world.hold()
     world.may_go.add(job.id)
     return lambda: world.manager.fail(job, "x", unrecoverable=True)
@@ -801,20 +801,20 @@ def overflow_of_dead_letters(world: World) -> Verb:
 @scenario
 def retry_all_dead_letters(world: World) -> Verb:
     for n in range(3):
-        world.fail_for_good(data=n, custom_id=str(n))
+        world.fail_permanently(data=n, custom_id=str(n))
     some_neighbours(world)
     return lambda: world.letters.retry_all(reason="unrecoverable")
 
 
 @scenario
 def purge_dead_letters(world: World) -> Verb:
-    world.may_go |= {world.fail_for_good(custom_id=str(n)).id for n in range(3)}
+    world.may_go |= {world.fail_permanently(custom_id=str(n)).id for n in range(3)}
     return lambda: world.letters.purge(older_than=0)
 
 
 @scenario
 def read_dead_letters(world: World) -> Verb:
-    world.fail_for_good()
+    world.fail_permanently()
 
     def verb() -> None:
         world.letters.entries(older_than=0)
@@ -898,7 +898,7 @@ def a_late_pass(world: World) -> Verb:
     world.clock.advance(seconds=LEASE + 10)
 
     def verb() -> None:
-        judge_deadlines(world.manager._state, 10_000, LatePasses())
+        check_deadlines(world.manager._state, 10_000, LatePasses())
         world.manager.run_pending()
 
     return verb
@@ -911,7 +911,7 @@ def a_pass_with_heartbeats_behind(world: World) -> Verb:
     world.clock.advance(seconds=LEASE)
 
     def verb() -> None:
-        judge_deadlines(world.manager._state, 0, LatePasses(), 6_000)
+        check_deadlines(world.manager._state, 0, LatePasses(), 6_000)
         world.manager.run_pending()
 
     return verb

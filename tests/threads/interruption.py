@@ -150,7 +150,7 @@ class World:
         self.held.append(pulled)
         return pulled
 
-    def fail_for_good(self, **options: Any) -> Job:
+    def fail_permanently(self, **options: Any) -> Job:
         job = self.hold(**options)
         self.manager.fail(job, "broken", unrecoverable=True)
         self.held.remove(job)

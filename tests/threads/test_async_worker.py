@@ -459,7 +459,7 @@ def test_a_task_cancelled_before_its_first_step_releases_its_job_and_slot(
         ran.append(given)
 
     worker = Worker(queue, work, batch=batch)
-    launch: Any = worker._crew._launch  # type: ignore[union-attr]
+    launch: Any = worker._executor._launch  # type: ignore[union-attr]
     launched: list[Any] = []
 
     def cancelled(run: Any) -> None:
@@ -468,7 +468,7 @@ def test_a_task_cancelled_before_its_first_step_releases_its_job_and_slot(
         if len(launched) <= 3:
             run.task.cancel()
 
-    monkeypatch.setattr(worker._crew, "_launch", cancelled)
+    monkeypatch.setattr(worker._executor, "_launch", cancelled)
     with worker:
         job = queue.add("n", attempts=1)
         job.result(timeout=TIMEOUT)
@@ -680,8 +680,8 @@ def test_coroutines_collected_with_their_loop_take_no_lock() -> None:
     """The collector may be at work in the middle of a call of ours, under the shard's lock."""
     with QueueManager() as manager:
         worker, job = stopped_loop(Queue("q", manager), closed=True)
-        crew: Any = worker._crew
-        tasks = [crew._server, *(call.task for call in crew._calls.values())]
+        executor: Any = worker._executor
+        tasks = [executor._server, *(call.task for call in executor._calls.values())]
         assert len(tasks) == 2
         with manager._state.shards.shards[0].lock:
             for task in tasks:

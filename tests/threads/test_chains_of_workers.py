@@ -33,7 +33,7 @@ def test_jobs_of_a_chain_run_in_turn_with_the_result_of_the_one_before(concurren
         if concurrency > 1:
             reported.sort()  # a thread reports after its ack, which has freed the next job
         assert reported == [(i, i * 10) for i in range(60)]
-        assert worker._crew.status.processed == 60
+        assert worker._executor.status.processed == 60
         check(manager)
 
 
@@ -100,8 +100,8 @@ def test_the_dependent_of_the_last_job_of_a_batch_runs() -> None:
         def handler(job: Job) -> int:
             if job.data == 1:
                 # as the beat does when the batch takes its time: nothing is held any more
-                (slot,) = worker._crew.slots  # type: ignore[union-attr]
-                worker._crew._flush(slot)  # type: ignore[call-arg]
+                (slot,) = worker._executor.slots  # type: ignore[union-attr]
+                worker._executor._flush(slot)  # type: ignore[call-arg]
             return int(job.data)
 
         worker = Worker(queue, handler, prefetch=2)

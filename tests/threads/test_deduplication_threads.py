@@ -36,10 +36,10 @@ def all_at_once(fn: Callable[[int], Any], threads: int = THREADS) -> None:
         except BaseException as error:
             errors.append(error)
 
-    crew = [threading.Thread(target=run, args=(i,), daemon=True) for i in range(threads)]
-    for thread in crew:
+    executor = [threading.Thread(target=run, args=(i,), daemon=True) for i in range(threads)]
+    for thread in executor:
         thread.start()
-    for thread in crew:
+    for thread in executor:
         thread.join(TIMEOUT)
         assert not thread.is_alive(), "a thread hangs"
     if errors:

@@ -75,7 +75,7 @@ def race_of_adding(rounds: int) -> None:
             manager.ack(job)
         check(manager)
         assert not manager.backend.state.dependencies.dependents
-        assert not manager.backend.state.proofs.pinned
+        assert not manager.backend.state.tombstones.pinned
 
 
 def race_of_ending(flows: int) -> None:

@@ -116,7 +116,7 @@ def test_an_exception_during_a_rebuild_is_repaired_by_the_next_call(
         at += 3
         world = World()
         world.complete(custom_id="mine")
-        world.fail_for_good()
+        world.fail_permanently()
         world.hold(timeout=1000)
         prepare(world)
         with pytest.raises(error), Trap(30, error):
@@ -153,7 +153,7 @@ def keys_in_all_states(world: World) -> Callable[[], object]:
     world.may_go.add(left.id)
     own(left)
     world.complete(deduplication=Deduplication("done"))
-    world.fail_for_good(deduplication=Deduplication("dead"))
+    world.fail_permanently(deduplication=Deduplication("dead"))
     own(push(priority=3, deduplication=Deduplication("passed on", mode="replace")))
     push(deduplication=Deduplication("released"))
     manager.deduplication_release("q", "released")

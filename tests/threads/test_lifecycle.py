@@ -610,7 +610,7 @@ def test_workers_and_listeners_that_a_child_inherits_raise_whatever_locks_were_h
 
         with worker:
             inboxes = [inbox._lock for inbox in events._inboxes]
-            held = {worker._lock, getattr(worker._crew, "_lock", worker._lock), events._lock}
+            held = {worker._lock, getattr(worker._executor, "_lock", worker._lock), events._lock}
             over, ready = threading.Event(), threading.Semaphore(0)
 
             def hold(lock: Any) -> None:

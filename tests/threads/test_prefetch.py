@@ -330,11 +330,11 @@ def test_a_subscription_that_races_with_close_leaves_no_thread() -> None:
 def test_a_worker_counts_its_running_threads() -> None:
     with QueueManager() as manager:
         worker = Worker("q", lambda job: None, manager=manager, concurrency=3)
-        crew: Any = worker._crew
+        executor: Any = worker._executor
         worker.start()
-        assert crew._live_threads == 3
+        assert executor._live_threads == 3
         assert worker.close(timeout=TIMEOUT)
-        assert crew._live_threads == 0
+        assert executor._live_threads == 0
 
 
 @pytest.mark.posix

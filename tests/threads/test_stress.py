@@ -467,11 +467,11 @@ def test_a_worker_whose_threads_all_died_releases_its_jobs_and_is_reported(
             manager.pull(queue, owner="ada", lock_duration=3600)
             raise RuntimeError("a fault")
 
-        crew: Any = worker._crew
-        crew._round, crew._report = takes, breaks
+        executor: Any = worker._executor
+        executor._round, executor._report = takes, breaks
         monkeypatch.setattr(threading, "excepthook", lambda arguments: None)
         worker.start()
-        until(lambda: not crew.status.alive, "both threads have died")
+        until(lambda: not executor.status.alive, "both threads have died")
         until(lambda: job.refresh().state == "waiting", "it is given back")
         assert manager.workers.list()[0].name == "ada"
         until(lambda: not manager.workers.list(), "it has left")

@@ -88,7 +88,7 @@ def sweep_all(manager: QueueManager, held: list[Job]) -> None:
     assert not manager._state.queues["q"].active
 
 
-def give_back(manager: QueueManager, held: list[Job]) -> None:
+def requeue_run(manager: QueueManager, held: list[Job]) -> None:
     assert manager.release_owner("nobody") == 0
 
 
@@ -128,7 +128,7 @@ def clean(manager: QueueManager, held: list[Job]) -> None:
     [
         (sweep_late, 60),
         (sweep_all, 31),
-        (give_back, 1),
+        (requeue_run, 1),
         (end_half, 1),
         (end_all_and_look, 1),
         (clean, 1),

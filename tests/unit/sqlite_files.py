@@ -21,7 +21,7 @@ from bunqueue_py import ManagerConfig, QueueManager
 from bunqueue_py.testing import VirtualClock
 from tests.checks import SystemClock
 
-STATES = PENDING, GATED, ACTIVE, COMPLETED, FAILED = range(5)
+STATES = PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED = range(5)
 NOT_FOUND = "No such file|cannot find the file|File not found"
 """In the words of POSIX, Windows and Wine."""
 

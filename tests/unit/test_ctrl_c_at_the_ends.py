@@ -57,7 +57,7 @@ PLACES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "while the session is made": (storage_module, "stored_jobs", breaks),
     "in the recovery": (persist_module, "restore", breaks),
     "when the writer has begun": (Writer, "start", then_breaks(Writer.start)),
-    "before the webhooks are there": (engine_module, "LocalWebhooks", breaks),
+    "before the webhooks are there": (engine_module, "MemoryWebhooks", breaks),
     "at the very end": (engine_module.forks, "on_fork", breaks),
 }
 

@@ -184,7 +184,7 @@ def test_a_gated_job_can_be_read_changed_and_removed(queue: Queue) -> None:
     for call in (job.promote, job.retry, lambda: job.change_delay(5)):
         with pytest.raises(JobStateError):
             call()
-    assert queue.drain() == 1  # what is gated is not pending
+    assert queue.drain() == 1  # what is blocked is not pending
     assert job.refresh().failed_reason == "dependency_failed"  # and `first` is gone
     again = queue.add("again", depends_on=[queue.add("second")])
     assert again.remove()
@@ -698,8 +698,8 @@ def test_a_dependency_that_is_only_in_the_file_is_found_and_leaves_a_proof_when_
             run(queue)
             manager.flush()
         assert manager.stats().memory["jobs"] < 4
-        manager._state.proofs._chunks.clear()
-        manager._state.proofs._chunks.append({})
+        manager._state.tombstones._chunks.clear()
+        manager._state.tombstones._chunks.append({})
         blocker = other.add("blocker")
         job = other.add("job", depends_on=[first, blocker])
         assert job.children_values() == {first.id: "kept"}

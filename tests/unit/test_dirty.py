@@ -99,9 +99,9 @@ def test_later_marks_do_not_change_a_cut(dirty: Dirty) -> None:
     cut = taken(dirty)
     dirty.mark(record("b"))
     dirty.delete("a", 2, -1)
-    dirty.mark_rest("queue", "emails", {})
+    dirty.mark_metadata("queue", "emails", {})
     assert cut.jobs == {"a": row("a")}
-    assert cut.rest == {}
+    assert cut.metadata == {}
 
 
 def test_a_large_cut_has_the_latest_values_of_each_job(dirty: Dirty) -> None:
@@ -133,7 +133,7 @@ FIRST_MARKS: list[Callable[[Dirty], None]] = [
     lambda dirty: dirty.set_payload("a", BIG, 2),
     lambda dirty: dirty.set_result("a", BIG, -1),
     lambda dirty: dirty.delete("a", 2, -1),
-    lambda dirty: dirty.mark_rest("queue", "emails", {}),
+    lambda dirty: dirty.mark_metadata("queue", "emails", {}),
 ]
 
 
@@ -144,7 +144,7 @@ def test_only_the_first_mark_after_a_cut_notifies_the_writer(
     for cuts in (1, 2):
         mark(dirty)
         dirty.mark(record("b"))
-        dirty.mark_rest("queue", "other", None)
+        dirty.mark_metadata("queue", "other", None)
         assert len(began) == cuts
         taken(dirty)
 
@@ -169,7 +169,7 @@ def test_an_exception_during_a_cut_loses_no_mark(dirty: Dirty) -> None:
 def test_its_length_is_the_number_of_rows(dirty: Dirty) -> None:
     dirty.add(record(data=BIG))
     dirty.set_result("a", BIG, -1)
-    dirty.mark_rest("queue", "emails", {})
+    dirty.mark_metadata("queue", "emails", {})
     assert len(dirty) == 4
     assert taken(dirty).size() == 4
     assert len(dirty) == 0

@@ -10,9 +10,9 @@ import pytest
 from bunqueue_py import BunqueueError, ValidationError
 from bunqueue_py._util.durations import (
     MAX_DURATION_MS,
-    moment_to_ms,
-    ms_to_moment,
-    optional_moment,
+    datetime_to_ms,
+    ms_to_datetime,
+    optional_datetime,
     shown,
     timeout_to_ms,
     to_ms,
@@ -149,27 +149,29 @@ def test_a_timeout_of_none_stays_none() -> None:
 def test_a_datetime_of_any_time_zone_becomes_epoch_milliseconds() -> None:
     moment = datetime(2030, 1, 1, 12, tzinfo=UTC)
     eastern = moment.astimezone(timezone(timedelta(hours=-5)))
-    assert moment_to_ms(moment, "run_at") == moment_to_ms(eastern, "run_at") == 1_893_499_200_000
+    assert (
+        datetime_to_ms(moment, "run_at") == datetime_to_ms(eastern, "run_at") == 1_893_499_200_000
+    )
 
 
 def test_a_datetime_is_rounded_up_to_a_millisecond() -> None:
     moment = datetime(2030, 1, 1, tzinfo=UTC)
-    base = moment_to_ms(moment, "run_at")
-    assert moment_to_ms(moment + timedelta(microseconds=1), "run_at") == base + 1
-    assert moment_to_ms(moment + timedelta(microseconds=1000), "run_at") == base + 1
-    assert moment_to_ms(moment + timedelta(microseconds=1001), "run_at") == base + 2
+    base = datetime_to_ms(moment, "run_at")
+    assert datetime_to_ms(moment + timedelta(microseconds=1), "run_at") == base + 1
+    assert datetime_to_ms(moment + timedelta(microseconds=1000), "run_at") == base + 1
+    assert datetime_to_ms(moment + timedelta(microseconds=1001), "run_at") == base + 2
 
 
 def test_a_naive_datetime_is_refused_with_the_way_out() -> None:
     with pytest.raises(ValidationError, match=r"^run_at must carry a time zone") as caught:
-        moment_to_ms(datetime(2030, 1, 1), "run_at")
+        datetime_to_ms(datetime(2030, 1, 1), "run_at")
     assert "timezone.utc" in str(caught.value)
 
 
 @pytest.mark.parametrize("value", [None, 5, 5.0, "2030-01-01", date(2030, 1, 1), timedelta(1)])
 def test_anything_but_a_datetime_is_refused_as_a_moment(value: object) -> None:
     with pytest.raises(ValidationError, match=r"^run_at must be an aware datetime"):
-        moment_to_ms(value, "run_at")
+        datetime_to_ms(value, "run_at")
 
 
 @pytest.mark.parametrize("edge", [datetime.min, datetime.max])
@@ -177,16 +179,16 @@ def test_anything_but_a_datetime_is_refused_as_a_moment(value: object) -> None:
 def test_the_first_and_last_datetime_are_accepted(edge: datetime, hours: int) -> None:
     moment = edge.replace(tzinfo=timezone(timedelta(hours=hours)))
     exact = (moment - datetime(1970, 1, 1, tzinfo=UTC)) / timedelta(milliseconds=1)
-    assert moment_to_ms(moment, "run_at") == pytest.approx(exact, abs=1)
+    assert datetime_to_ms(moment, "run_at") == pytest.approx(exact, abs=1)
 
 
 def test_milliseconds_and_datetimes_convert_into_each_other() -> None:
     for ms in (0, 1, 999, 1_893_456_000_000, 4_102_444_800_123):
-        moment = ms_to_moment(ms)
+        moment = ms_to_datetime(ms)
         assert moment.utcoffset() == timedelta(0)
-        assert moment_to_ms(moment, "run_at") == ms
-    assert optional_moment(None) is None
-    assert optional_moment(0) == datetime(1970, 1, 1, tzinfo=UTC)
+        assert datetime_to_ms(moment, "run_at") == ms
+    assert optional_datetime(None) is None
+    assert optional_datetime(0) == datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class Unprintable:

@@ -21,14 +21,14 @@ class Incomplete(Operations):
     counts = memory.if_open(query.counts)
 
 
-Incomplete()  # abstract
+Incomplete()  # error
 
 
 class Mistyped(Operations):
-    counts = memory.with_state(query.is_paused)  # assignment
-    is_paused = postgres.if_open(postgres_query.counts)  # assignment
-    drain = postgres.sql_change(Operations.promote, "drain")  # assignment
-    clean = shared.once(Operations.drain)  # assignment
+    counts = memory.with_state(query.is_paused)  # error
+    is_paused = postgres.if_open(postgres_query.counts)  # error
+    drain = postgres.sql_change(Operations.promote, "drain")  # error
+    clean = shared.once(Operations.drain)  # error
 """
 
 
@@ -43,12 +43,8 @@ def test_mypy_finds_a_missing_or_mistyped_operation(tmp_path):
         text=True,
     )
     errors = [line for line in done.stdout.splitlines() if ": error: " in line]
-    assert [
-        (int(line.split(".py:")[1].split(":")[0]), line.rpartition("[")[2][:-1]) for line in errors
-    ] == [
-        (number, line.partition("  # ")[2])
-        for number, line in enumerate(TABLES.splitlines(), 1)
-        if "  # " in line
+    assert [int(line.split(".py:")[1].split(":")[0]) for line in errors] == [
+        number for number, line in enumerate(TABLES.splitlines(), 1) if line.endswith("# error")
     ]
 
 

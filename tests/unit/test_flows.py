@@ -731,7 +731,7 @@ def test_unprocessed_children_are_removed_with_their_descendants(
             children=[
                 FlowNode("done", "done"),
                 FlowNode("active", "active"),
-                FlowNode("q", "gated", children=[FlowNode("q", "below"), deep(20)]),
+                FlowNode("q", "blocked", children=[FlowNode("q", "below"), deep(20)]),
                 FlowNode("q", "delayed", delay=60),
             ],
         )

@@ -10,7 +10,7 @@ import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueManager
 from bunqueue_py.clock import SystemClock
-from bunqueue_py.engines.runtime.loop import GiveWay
+from bunqueue_py.engines.runtime.loop import LetOthersRun
 from bunqueue_py.testing import VirtualClock
 from tests.checks import between_bites, check, late_pass, pass_time
 
@@ -38,22 +38,22 @@ class Played(SystemClock):
         self.now_ns += (timeout_ms + self.late_ms) * MS
         return False
 
-    def work(self, give_way: GiveWay, bites: int, each_ns: int) -> list[int]:
+    def work(self, let_others_run: LetOthersRun, bites: int, each_ns: int) -> list[int]:
         """After which bites it rested."""
         rested = []
         for bite in range(bites):
             self.now_ns += each_ns
             before = len(self.rests)
-            give_way()
+            let_others_run()
             if len(self.rests) > before:
                 rested.append(bite)
         return rested
 
 
-def at_work(clock: Played, stopping: Callable[[], bool] = lambda: False) -> GiveWay:
-    give_way = GiveWay(clock, stopping)
-    give_way.begin()
-    return give_way
+def at_work(clock: Played, stopping: Callable[[], bool] = lambda: False) -> LetOthersRun:
+    let_others_run = LetOthersRun(clock, stopping)
+    let_others_run.begin()
+    return let_others_run
 
 
 def test_a_pass_pauses_after_each_millisecond_of_work() -> None:
@@ -64,11 +64,11 @@ def test_a_pass_pauses_after_each_millisecond_of_work() -> None:
 
 def test_a_pass_leaves_nine_tenths_of_the_time_to_busy_threads() -> None:
     clock = Played(late_ms=5)
-    give_way = at_work(clock)
-    assert clock.work(give_way, 3, MS) == [0, 1, 2]
+    let_others_run = at_work(clock)
+    assert clock.work(let_others_run, 3, MS) == [0, 1, 2]
     assert clock.rests == [1, 5, 5], "the first pause shows that another thread had the interpreter"
     clock.late_ms = 0
-    assert clock.work(give_way, 2, MS) == [0, 1]
+    assert clock.work(let_others_run, 2, MS) == [0, 1]
     assert clock.rests[3:] == [5, 1], "no other thread needs it any more"
 
 

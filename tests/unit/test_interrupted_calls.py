@@ -123,4 +123,4 @@ def test_a_call_that_rebuilds_an_interrupted_shard_makes_its_deferred_calls(
     # users can do nothing about it
     assert {record.levelname for record in caplog.records if REBUILT in record.message} == {"DEBUG"}
     assert not shard.after
-    assert not shard.gate
+    assert not shard.status

@@ -25,67 +25,34 @@ PACKAGE = "bunqueue_py"
 
 # -- the tables ------------------------------------------------------------------------------------
 
-# Each room and what it may import beside itself. A room is a module or package directly under
-# bunqueue_py, with two exceptions: the foundation is several modules, and client is two rooms. Its
-# front (calls, engine, job, listeners, schedulers) is what managers are made of and runs the verbs;
-# the other modules use the engine only through that one.
-FOUNDATION = frozenset(
-    "errors types display durations serializers _json_tags clock forks sync windows".split()
-)
-# with the package's __init__, which runs before either of the two rooms
-CLIENT_FRONT = frozenset({"", "calls", "engine", "job", "listeners", "part_calls", "schedulers"})
-NOUNS = frozenset({"shard", "stores", "storage"})  # do not know each other
-BELOW_STATE = NOUNS | {"foundation", "model", "config"}
-BELOW_FRONT = BELOW_STATE | {"state", "ops", "background", "observe"}
-BELOW_CLIENT = BELOW_FRONT | {
-    "client-front",
-    "outbox",
-    "engine_base",
-    "local_engine",
-    "postgres",
-    "readonly",
-    "join",
-    "manager",
-    "default_manager",
-}
-MAY_IMPORT: Mapping[str, frozenset[str]] = {
-    "foundation": frozenset(),
-    "model": frozenset({"foundation"}),
-    "shard": frozenset({"foundation", "model"}),
-    "stores": frozenset({"foundation", "model"}),
-    "storage": frozenset({"foundation", "model"}),
-    "config": frozenset({"foundation", "model"}),
-    "state": BELOW_STATE,
-    "ops": BELOW_STATE | {"state"},
-    "background": BELOW_STATE | {"state", "ops"},
-    "observe": BELOW_STATE | {"state", "ops"},
-    "client-front": BELOW_FRONT,
-    # jobs that are added in a transaction of the application
-    "outbox": BELOW_FRONT | {"client-front"},
-    "engine_base": BELOW_FRONT | {"client-front"},
-    # the engine whose jobs are in the memory of this process
-    "local_engine": BELOW_FRONT | {"client-front", "engine_base", "outbox"},
-    # the one whose jobs are in a database
-    "postgres": BELOW_FRONT | {"client-front", "engine_base", "outbox"},
-    # the one that reads the file of another process
-    "readonly": BELOW_FRONT | {"client-front", "postgres"},
-    # owners of a file serve other processes, which reach them through an engine of their own
-    "join": BELOW_FRONT | {"client-front", "local_engine"},
-    "manager": BELOW_FRONT
-    | {"client-front", "local_engine", "readonly", "join", "outbox", "engine_base", "postgres"},
-    "default_manager": BELOW_FRONT | {"client-front", "manager", "postgres"},
-    # default_manager is used by `Queue("emails")` without a manager; all others follow the rule.
-    # The verbs of ops are what workers have their engine do.
-    "client": frozenset({"foundation", "model", "ops", "client-front", "default_manager"}),
-    "tasks": BELOW_CLIENT | {"client"},
-    "web": BELOW_CLIENT | {"client"},
-    "django": BELOW_CLIENT | {"client", "tasks"},
-    "cli": BELOW_CLIENT | {"client", "tasks", "web"},
-    "__main__": frozenset({"cli"}),
-    "_pyinstaller": frozenset(),
-    "front door": BELOW_CLIENT | {"client", "tasks"},
-    "testing": BELOW_CLIENT | {"client", "front door"},  # everything; nothing imports it
-}
+# From the top down. A module imports only from its own entry and from the lines below. Entries in
+# one line are peers, which do not import each other. The longest matching entry counts.
+LAYERS = [
+    "__main__  django  testing  _pyinstaller",
+    "cli",
+    "web",
+    "__init__",
+    "tasks  _moved",
+    "workers",
+    "client",
+    "observe",
+    "engines.shared  engines.postgres.move",
+    "engines.memory  engines.postgres  engines.readonly",
+    "engines.base  engines.outbox",
+    "engines.interface",
+    "engines.operations",
+    "engines.rules",
+    "engines.values",
+    "engines.runtime  engines.__init__",
+    "job  config  storage",
+    "model",
+    "serializers  _util.sync",
+    "clock",
+    "_util+errors",  # they import each other: errors check their arguments
+    "types",
+]
+DEPTH = {entry: depth for depth, line in enumerate(LAYERS) for entry in line.split()}
+ENTRIES = {name: entry for entry in DEPTH for name in entry.split("+")}
 
 # The four that the core depends on, and each extra's one module.
 CORE = frozenset({"cachetools", "sortedcontainers", "typing_extensions", "uuid_utils"})
@@ -93,13 +60,13 @@ EXTRAS: Mapping[str, str] = {
     "opentelemetry": "observe.tracing",
     "prometheus_client": "observe.collector",
     "pytest": "testing.pytest_plugin",
-    "urllib3": "observe.http",
-    "psycopg": "postgres.connection",
-    "psycopg_pool": "postgres.connection",
+    "urllib3": "engines.runtime.http",
+    "psycopg": "engines.postgres.connection",
+    "psycopg_pool": "engines.postgres.connection",
     "jinja2": "web.render",
     "cronsim": "model.cron",
     "PyInstaller": "_pyinstaller",
-    "django": "django",  # the whole room: Django wants a file for an app, and for a command
+    "django": "django",  # the whole package: Django wants a file for an app, and for a command
 }
 
 # Where time and dice come from, and where a line may go round them if it says why, in the comment
@@ -125,7 +92,7 @@ class Import:
 
 @dataclass(frozen=True)
 class Source:
-    """A module of the package: its name below the package ("" is the front door) and its text."""
+    """A module of the package: its name below the package ("" is `__init__`) and its text."""
 
     name: str
     text: str
@@ -134,10 +101,6 @@ class Source:
     @cached_property
     def tree(self) -> ast.Module:
         return ast.parse(self.text)
-
-    @property
-    def room(self) -> str:
-        return room_of(self.name)
 
     def imports(self) -> Iterator[Import]:
         """All of them, those inside functions and under `if TYPE_CHECKING:` too."""
@@ -159,16 +122,11 @@ class Source:
         return ".".join([*here, node.module] if node.module else here)
 
 
-def room_of(module: str) -> str:
-    """The room of a module named from below the package."""
-    first, _, rest = module.partition(".")
-    if not first:
-        return "front door"
-    if first in FOUNDATION:
-        return "foundation"
-    if first == "client" and rest.partition(".")[0] in CLIENT_FRONT:
-        return "client-front"
-    return first
+def layer_of(module: str) -> str | None:
+    """The entry of `LAYERS` for a module that is named from below the package."""
+    name = f"{module}.__init__".lstrip(".")
+    matches = [known for known in ENTRIES if f"{name}.".startswith(f"{known}.")]
+    return ENTRIES[max(matches, key=len)] if matches else None
 
 
 def own_module(imported: Import, modules: frozenset[str]) -> str | None:
@@ -202,21 +160,18 @@ def modules_of(sources: list[Source]) -> frozenset[str]:
 
 
 def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
-    """Imports of our own modules that the table does not allow."""
-    if source.room not in MAY_IMPORT:
-        return [f"{source.name}: no such room in the table; give {source.room!r} its place"]
+    """Imports of our own modules that `LAYERS` does not allow."""
+    here = layer_of(source.name)
+    if here is None:
+        return [f"{source.name}: give it a place in LAYERS"]
     complaints = []
     for imported in source.imports():
         module = own_module(imported, modules)
-        if module is None:
-            continue
-        room = room_of(module)
-        if room == source.room or room in MAY_IMPORT[source.room]:
-            continue
-        complaints.append(
-            f"{source.name or PACKAGE}:{imported.line}: {source.room} may not import "
-            f"{module or PACKAGE} ({room})"
-        )
+        there = None if module is None else layer_of(module)
+        if there is not None and there != here and DEPTH[there] <= DEPTH[here]:
+            complaints.append(
+                f"{source.name or PACKAGE}:{imported.line}: {here} may not import {there}"
+            )
     return complaints
 
 
@@ -227,7 +182,7 @@ def foreign_imports(source: Source) -> list[str]:
         top = imported.module.partition(".")[0]
         if top == PACKAGE or top in sys.stdlib_module_names or top in CORE:
             continue
-        if EXTRAS.get(top) in (source.name, source.room):
+        if EXTRAS.get(top) in (source.name, layer_of(source.name)):
             continue
         where = f"only {EXTRAS[top]} may" if top in EXTRAS else "the core may not"
         complaints.append(f"{source.name or PACKAGE}:{imported.line}: imports {top}; {where}")
@@ -323,83 +278,51 @@ def test_the_declared_dependencies_are_the_core() -> None:
 
 # -- and the rules can fail ------------------------------------------------------------------------
 
-MODULES = frozenset(
-    """
-    errors clock sync model model.job shard shard.shard stores.index storage.base storage.sqlite
-    storage.sqlite.writer registry.workers state ops.push background.stalls observe.metrics client
-    client.calls client.engine client.job client.queue client.worker local_engine manager
-    default_manager testing.harness
-    """.split()
-) | {""}
-
 
 @pytest.mark.parametrize(
     ("importer", "statement"),
     [
         ("errors", "from bunqueue_py.model.job import JobRecord"),
-        ("model.job", "import bunqueue_py.engines.memory.shard.shard"),
-        ("model.job", "from ..shard import shard"),
-        ("shard.shard", "from bunqueue_py.engines.memory.registries.index import Index"),
-        ("stores.index", "from bunqueue_py.storage.base import Storage"),
-        ("storage.sqlite.writer", "from ...shard.shard import Shard"),
-        ("registry.workers", "from ..stores import index"),
-        ("state", "from .ops import push"),
-        ("ops.push", "def push():\n    from bunqueue_py.engines.runtime import stalls"),
-        ("background.stalls", "from ..observe.metrics import Metrics"),
-        ("ops.push", "from bunqueue_py.job import Job"),
-        ("client.calls", "from bunqueue_py.client.manager import QueueManager"),
-        ("client.engine", "from ..local_engine import LocalEngine"),
-        ("client.job", "from .queue import Queue"),
-        ("client.queue", "from bunqueue_py.engines.memory.state import State"),
-        ("client.worker", "from bunqueue_py import ops"),
-        ("client.queue", "from ..local_engine import LocalEngine"),
-        ("client.worker", "from ..manager import QueueManager"),
-        ("manager", "from .client.queue import Queue"),
-        ("manager", "from . import default_manager"),
+        ("model.job", "import bunqueue_py.storage.base"),
+        ("model.job", "from ..storage import base"),
+        ("model.job", "if TYPE_CHECKING:\n    from bunqueue_py.job import Job"),
+        ("engines.rules.drafts", "def draft():\n    from bunqueue_py.engines.memory import state"),
+        ("engines.postgres.push", "from bunqueue_py.engines.memory.state import State"),
+        ("engines.postgres.push", "from bunqueue_py.engines.postgres import move"),
+        ("engines.memory.engine", "from bunqueue_py.engines import readonly"),
+        ("engines.memory.engine", "from bunqueue_py.client.manager import QueueManager"),
         ("client.queue", "from bunqueue_py import Worker"),
-        ("client.queue", "from ..testing.harness import Harness"),
-        ("", "from .testing.harness import Harness"),
-        ("model.job", "if TYPE_CHECKING:\n    from ..client.job import Job"),
+        ("", "from bunqueue_py.testing.harness import Harness"),
         ("attic.box", "import bunqueue_py.errors"),
     ],
 )
 def test_an_upward_import_is_found(importer: str, statement: str) -> None:
     source = Source(importer, statement, is_package=not importer)
-    assert len(upward_imports(source, MODULES)) == 1
+    assert len(upward_imports(source, modules_of(read_package()))) == 1
 
 
 @pytest.mark.parametrize(
     ("importer", "statement"),
     [
-        ("sync", "from . import errors"),
-        ("shard.shard", "from ..model import job\nfrom .ready_queue import ReadyQueue"),
-        ("state", "from .shard.shard import Shard\nfrom .stores.index import Index"),
-        ("observe.metrics", "from bunqueue_py.engines.memory.state import State"),
-        (
-            "client.calls",
-            "from .job import Job\nfrom ..ops import push\nfrom ..observe import metrics",
-        ),
-        ("local_engine", "from .client.engine import Engine\nfrom .background import stalls"),
-        ("client.queue", "from . import calls, worker\nfrom ..default_manager import get"),
-        (
-            "manager",
-            "from .client.calls import ManagerCalls\nfrom .local_engine import LocalEngine",
-        ),
-        ("testing.harness", "import bunqueue_py\nfrom ..client.queue import Queue"),
-        ("", "from .client.queue import Queue as Queue\nfrom .manager import QueueManager"),
-        ("ops.push", "import os, json\nfrom collections import abc"),
+        ("engines.memory.engine", "from bunqueue_py.engines.memory.ops import push"),
+        ("engines.postgres.move", "from bunqueue_py.engines.memory.state import State"),
+        ("engines.postgres.push", "from bunqueue_py.engines.rules.drafts import draft"),
+        ("workers.worker", "from bunqueue_py.client.queue import Queue"),
+        ("testing.harness", "import bunqueue_py"),
+        ("", "from bunqueue_py.client.queue import Queue"),
+        ("model.job", "import os, json\nfrom collections import abc"),
     ],
 )
 def test_a_downward_import_is_accepted(importer: str, statement: str) -> None:
     source = Source(importer, statement, is_package=not importer)
-    assert upward_imports(source, MODULES) == []
+    assert upward_imports(source, modules_of(read_package())) == []
 
 
 @pytest.mark.parametrize(
     ("importer", "statement"),
     [
-        ("ops.push", "import requests"),
-        ("ops.push", "from pytest import fixture"),
+        ("model.job", "import requests"),
+        ("model.job", "from pytest import fixture"),
         ("observe.metrics", "def tracer():\n    import opentelemetry.trace as trace"),
     ],
 )
@@ -410,7 +333,7 @@ def test_a_third_party_import_in_the_wrong_place_is_found(importer: str, stateme
 @pytest.mark.parametrize(
     ("importer", "statement"),
     [
-        ("stores.results", "from cachetools import LRUCache\nimport sqlite3, zoneinfo"),
+        ("model.links", "from cachetools import LRUCache\nimport sqlite3, zoneinfo"),
         ("testing.pytest_plugin", "import pytest"),
         ("django.backend", "from django.db import connections"),
     ],
@@ -422,17 +345,17 @@ def test_a_third_party_import_in_its_place_is_accepted(importer: str, statement:
 @pytest.mark.parametrize(
     ("importer", "text"),
     [
-        ("ops.push", "import time\nnow = time.time()"),
-        ("ops.push", "import time as t\ntick = t.monotonic_ns"),
-        ("ops.push", "from time import sleep as pause"),
+        ("model.job", "import time\nnow = time.time()"),
+        ("model.job", "import time as t\ntick = t.monotonic_ns"),
+        ("model.job", "from time import sleep as pause"),
         ("model.cron", "from datetime import datetime\ndatetime.now()"),
         ("model.cron", "import datetime as dt\ndt.datetime.utcnow()"),
         ("model.backoff", "def jitter():\n    import random"),
         ("model.backoff", "from random import random"),
-        ("client.worker", "import uuid\nuuid.uuid4().hex"),
-        ("client.worker", "from uuid_utils import uuid7"),
-        ("client.worker", "import os\nos.urandom(8)"),
-        ("ops.push", "import time\ntime.time()  # noqa: TID251 - it seemed fine here"),
+        ("workers.worker", "import uuid\nuuid.uuid4().hex"),
+        ("workers.worker", "from uuid_utils import uuid7"),
+        ("workers.worker", "import os\nos.urandom(8)"),
+        ("model.job", "import time\ntime.time()  # noqa: TID251 - it seemed fine here"),
         ("storage.sqlite.writer", "import time\ntime.monotonic()  # noqa: TID251"),
     ],
 )
@@ -446,7 +369,7 @@ def test_reading_a_clock_or_randomness_is_found(importer: str, text: str) -> Non
         ("clock", "import time\ntime.monotonic()"),
         ("clock", "import random\nfrom uuid_utils import uuid7"),
         ("serializers", "from uuid import UUID\nimport datetime\ndatetime.datetime.min"),
-        ("ops.push", "state.clock.time()\nself.random.random()\nimport time\ntime.gmtime(0)"),
+        ("model.job", "state.clock.time()\nself.random.random()\nimport time\ntime.gmtime(0)"),
         (
             "storage.sqlite.writer",
             "import time\ntime.monotonic()  # noqa: TID251 - lag is the file's, not the clock's",
@@ -459,5 +382,5 @@ def test_other_calls_are_not_taken_for_clocks_or_randomness(importer: str, text:
 
 def test_a_file_that_is_too_long_is_found() -> None:
     body = "x = 1\n" * MAX_LINES
-    assert too_long(Source("ops.push", body)) == []
-    assert len(too_long(Source("ops.push", body + "x = 1\n"))) == 1
+    assert too_long(Source("model.job", body)) == []
+    assert len(too_long(Source("model.job", body + "x = 1\n"))) == 1

@@ -169,7 +169,7 @@ def test_with_all_kept_a_job_evicted_from_memory_is_found_in_the_file(path: str,
             assert manager.get_result(job.id) == result
             assert manager.wait_for(job.id, 0) == result
             assert job.refresh().return_value == result
-            manager._state.proofs._chunks[0].clear()
+            manager._state.tombstones._chunks[0].clear()
             manager._state.results.drop(job.id)
 
 
@@ -264,7 +264,7 @@ def test_remove_deletes_a_job_that_is_only_in_the_file(path: str) -> None:
                 manager.remove(job.id)
             if not written:
                 manager.flush()
-        manager._state.proofs._chunks[0].clear()
+        manager._state.tombstones._chunks[0].clear()
         assert manager.get_result(job.id) is None
         check(manager)
     assert job.id not in on_disk(path)

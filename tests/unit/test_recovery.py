@@ -790,7 +790,7 @@ def said_of(manager: QueueManager) -> dict[str, object]:
         ],
         "hooks": sorted((hook.id, hook.url, hook.enabled) for hook in manager.webhooks.list()),
         "key": mail.deduplication.owner("throttled"),
-        "proofs": dict(manager._state.proofs.pinned),
+        "proofs": dict(manager._state.tombstones.pinned),
     }
 
 

@@ -1,4 +1,4 @@
-"""`ResultStore` and `ProofStore`."""
+"""`ResultStore` and `TombstoneStore`."""
 
 import threading
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.engines.memory.registries.results import Proof, ProofStore, ResultStore
+from bunqueue_py.engines.memory.registries.results import ResultStore, Tombstone, TombstoneStore
 
 
 class Watched:
@@ -67,10 +67,10 @@ def test_an_unpinned_result_replaces_one_of_its_name_and_evicts_the_oldest() -> 
 
 
 def test_a_proof_can_be_read_at_every_moment_while_it_is_unpinned() -> None:
-    store = ProofStore()
-    proof = Proof("q", 1, False, None)
+    store = TombstoneStore()
+    proof = Tombstone("q", 1, False, None)
     store.pin("a", proof)
-    seen: list[Proof | None] = []
+    seen: list[Tombstone | None] = []
     watch(store, lambda: seen.append(store.get("a")))
     store.unpin("a")
     assert seen == [proof] * len(seen)

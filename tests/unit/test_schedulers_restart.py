@@ -71,7 +71,7 @@ class House:
     def kill(self) -> None:
         """A restart after a kill, which loses uncommitted changes."""
         for shard in self.manager._state.shards.shards:
-            shard.gate = 2
+            shard.status = 2
         self.storage._abandon()
         self.manager.close()
 

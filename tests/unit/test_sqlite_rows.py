@@ -24,7 +24,7 @@ from bunqueue_py.model.job import (
     new_delivery,
 )
 from bunqueue_py.model.links import MET, Links
-from bunqueue_py.model.options import EXTEND, Keep, KeyTerms, Options
+from bunqueue_py.model.options import EXTEND, DedupPolicy, Keep, Options
 from bunqueue_py.model.rows import (
     DATA,
     EXTRAS,
@@ -94,11 +94,11 @@ def worn_record() -> JobRecord:
     record.state = PENDING
     record.started_ms, record.attempts_made = 1100, 2
     record.custom_id = "invoice-7"
-    record.unique_key, record.key_terms = "key", KeyTerms(5000, EXTEND, True)
-    record.key_terms.begin(1000)
+    record.unique_key, record.dedup_policy = "key", DedupPolicy(5000, EXTEND, True)
+    record.dedup_policy.begin(1000)
     extras = record.need_extras()
     failure = Failure(FailureReason.TIMEOUT, "too slow", ("line 1", "line 2"))
-    extras.anchored = True
+    extras.by_wall_clock = True
     extras.attempts = (AttemptRow(1, None, 1050, failure), AttemptRow(2, 1100, 1200, failure))
     extras.dlq_retries = 3
     extras.failure = failure
@@ -167,12 +167,12 @@ def test_the_row_of_a_formerly_delayed_job_has_the_same_size_in_every_state(
     record.created_ms = record.run_at_ms = now
     links = record.need_extras().links = Links()
     links.add("id-0", 0, child=False)
-    record.gate(now, new=True)
+    record.block(now, new=True)
     sizes = []
     with closing(sqlite3.connect(tmp_path / "jobs.db", isolation_level=None)) as connection:
         database.create_tables(connection)
         put = Statements(variable_limit(connection)).put_jobs
-        for step in ("gated", "let go", "active", "completed"):
+        for step in ("blocked", "let go", "active", "completed"):
             if step == "let go":
                 links.settle("id-0", MET)
                 record.unblock(now + 1)
@@ -417,10 +417,10 @@ def test_keys_and_bodies_of_other_rows_are_read_back_exactly(text: str) -> None:
     database.create_tables(connection)
     make = Statements(variable_limit(connection))
     for body in ("first", {"text": text}):
-        connection.execute(*make.put_rest.filled(["held_key", bindable(text), to_json(body)]))
+        connection.execute(*make.put_metadata.filled(["held_key", bindable(text), to_json(body)]))
     rows = connection.execute("SELECT key, body FROM rest").fetchall()
     assert [(text_of(k), json.loads(text_of(b))) for k, b in rows] == [(text, {"text": text})]
-    connection.execute(*make.delete_rest.filled(["held_key", bindable(text)]))
+    connection.execute(*make.delete_metadata.filled(["held_key", bindable(text)]))
     assert connection.execute("SELECT COUNT(*) FROM rest").fetchone() == (0,)
     connection.close()
 

@@ -165,7 +165,7 @@ class Bench:
 
     def keep(self, key: str, body: Any) -> None:
         with self.lock:
-            self.dirty.mark_rest("queue", key, body)
+            self.dirty.mark_metadata("queue", key, body)
 
     def ids(self) -> list[str]:
         """The jobs on disk, seen from outside."""

@@ -22,7 +22,7 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
-from bunqueue_py.engines.memory.maintenance import LatePasses, judge_deadlines
+from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.testing import SeededIds, VirtualClock
@@ -439,7 +439,7 @@ def test_a_failing_heartbeat_does_not_affect_the_others_of_its_batch() -> None:
 
 
 def late_tick(manager: QueueManager, late: LatePasses, seconds: float) -> PassResult:
-    return judge_deadlines(manager._state, round(seconds * 1000), late)
+    return check_deadlines(manager._state, round(seconds * 1000), late)
 
 
 def test_a_late_pass_extends_locks_and_ends_no_run(
@@ -729,7 +729,7 @@ def test_late_heartbeats_extend_a_lock_even_in_a_punctual_pass(
     job = pulled(manager, lock_duration=0.6)
     clock.advance(seconds=0.6)
     for behind, stalls in ((0.3, 0), (0.1, 1)):
-        judge_deadlines(manager._state, 0, LatePasses(), round(behind * 1000))
+        check_deadlines(manager._state, 0, LatePasses(), round(behind * 1000))
         assert job.refresh().stall_count == stalls
         clock.advance(seconds=0.599)
 

@@ -20,7 +20,7 @@ from bunqueue_py import (
     QueueManager,
     StorageError,
 )
-from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.engines.shared.takeover import Takeover
 from bunqueue_py.engines.shared.transport import Disconnected
@@ -36,7 +36,7 @@ class Survivor(QueueManager):
         super().__init__(clock=clock, background=False)
 
     def _make_engine(self, config: Any, clock: Any, *args: Any, **options: Any) -> Any:
-        engine = JoinedEngine(self, config, clock, lambda _: None, threaded=False)
+        engine = SharedEngine(self, config, clock, lambda _: None, threaded=False)
         engine.calls.use(MemoryLink(self._owner._local, engine.take_notice))
         return engine
 
@@ -49,7 +49,7 @@ class NextOwner(QueueManager):
         super().__init__(path, clock=clock, background=False)
 
     def _make_engine(self, *args: Any, **options: Any) -> Any:
-        return super()._make_engine(*args, **options, before_judging=self._hear)
+        return super()._make_engine(*args, **options, before_recovery=self._hear)
 
     def _hear(self, engine: Any, lost: Any) -> None:
         engine.start_writing()
@@ -369,7 +369,7 @@ def test_iter_jobs_goes_on(sharers: Sharers) -> None:
 def test_a_newcomer_is_not_counted_as_a_process_that_has_reported(sharers: Sharers) -> None:
     owner = sharers.owner._local
     takeover = Takeover(owner.state, [], 1)
-    new = JoinedEngine(None, owner.context.config, owner.clock, lambda _: None, threaded=False)
+    new = SharedEngine(None, owner.context.config, owner.clock, lambda _: None, threaded=False)
     new.calls.use(MemoryLink(owner, new.take_notice, takeover))
     assert not takeover._all_reported.is_set()
 

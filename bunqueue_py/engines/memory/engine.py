@@ -1,4 +1,4 @@
-"""`LocalEngine`: keeps jobs in the memory of this process, and runs the background tasks."""
+"""`MemoryEngine`: keeps jobs in the memory of this process, and runs the background tasks."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from bunqueue_py.engines.memory.ops.cleanup import clean_up_soon
 from bunqueue_py.engines.memory.relay import Relay
 from bunqueue_py.engines.memory.shard.shard import FORKED, INERT
 from bunqueue_py.engines.memory.state import build_state
-from bunqueue_py.engines.memory.webhooks import LocalWebhooks
+from bunqueue_py.engines.memory.webhooks import MemoryWebhooks
 from bunqueue_py.engines.outbox import OutboxTransaction
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.context import encode
@@ -63,10 +63,10 @@ LAST_FLUSH_MS = 1_000
 """A close waits at least this long for the last jobs to be written."""
 
 
-class LocalEngine(EngineBase, MemoryOperations):
+class MemoryEngine(EngineBase, MemoryOperations):
     """The `Engine` whose jobs are in the memory of this process."""
 
-    webhooks: LocalWebhooks
+    webhooks: MemoryWebhooks
     is_remote = False
     batch_ms = 5
     return_after_ms = 10
@@ -80,7 +80,7 @@ class LocalEngine(EngineBase, MemoryOperations):
         storage: Storage | None = None,
         *,
         threaded: bool = True,
-        before_judging: Callable[[LocalEngine, list[JobRecord]], None] | None = None,
+        before_recovery: Callable[[MemoryEngine, list[JobRecord]], None] | None = None,
     ) -> None:
         state = build_state(config, clock, ids, manager, storage)
         super().__init__(state, threaded=threaded)
@@ -101,8 +101,8 @@ class LocalEngine(EngineBase, MemoryOperations):
         self.storage_is_open = storage is not None
         self._writes = False
         self.relay = Relay(state, threaded=threaded)
-        if before_judging is not None:
-            persist.open_storage(state, partial(before_judging, self))
+        if before_recovery is not None:
+            persist.open_storage(state, partial(before_recovery, self))
         elif storage is not None:
             persist.open_storage(state)
 
@@ -118,12 +118,12 @@ class LocalEngine(EngineBase, MemoryOperations):
             periods.task_retry_delay, periods.circuit_retry_delay, checks.task_changed
         )
         late = LatePasses(periods.stall_check_interval)
-        cleanup = Cleanup(state, loop.give_way)
+        cleanup = Cleanup(state, loop.let_others_run)
 
-        def judge_deadlines() -> PassResult:
+        def check_deadlines() -> PassResult:
             behind_ms = self.beats.behind_ms(state.now())
-            result = maintenance.judge_deadlines(
-                state, loop.late_ms, late, behind_ms, loop.give_way
+            result = maintenance.check_deadlines(
+                state, loop.late_ms, late, behind_ms, loop.let_others_run
             )
             cleanup.consider()
             if any(entry.status.active for entry in state.workers.entries()):
@@ -134,7 +134,7 @@ class LocalEngine(EngineBase, MemoryOperations):
             result = maintenance.run_schedulers(
                 state, loop.late_ms, self.has_worker, threaded=self.runs_threads
             )
-            loop.give_way()
+            loop.let_others_run()
             return result
 
         def add(
@@ -150,7 +150,7 @@ class LocalEngine(EngineBase, MemoryOperations):
             )
 
         # lambdas, since a call through `partial` costs twice as much
-        add("deadlines", judge_deadlines, next_due=lambda: maintenance.next_deadline(state))
+        add("deadlines", check_deadlines, next_due=lambda: maintenance.next_deadline(state))
         add("schedules", run_schedulers, next_due=lambda: maintenance.next_firing(state))
         add(
             "dependencies",
@@ -180,7 +180,7 @@ class LocalEngine(EngineBase, MemoryOperations):
             if state.alarm.needs_start:
                 state.alarm.start()
         # after the webhooks that the file has are loaded
-        self.webhooks = LocalWebhooks(state, threaded=self.runs_threads)
+        self.webhooks = MemoryWebhooks(state, threaded=self.runs_threads)
         forks.on_fork(self._disown)
         self.relay.start()
 
@@ -199,7 +199,7 @@ class LocalEngine(EngineBase, MemoryOperations):
     def make_inert(self) -> None:
         """Makes it refuse all calls; see `Engine.is_inert`."""
         for shard in self.state.shards.shards:
-            shard.gate = INERT
+            shard.status = INERT
 
     def check_not_forked(self) -> None:
         if self.is_forked:
@@ -225,7 +225,7 @@ class LocalEngine(EngineBase, MemoryOperations):
                     self._close_listeners,
                     self.webhooks.close,
                     self._threads.close,
-                    self._courier.close,
+                    self._loop_waker.close,
                 ):
                     ended = end(self._seconds_left(deadline)) and ended
                 self.state.failures.sum_up()
@@ -270,7 +270,7 @@ class LocalEngine(EngineBase, MemoryOperations):
         """Logs how many unfinished jobs are lost with a manager in memory."""
         if self.state.storage is not None and self.state.storage.persistent:
             return
-        left = [q.pending + len(q.gated) + len(q.active) for q in self.state.queues.values()]
+        left = [q.pending + len(q.blocked) + len(q.active) for q in self.state.queues.values()]
         if any(left):
             log(
                 _log,
@@ -441,11 +441,11 @@ class LocalEngine(EngineBase, MemoryOperations):
     @property
     def is_forked(self) -> bool:
         forks.notice()
-        return self.state.shards.shards[0].gate == FORKED
+        return self.state.shards.shards[0].status == FORKED
 
     @property
     def is_inert(self) -> bool:
-        return self.state.shards.shards[0].gate == INERT
+        return self.state.shards.shards[0].status == INERT
 
     def _worker_joined(self, entry: WorkerEntry) -> None:
         workers.worker_joined(self.state, entry)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from bunqueue_py._util.durations import ms_to_moment, optional_moment
-from bunqueue_py.engines.memory.ops.locking import check_gate
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
+from bunqueue_py.engines.memory.ops.locking import check_status
 from bunqueue_py.engines.memory.ops.workers import held_by
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.health import (
     Checks,
     OverdueRun,
-    QueueFigures,
+    QueueLoad,
     overdue_runs,
     report_from,
 )
@@ -28,7 +28,7 @@ from bunqueue_py.model.job import COMPLETED
 def _lasts(state: State, run: RunningHandler) -> bool:
     record = state.index.get(run.job_id)
     if record is None:
-        return state.proofs.get(run.job_id) is not None
+        return state.tombstones.get(run.job_id) is not None
     delivery = record.delivery
     return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
 
@@ -52,8 +52,8 @@ def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
         active=card.active,
         processed=card.processed,
         failed=card.failed,
-        started_at=ms_to_moment(entry.started_ms),
-        last_seen=ms_to_moment(seen_ms),
+        started_at=ms_to_datetime(entry.started_ms),
+        last_seen=ms_to_datetime(seen_ms),
         stale=now - seen_ms >= state.periods.worker_stale_after,
         job_ids=tuple(run.record.id for run in runs if run.begun),
     )
@@ -84,7 +84,7 @@ def _storage_status(state: State) -> StorageStatus:
     found = storage.health()
     return StorageStatus(
         persistent=storage.persistent,
-        failing_since=optional_moment(found.failing_since_ms),
+        failing_since=optional_datetime(found.failing_since_ms),
         error=None if found.error is None else str(found.error),
         rows_waiting=found.rows_waiting,
         lag=found.lag_ms / 1000,
@@ -117,16 +117,16 @@ class MemoryChecks(Checks):
         # what is left in `seen` are queues that were deleted
         return list(again_here | dict.fromkeys(seen))
 
-    def _read_queue(self, name: str) -> QueueFigures | None:
+    def _read_queue(self, name: str) -> QueueLoad | None:
         state = self._state
         queue = state.queues.get(name)
         if queue is None:
             return None
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             now, wall = state.now(), state.wall()
             counts = queue.counts(now, wall)
-            return QueueFigures(
+            return QueueLoad(
                 pending=queue.pending,
                 ready=counts.waiting + counts.prioritized,
                 active=len(queue.active),

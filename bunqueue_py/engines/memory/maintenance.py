@@ -25,7 +25,7 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.leases import MAX_EXTENSIONS, MIN_LEFT_MS
-from bunqueue_py.engines.runtime.loop import PassResult, never_give_way
+from bunqueue_py.engines.runtime.loop import PassResult, keep_running
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 
 # -- deadlines: leases, stalls, timeouts, ttl, retention -------------------------------------------
@@ -87,12 +87,12 @@ def next_deadline(state: State) -> int | None:
     return earliest
 
 
-def judge_deadlines(
+def check_deadlines(
     state: State,
     late_ms: int = 0,
     late: LatePasses | None = None,
     beat_ms: int = 0,
-    give_way: Callable[[], None] = never_give_way,
+    let_others_run: Callable[[], None] = keep_running,
 ) -> PassResult:
     """Acts on the deadlines that have passed, at most 16 batches of 64 in each shard.
 
@@ -100,7 +100,7 @@ def judge_deadlines(
     and retention, is left to the next pass, which follows at once. A pass that is a little late, or
     whose heartbeats are `beat_ms` behind, spares the leases that are short compared to that.
     """
-    broken = any(shard.gate for shard in state.shards.shards)
+    broken = any(shard.status for shard in state.shards.shards)
     if not (late_ms or beat_ms or broken or (late is not None and late.in_a_row)):
         due = next_deadline(state)
         if due is None or due > state.now():
@@ -109,7 +109,7 @@ def judge_deadlines(
     if late is not None:
         now = state.now()
         if late.forgives(late_ms, now):
-            return PassResult(extend_after_delay(state, late_ms, give_way), state.now())
+            return PassResult(extend_after_delay(state, late_ms, let_others_run), state.now())
         freezes = late.freezes(late_ms, beat_ms, now)
     done, again = 0, False
     for shard in state.shards.shards:
@@ -118,7 +118,7 @@ def judge_deadlines(
             done += looked
             if not more:
                 break
-            give_way()
+            let_others_run()
         else:
             again = True
     if again:
@@ -274,11 +274,11 @@ def store_counts(state: State) -> PassResult:
     moments: list[int] = []
     for shard in state.shards.shards:
         later: dict[QueueState, None] = {}
-        while shard.unsaved_tallies:
+        while shard.unsaved_counters:
             done += _store_some_counts(state, shard, later, moments)
         if later:
             with shard.lock:
-                shard.unsaved_tallies.update(later)
+                shard.unsaved_counters.update(later)
     return PassResult(done, min(moments, default=None))
 
 
@@ -288,8 +288,8 @@ def _store_some_counts(
     done = 0
     with shard.lock, changing(state, shard):
         now = state.now()
-        for _ in range(min(COUNTED_QUEUES, len(shard.unsaved_tallies))):
-            queue, _ = shard.unsaved_tallies.popitem()
+        for _ in range(min(COUNTED_QUEUES, len(shard.unsaved_counters))):
+            queue, _ = shard.unsaved_counters.popitem()
             due = mark_counts(state, queue, now)
             if due is None:
                 done += 1
@@ -316,9 +316,9 @@ class Cleanup:
     deadlines were judged. As long as nothing happens in a manager, it does not run.
     """
 
-    def __init__(self, state: State, give_way: Callable[[], None] = never_give_way) -> None:
+    def __init__(self, state: State, let_others_run: Callable[[], None] = keep_running) -> None:
         self._state = state
-        self._give_way = give_way
+        self._let_others_run = let_others_run
         self._share = state.config.stale_share
         self._round: Iterator[int] | None = None
         self._completions = [0] * len(state.shards.shards)
@@ -343,7 +343,7 @@ class Cleanup:
             done = []
             for deleted in islice(self._round, MAX_STEPS):
                 done.append(deleted)
-                self._give_way()
+                self._let_others_run()
         except BaseException:
             # the generator has ended: the next pass begins a new round
             self._round = None
@@ -362,7 +362,7 @@ class Cleanup:
             yield from self._tidy_heads(shard)
             yield from self._tidy_queues(shard)
             shard.call_after()
-        cleanup.trim_completed(state, self._give_way)
+        cleanup.trim_completed(state, self._let_others_run)
         yield from self._drop_strays()
         yield from self._delete_empty_queues()
 

@@ -175,7 +175,7 @@ class MemoryOperations(Operations, OutboxOperations):
 
     # metrics
     manager_stats = with_state(stats.manager_stats)
-    read_figures = with_state(stats.read_figures)
+    read_metrics = with_state(stats.read_metrics)
     worker_infos = if_open(health.worker_infos)
 
     # outbox

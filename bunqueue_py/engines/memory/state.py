@@ -11,7 +11,7 @@ from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.registries.dependencies import Dependencies
 from bunqueue_py.engines.memory.registries.outboxes import Outboxes
-from bunqueue_py.engines.memory.registries.results import LogStore, ProofStore, ResultStore
+from bunqueue_py.engines.memory.registries.results import LogStore, ResultStore, TombstoneStore
 from bunqueue_py.engines.memory.registries.schedules import Schedules
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import ShardMap
@@ -38,7 +38,7 @@ class State(Context):
     queues: dict[str, QueueState]
     shards: ShardMap
     results: ResultStore
-    proofs: ProofStore
+    tombstones: TombstoneStore
     logs: LogStore
     dependencies: Dependencies
     schedules: Schedules
@@ -57,15 +57,15 @@ class State(Context):
     workers_due: DueTime
     counts_due: DueTime
 
-    def resolve_dependencies(self, own: PerJobOptions) -> PerJobOptions:
+    def resolve_dependencies(self, per_job: PerJobOptions) -> PerJobOptions:
         """A dependency may have been committed just now, and still be in its outbox."""
         if not self.outboxes.databases:
-            return own
-        if any(isinstance(i, str) and i not in self.index for i in own.depends_on):
+            return per_job
+        if any(isinstance(i, str) and i not in self.index for i in per_job.depends_on):
             self.outboxes.take_committed()
         ids = self.outboxes.ids
-        named = [ids.get(i, i) if isinstance(i, str) else i for i in own.depends_on]
-        return own._replace(depends_on=tuple(named))
+        named = [ids.get(i, i) if isinstance(i, str) else i for i in per_job.depends_on]
+        return per_job._replace(depends_on=tuple(named))
 
 
 def _dict_with_hashes() -> dict[Any, Any]:
@@ -124,7 +124,7 @@ def build_state(
             measured=config.measure_times,
         ),
         results=ResultStore(config.keep_results, config.max_completed_bytes),
-        proofs=ProofStore(),
+        tombstones=TombstoneStore(),
         logs=LogStore(config.keep_logs_jobs),
         dependencies=Dependencies(),
         schedules=Schedules(clock.wall_ms() - clock.timeline_ms()),

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from copy import deepcopy
 from typing import TypeVar
 
-from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.memory.ops.counters import totals_of
-from bunqueue_py.engines.memory.ops.locking import check_gate, check_open
+from bunqueue_py.engines.memory.ops.locking import check_open, check_status
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
@@ -19,7 +19,7 @@ from bunqueue_py.engines.rules.stats import (
     listener_stats,
     time_distributions,
 )
-from bunqueue_py.engines.values import Figures
+from bunqueue_py.engines.values import MetricsSnapshot
 from bunqueue_py.model.figures import (
     Distribution,
     ManagerStats,
@@ -80,7 +80,7 @@ def manager_stats(state: State) -> ManagerStats:
         sizes[_COLLECTION_OF_STATE[name]] = sums[COUNTED.index(name)]
     memory.update(sizes)
     return ManagerStats(
-        at=ms_to_moment(state.now()),
+        at=ms_to_datetime(state.now()),
         counts=JobCounts(*sums[:_COUNTS_END]),
         totals=Totals(*sums[_COUNTS_END:_TOTALS_END]),
         throughput=Throughput(*rates),
@@ -108,7 +108,7 @@ def _read_shard(state: State, shard: Shard, memory: Counter[str]) -> Iterator[_Q
             memory["unwritten_changes"] += len(shard.dirty)
     for start in range(0, len(queues), QUEUES_AT_ONCE):
         with shard.lock:
-            check_gate(state, shard)
+            check_status(state, shard)
             now, wall = state.now(), state.wall()
             found = [
                 _read_queue(queue, now, wall) for queue in queues[start : start + QUEUES_AT_ONCE]
@@ -117,15 +117,15 @@ def _read_shard(state: State, shard: Shard, memory: Counter[str]) -> Iterator[_Q
 
 
 def _read_queue(queue: QueueState, now: int, wall: int) -> _QueueNumbers:
-    ready, groups, tally = queue.ready, queue.groups, queue.tally
-    delayed = len(queue.delayed.members) + len(queue.anchored.members)
+    ready, groups, counters = queue.ready, queue.groups, queue.counters
+    delayed = len(queue.delayed.members) + len(queue.by_wall_clock.members)
     totals = (queue.admitted + queue.admitted_shift, queue.completed_total, queue.failed_total)
     counts: tuple[int, ...]
     if groups is None and not delayed and ready.lanes is None and not queue.paused:
         # the same as `by_state`, faster: most queues are like this
         size, high = len(ready.lane.records) - ready.lane.stale + ready.heaped, ready.heap_high
         ended = queue.completed.size, len(queue.dead.records)
-        counts = (size - high, high, 0, len(queue.gated), len(queue.active), *ended, 0)
+        counts = (size - high, high, 0, len(queue.blocked), len(queue.active), *ended, 0)
     else:
         size = queue.ready_count
         counts = queue.by_state(now, wall)
@@ -136,9 +136,9 @@ def _read_queue(queue: QueueState, now: int, wall: int) -> _QueueNumbers:
         len(queue.unique_keys.owners),
         len(queue.waiters.line),
         0 if groups is None else len(groups.by_name),
-        0 if tally is None else len(tally.closed),
+        0 if counters is None else len(counters.closed),
     )
-    rates = _NO_RATES if tally is None else tally.rates_at(totals, now)
+    rates = _NO_RATES if counters is None else counters.rates_at(totals, now)
     return queue.name, queue.paused, counts + totals + sizes, rates
 
 
@@ -161,7 +161,7 @@ def _memory_sizes(state: State, parts: Counter[str]) -> dict[str, int]:
         "queues": len(state.queues),
         "results": len(state.results),
         "results_bytes": state.results.size,
-        "proofs": len(state.proofs),
+        "proofs": len(state.tombstones),
         "logged_jobs": len(state.logs),
         "log_bytes": state.logs.size,
         "pinned_results": len(state.results.pinned),
@@ -204,24 +204,24 @@ def minute_counts(state: State, queue_name: str, which: int) -> list[MinuteCount
         return []
     shard = state.shards.of(queue_name)
     with shard.lock:
-        check_gate(state, shard)
+        check_status(state, shard)
         queue = shard.queues.get(queue_name)
-        tally = shard.deleted_tallies.get(queue_name) if queue is None else queue.tally
-        if tally is None:
+        counters = shard.deleted_counters.get(queue_name) if queue is None else queue.counters
+        if counters is None:
             return []
         since = state.now() // _HOUR_MS - days * 24
         totals = Totals() if queue is None else totals_of(queue)
-        closed, points = tally.closed.copy(), list(tally.open_points(which, totals))
-        hour = tally.hour
+        closed, points = counters.closed.copy(), list(counters.open_points(which, totals))
+        hour = counters.hour
     # the counts of past hours never change, so they are unpacked without the lock
     for past in sorted((h for h in closed if since <= h), reverse=True):
         assert past != hour
-        points[:0] = tally.points_of(which, past, closed[past])
-    return [MinuteCount(ms_to_moment(at), n) for at, n in sorted(points)]
+        points[:0] = counters.points_of(which, past, closed[past])
+    return [MinuteCount(ms_to_datetime(at), n) for at, n in sorted(points)]
 
 
-def read_figures(state: State) -> Figures:
-    return Figures(
+def read_metrics(state: State) -> MetricsSnapshot:
+    return MetricsSnapshot(
         manager_stats(state),
         _distributions(state),
         state.tasks.all(),

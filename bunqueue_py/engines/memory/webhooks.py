@@ -220,7 +220,7 @@ class DeliveryQueue:
         return ended
 
 
-class LocalWebhooks(SendingWebhooks):
+class MemoryWebhooks(SendingWebhooks):
     """Webhooks whose registry and deliveries are in the memory of this process."""
 
     def __init__(self, state: State, *, threaded: bool) -> None:
@@ -285,7 +285,7 @@ class LocalWebhooks(SendingWebhooks):
         with shard.lock, changing(self._state, shard):
             # read under the lock, so that the last mark is the last change
             if shard.dirty is not None:
-                shard.dirty.mark_rest(WEBHOOK_KIND, hook_id, self._state.webhooks.body(hook_id))
+                shard.dirty.mark_metadata(WEBHOOK_KIND, hook_id, self._state.webhooks.body(hook_id))
         wait_for_writer(self._state)
 
     def _listen(self, hook: Webhook) -> None:

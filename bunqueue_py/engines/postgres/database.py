@@ -33,12 +33,12 @@ from bunqueue_py.errors import (
     StorageError,
     StorageFullError,
 )
-from bunqueue_py.model.fail_fast import is_hurried
+from bunqueue_py.model.fail_fast import should_fail_fast
 from bunqueue_py.storage.postgres import PostgresStorage
 
 CLOSING_S = 2.0
 """How long a call may take while the manager closes."""
-HURRIED_S = 5.0
+FAIL_FAST_S = 5.0
 """How long a `hurried` call may take, unless another one has already found the server away."""
 LOCK_WAIT_S = 0.25
 """How long one try of `change_unless_locked` waits for a lock."""
@@ -238,9 +238,9 @@ class Database:
 
     # -- tries -------------------------------------------------------------------------------
 
-    def check_hurry(self) -> None:
+    def check_fail_fast(self) -> None:
         """Raises `StorageError` if the caller is `hurried` and the server is known to be away."""
-        if (trouble := self.trouble) is not None and is_hurried():
+        if (trouble := self.trouble) is not None and should_fail_fast():
             raise StorageError(trouble[1])
 
     def _send(
@@ -253,7 +253,7 @@ class Database:
         if_resent: Sequence[Any] | None = None,
     ) -> Rows:
         self.check_not_inherited()
-        self.check_hurry()
+        self.check_fail_fast()
         began, extra = elapsed.monotonic(), size / 1000
         allowed = _patience.get(self.timeout_s)
         in_doubt, is_locked, pause = False, False, 0.002
@@ -263,8 +263,8 @@ class Database:
         def is_late() -> bool:
             grace = 0 if self._has_given_up else CLOSING_S + extra
             limit = min(end_of_try, max(began, self._closing_since) + grace)
-            if is_hurried():
-                limit = min(limit, began + (0 if self.trouble else HURRIED_S))
+            if should_fail_fast():
+                limit = min(limit, began + (0 if self.trouble else FAIL_FAST_S))
             return elapsed.monotonic() >= limit or self._closed.is_set()
 
         def ends_try() -> bool:

@@ -17,7 +17,7 @@ from bunqueue_py.engines.interface import EventSubscription, Transaction, WaitHa
 from bunqueue_py.engines.postgres import metrics, wait
 from bunqueue_py.engines.postgres.connection import drop_inherited_connections
 from bunqueue_py.engines.postgres.database import Database, Note
-from bunqueue_py.engines.postgres.maintenance import Duties, ServerClock
+from bunqueue_py.engines.postgres.maintenance import Maintenance, ServerClock
 from bunqueue_py.engines.postgres.operations import PostgresOperations
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, JoinedAdder, OwnAdder
 from bunqueue_py.engines.postgres.rows import failure_from
@@ -113,14 +113,14 @@ class PostgresEngine(EngineBase, PostgresOperations):
         #: for the log, the tracebacks that are being reported, by job id and error. The server only
         #: gets the lines that it stores
         self.whole_stacks: dict[tuple[str, str], tuple[str, ...]] = {}
-        self.duties = Duties(self)
+        self.maintenance = Maintenance(self)
         self.feed = EventFeed(self)
         self.webhooks = StoredWebhooks(self)
         self.loop.on_pass = self.checks.pass_began
         forks.on_fork(self._replace_in_child)
 
     def __repr__(self) -> str:
-        return f"in {self.place}{', leader' if self.duties.leads else ''}"
+        return f"in {self.place}{', leader' if self.maintenance.leads else ''}"
 
     # -- life --------------------------------------------------------------------------------
 
@@ -129,7 +129,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         with self._start_lock:
             if not self._has_started:
                 self.db.open()
-                self.duties.make_due()
+                self.maintenance.make_due()
                 self.loop.start()
                 self._has_started = True
 
@@ -201,7 +201,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
             self.db.close()
             ended = self._close_listeners(self._seconds_left(deadline)) and ended
             # last, since it tells event loops that their listeners have ended
-            ended = self._courier.close(self._seconds_left(deadline)) and ended
+            ended = self._loop_waker.close(self._seconds_left(deadline)) and ended
             self.context.failures.sum_up()
         return ended, None
 
@@ -212,7 +212,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         """`close` has left nothing to write."""
 
     def _run_tasks(self) -> int:
-        self.duties.make_due()
+        self.maintenance.make_due()
         done = self.loop.run_pass()
         self.feed.read()
         return done

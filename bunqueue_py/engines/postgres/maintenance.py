@@ -57,7 +57,7 @@ class ServerClock:
         self._offset_ms += min(max(error, -100), 100)
 
 
-class Duties:
+class Maintenance:
     """Used by the thread of the background tasks alone, except for the due times."""
 
     def __init__(self, engine: PostgresEngine) -> None:

@@ -1,18 +1,18 @@
-"""Figures and health. Those of jobs and workers are about all processes; times, listeners and
-background tasks are this process's own."""
+"""MetricsSnapshot and health. Those of jobs and workers are about all processes; times, listeners
+and background tasks are this process's own."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres.database import patience
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
 from bunqueue_py.engines.postgres.schema import VERSION
 from bunqueue_py.engines.rules import health
 from bunqueue_py.engines.rules.stats import RATE_WEIGHT, latency_of, listener_stats, summed
-from bunqueue_py.engines.values import Figures
+from bunqueue_py.engines.values import MetricsSnapshot
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.figures import (
     HealthReport,
@@ -58,7 +58,7 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
         "(select count(*) from $.delivery where not is_claimed) webhook_deliveries"
     )
     return ManagerStats(
-        at=ms_to_moment(engine.context.now()),
+        at=ms_to_datetime(engine.context.now()),
         counts=whole.counts,
         totals=whole.totals,
         throughput=whole.throughput,
@@ -70,10 +70,12 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
     )
 
 
-def read_figures(engine: PostgresEngine) -> Figures:
+def read_metrics(engine: PostgresEngine) -> MetricsSnapshot:
     context = engine.context
     times = engine.runs.distributions()
-    return Figures(manager_stats(engine), times, context.tasks.all(), len(context.workers), [])
+    return MetricsSnapshot(
+        manager_stats(engine), times, context.tasks.all(), len(context.workers), []
+    )
 
 
 def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[list[Any]]:
@@ -85,7 +87,7 @@ def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[Minute
     days = engine.context.config.completed_metrics_days
     since_ms = (engine.context.now() // 3_600_000 - days * 24) * 3_600_000
     return [
-        MinuteCount(ms_to_moment(at_ms), ended[which])
+        MinuteCount(ms_to_datetime(at_ms), ended[which])
         for _, at_ms, *ended in (_minutes(engine, queue, since_ms) if days else ())
         if ended[which]
     ]
@@ -124,8 +126,8 @@ def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
         WorkerInfo(
             **{name: worker[name] for name in same},
             queues=(worker["queue"],),
-            started_at=ms_to_moment(worker["started_ms"]),
-            last_seen=ms_to_moment(worker["seen_ms"]),
+            started_at=ms_to_datetime(worker["started_ms"]),
+            last_seen=ms_to_datetime(worker["seen_ms"]),
             job_ids=tuple(worker["job_ids"]),
         )
         for worker in engine.session.workers()
@@ -144,10 +146,10 @@ def health_report(engine: PostgresEngine) -> HealthReport:
     storage = (
         StorageStatus(True)
         if trouble is None
-        else StorageStatus(True, ms_to_moment(trouble[0]), trouble[1])
+        else StorageStatus(True, ms_to_datetime(trouble[0]), trouble[1])
     )
     engine.db.forget_old_failures()
-    known = [*engine.checks.problems(), *engine.duties.stuck.values()]
+    known = [*engine.checks.problems(), *engine.maintenance.stuck.values()]
     behind_ms = engine.loop.behind_ms(context.now()) if engine.runs_threads else 0
     return health.report_from(
         context, storage, workers, engine.checks.overdue(context.now()), behind_ms, known
@@ -184,11 +186,11 @@ class DatabaseChecks(health.Checks):
         before, self._seen = self._seen, dict.fromkeys(queue_names(self._engine), 0)
         return list(self._seen | before)
 
-    def _read_queue(self, name: str) -> health.QueueFigures | None:
+    def _read_queue(self, name: str) -> health.QueueLoad | None:
         engine = self._engine
         found, limits = counts(engine, name), limits_of(engine, name)
         ready = found.waiting + found.prioritized
-        return health.QueueFigures(
+        return health.QueueLoad(
             pending=ready + found.paused + found.delayed,
             ready=ready,
             active=found.active,

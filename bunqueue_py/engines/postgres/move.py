@@ -25,7 +25,7 @@ from bunqueue_py.engines.memory.ops.outbox import take_row
 from bunqueue_py.engines.memory.ops.persist import restore
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
-from bunqueue_py.engines.memory.shard.unique_keys import terms_apply
+from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State, build_state
 from bunqueue_py.engines.postgres.connection import Address, Connection, Disconnected, ServerError
 from bunqueue_py.engines.postgres.database import BEGIN
@@ -37,7 +37,7 @@ from bunqueue_py.model.job import JobRecord, extras_row, links_of
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.minutes import MINUTE_MS, unpacked
 from bunqueue_py.model.options import Options
-from bunqueue_py.model.rows import terms_row
+from bunqueue_py.model.rows import dedup_row
 from bunqueue_py.model.schedule import definition_body
 from bunqueue_py.model.settings import DlqSettings, StallSettings
 from bunqueue_py.model.webhooks import WEBHOOK_EVENTS
@@ -48,7 +48,7 @@ from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.storage.sqlite.database import open_database, read_meta
 from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
 from bunqueue_py.storage.sqlite.paths import PathInput, absolute
-from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
 from bunqueue_py.types import JobState
 
@@ -156,12 +156,12 @@ class _Copy:
         connection, path = self._connection, self._path
         state = build_state(_KEEP_ALL, clock, SystemIds(), None)
         state.dependencies.apply_effects = partial(apply_effects, state)
-        rest = stored_rest(connection, path)
+        rest = stored_metadata(connection, path)
         with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:
             restore(state, Recovered(self._clean, jobs, rest))
         for (job_id,) in connection.execute("SELECT id FROM jobs"):
             # a lost run may have been the last of a job that is not kept
-            if job_id not in state.index and state.proofs.get(job_id) is None:
+            if job_id not in state.index and state.tombstones.get(job_id) is None:
                 raise StorageError(
                     f"nothing was moved: the row of job {shown(job_id)} in {shown(path)} is "
                     "damaged. Repair or delete it; verify() says what is wrong"
@@ -335,7 +335,7 @@ def _job(record: JobRecord, now: int) -> Row:
         "custom_id": record.custom_id if queue.custom_ids.get(record.custom_id) is record else None,
         "name": record.name,
         "options": _options(record.options),
-        "terms": None if key is None else (*terms_row(key, record.key_terms)[:-1], None),
+        "terms": None if key is None else (*dedup_row(key, record.dedup_policy)[:-1], None),
         "extras": extras,
         "data": _bytea(record.data),
     }
@@ -349,12 +349,12 @@ def _edges(state: State) -> Iterator[Row]:
 
 
 def _outcomes(state: State, file: _Copy, now: int) -> Iterator[Row]:
-    for job_id, proof in state.proofs.pinned.items():
+    for job_id, tombstone in state.tombstones.pinned.items():
         yield {
             "id": job_id,
-            "queue": proof.queue,
+            "queue": tombstone.queue,
             "deleted_ms": now,
-            "failure": proof.failure,
+            "failure": tombstone.failure,
             "result": _bytea(state.results.pinned.get(job_id, file.result_of(job_id))),
         }
 
@@ -368,8 +368,8 @@ def _log_lines(state: State) -> Iterator[Row]:
 def _keys(state: State, now: int) -> Iterator[Row]:
     for queue in state.queues.values():
         for key, record in queue.unique_keys.owners.items():
-            if terms_apply(record, now):
-                _, ttl_ms, _, held, until_ms = terms_row(key, record.key_terms)
+            if policy_applies(record, now):
+                _, ttl_ms, _, held, until_ms = dedup_row(key, record.dedup_policy)
                 yield {
                     "queue": queue.name,
                     "key": key,
@@ -455,10 +455,10 @@ def _histories(state: State) -> Iterator[Row]:
 
 def _minutes(state: State, now: int) -> Iterator[Row]:
     for queue in state.queues.values():
-        if queue.tally is None:
+        if queue.counters is None:
             continue
-        hours = {hour: unpacked(text) for hour, text in queue.tally.closed.items()}
-        for hour, counts in (hours | queue.tally.recent_hours(totals_of(queue), now)).items():
+        hours = {hour: unpacked(text) for hour, text in queue.counters.closed.items()}
+        for hour, counts in (hours | queue.counters.recent_hours(totals_of(queue), now)).items():
             for minute, (completed, failed) in enumerate(
                 zip(counts[::2], counts[1::2], strict=True)
             ):

@@ -177,5 +177,5 @@ class PostgresOperations(Operations):
 
     # metrics
     manager_stats = if_open(metrics.manager_stats)
-    read_figures = if_open(metrics.read_figures)
+    read_metrics = if_open(metrics.read_metrics)
     worker_infos = if_open(metrics.worker_infos)

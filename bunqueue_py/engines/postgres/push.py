@@ -41,7 +41,7 @@ from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of
 from bunqueue_py.model.links import checked_policy, edge
 from bunqueue_py.model.options import JobSpec, PerJobOptions
-from bunqueue_py.model.rows import row_of, terms_row
+from bunqueue_py.model.rows import dedup_row, row_of
 from bunqueue_py.storage.outbox import driver_connection
 from bunqueue_py.types import FailureReason, JobState
 
@@ -72,12 +72,14 @@ class Units:
         self._size = 0
         self._last_kind: tuple[Any, ...] | None = None
 
-    def add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Unit:
+    def add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Unit:
         """Appends the job, and returns its unit."""
-        kind = queue, record.options, record.priority, own, record.extras
-        alone = own is not None and bool(record.custom_id or record.unique_key or own.group_limit)
+        kind = queue, record.options, record.priority, per_job, record.extras
+        alone = per_job is not None and bool(
+            record.custom_id or record.unique_key or per_job.group_limit
+        )
         if alone or kind != self._last_kind:
-            self.units.append(_unit_of(queue, record, own))
+            self.units.append(_unit_of(queue, record, per_job))
             self._records.append([])
             self._last_kind = None if alone else kind
         unit = self.units[-1]
@@ -115,7 +117,7 @@ class Units:
         return jobs[0]
 
 
-def _unit_of(queue: str, record: JobRecord, own: PerJobOptions | None) -> Unit:
+def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Unit:
     unit: Unit = {
         "jobs": [],
         "queue": queue,
@@ -123,28 +125,28 @@ def _unit_of(queue: str, record: JobRecord, own: PerJobOptions | None) -> Unit:
         "options": _options_text(record.options) or "{}",
         "max_timeline": record.options.max_timeline,
     }
-    if own is None:
+    if per_job is None:
         return unit
-    extras = extras_parts(ExtrasRow(tags=own.tags, group=own.group, trace=own.trace))
+    extras = extras_parts(ExtrasRow(tags=per_job.tags, group=per_job.group, trace=per_job.trace))
     if extras:
         kept = record.need_extras()
-        kept.tags, kept.group, kept.trace = own.tags, own.group, own.trace
+        kept.tags, kept.group, kept.trace = per_job.tags, per_job.group, per_job.trace
     links, key = links_of(record), record.unique_key
     if links is not None:
         extras["links"] = links.parent_id, links.on_failure, []
     more = {
         "extras": extras,
         "custom_id": record.custom_id,
-        "terms": None if key is None else terms_row(key, record.key_terms),
-        "delay": own.delay_ms,
-        "group_limit": own.group_limit,
+        "terms": None if key is None else dedup_row(key, record.dedup_policy),
+        "delay": per_job.delay_ms,
+        "group_limit": per_job.group_limit,
         "edges": None if links is None else list(links.edges.items()),
-        "review": bool(own.depends_on),
-        "outside": [other for other in own.depends_on if isinstance(other, str)],
+        "review": bool(per_job.depends_on),
+        "outside": [other for other in per_job.depends_on if isinstance(other, str)],
     }
     unit.update((name, value) for name, value in more.items() if value)
-    if own.run_at_wall_ms is not None:
-        unit["run_at"] = own.run_at_wall_ms
+    if per_job.run_at_wall_ms is not None:
+        unit["run_at"] = per_job.run_at_wall_ms
     return unit
 
 
@@ -152,7 +154,7 @@ def _as_given(context: Context, unit: Unit, records: list[JobRecord], now: int) 
     first, queue = records[0], _Queue(unit["queue"])
     run_at = unit.get("run_at", now + unit.get("delay", 0))
     if "edges" in unit:
-        first.gate(now, new=True)
+        first.block(now, new=True)
         job_state = JobState.WAITING_CHILDREN
     elif run_at > now:
         job_state = JobState.DELAYED
@@ -197,14 +199,14 @@ class Adder(ABC):
         """Returns the answer of `add_jobs`."""
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        record, own = draft(self._context, None, name, data, options)
-        return self._add(checked_queue_name(queue), record, own)
+        record, per_job = draft(self._context, None, name, data, options)
+        return self._add(checked_queue_name(queue), record, per_job)
 
-    def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
-        if own is not None and own.depends_on:
-            link_dependencies(record, own)
+    def _add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Job:
+        if per_job is not None and per_job.depends_on:
+            link_dependencies(record, per_job)
         new = Units()
-        new.add(queue, record, own)
+        new.add(queue, record, per_job)
         return new.only_job(self._context, self._send(new))
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
@@ -230,13 +232,13 @@ class Adder(ABC):
         new = Units()
         coming: Counter[tuple[str, str | None]] = Counter()
         custom_ids: set[tuple[str, str | None]] = set()
-        for i, (node, record, own) in enumerate(
-            zip(plan.nodes, flow.records, flow.owns, strict=True)
+        for i, (node, record, per_job) in enumerate(
+            zip(plan.nodes, flow.records, flow.per_job_options, strict=True)
         ):
-            unit = new.add(node.queue, record, own)
-            coming[node.queue, own.group] += 1
-            if record.custom_id or own.group_limit or own.depends_on:
-                unit.update(path=plan.path(i), nth_of_group=coming[node.queue, own.group])
+            unit = new.add(node.queue, record, per_job)
+            coming[node.queue, per_job.group] += 1
+            if record.custom_id or per_job.group_limit or per_job.depends_on:
+                unit.update(path=plan.path(i), nth_of_group=coming[node.queue, per_job.group])
             if record.custom_id and (node.queue, record.custom_id) in custom_ids:
                 raise FlowError(
                     f"{plan.path(i)}: custom_id {record.custom_id!r} of queue {node.queue!r} "
@@ -261,10 +263,10 @@ class Adder(ABC):
 class OwnAdder(Adder):
     """Adds through the manager's connections."""
 
-    def _add(self, queue: str, record: JobRecord, own: PerJobOptions | None) -> Job:
+    def _add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Job:
         engine, options = self._engine, record.options
-        if own is not None or not options.is_plain:
-            return super()._add(queue, record, own)
+        if per_job is not None or not options.is_plain:
+            return super()._add(queue, record, per_job)
         engine.check_open()
         with engine.timed("push"):
             now = engine.db.change_directly(

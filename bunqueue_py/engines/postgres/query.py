@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
 from bunqueue_py.engines.rules.errors import expired_dependency_error
 from bunqueue_py.engines.runtime.context import decode
-from bunqueue_py.engines.values import Found, GroupView, LetterStats, LimitsView
+from bunqueue_py.engines.values import DeadLetterStats, Found, GroupView, LimitsView
 from bunqueue_py.job import Job
 from bunqueue_py.model.logs import LogLine
 from bunqueue_py.model.rows import DATA, INLINE_BYTES
@@ -254,7 +254,7 @@ def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
     )
 
 
-def dead_letter_stats(engine: PostgresEngine, queue: str) -> LetterStats:
+def dead_letter_stats(engine: PostgresEngine, queue: str) -> DeadLetterStats:
     rows = engine.db.table(
         "select extras#>>'{failure,0}' reason, count(*), count(extras#>>'{letter,2}') retriable, "
         " count(*) filter (where extras->'retries' > '0') retried, min(since), max(since) "
@@ -262,7 +262,7 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> LetterStats:
         "where queue = $1 and state = 'failed' group by 1 order by min(arrival)",
         queue,
     )
-    return LetterStats(
+    return DeadLetterStats(
         Counter({row["reason"]: row["count"] for row in rows}),
         sum(row["retriable"] for row in rows),
         sum(row["retried"] for row in rows),

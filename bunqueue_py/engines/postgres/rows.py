@@ -9,13 +9,13 @@ from typing import Any
 
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.job import Job
-from bunqueue_py.model.codec import read_extras, read_options, read_terms
+from bunqueue_py.model.codec import read_dedup, read_extras, read_options
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord
+from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING, JobRecord
 from bunqueue_py.model.rows import DATA, record_from
 from bunqueue_py.types import FailureReason, JobState
 
-_CODES = {"waiting-children": GATED, "active": ACTIVE, "completed": COMPLETED, "failed": FAILED}
+_CODES = {"waiting-children": BLOCKED, "active": ACTIVE, "completed": COMPLETED, "failed": FAILED}
 
 options_from = lru_cache(1024)(read_options)
 
@@ -34,7 +34,7 @@ def jobs_from(
                 *(queue, 0, _CODES.get(seen, PENDING), *middle),
                 options_from(options, context.config.max_timeline),
                 custom_id,
-                None if terms is None else read_terms(terms),
+                None if terms is None else read_dedup(terms),
                 read_extras(extras) if extras else None,
             )
         row: Any = (job_id.decode(), *common, data, None, -1 if size is None else size)

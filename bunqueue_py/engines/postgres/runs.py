@@ -28,7 +28,7 @@ from bunqueue_py.engines.values import APPLIED, NOT_ISSUED, FailResult
 from bunqueue_py.errors import BunqueueError, StorageError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
-from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.failure import Failure, undecodable_of
 from bunqueue_py.model.figures import Distribution
 from bunqueue_py.model.rows import OPTIONS
@@ -122,7 +122,7 @@ class Runs:
             if isinstance(owner, DeliveryOwner) or engine.context.timings is not None:
                 self._runs.update({job.token: _Run(job._id, owner, job) for job in jobs})
             if timeouts := [ms for job in jobs if (ms := job._row[OPTIONS].timeout_ms)]:
-                engine.duties.deadlines_due.arm(jobs[0]._entered_ms + min(timeouts))
+                engine.maintenance.deadlines_due.arm(jobs[0]._entered_ms + min(timeouts))
         if notes:
             engine.db.on_notes(notes)
         return jobs, wait_ms
@@ -150,7 +150,7 @@ class Runs:
                 if len(self._acks) >= self._last_sharers:
                     self._all_here.set()
             while not first and not mine.wait():
-                self._engine.db.check_hurry()
+                self._engine.db.check_fail_fast()
             if mine.error is not None:
                 raise mine.error
             if mine.outcomes is None:
@@ -219,9 +219,11 @@ class Runs:
         found = next_run(context, record_of(job), now, lambda log: log())
         if found is None:
             return None
-        record, own = found
+        record, per_job = found
         return Units().add(
-            job.queue, record, own._replace(run_at_wall_ms=own.run_at_wall_ms or now + own.delay_ms)
+            job.queue,
+            record,
+            per_job._replace(run_at_wall_ms=per_job.run_at_wall_ms or now + per_job.delay_ms),
         )
 
     # -- ends --------------------------------------------------------------------------------
@@ -294,7 +296,7 @@ class Runs:
             run.job_id: token for token, run in self._runs.copy().items() if run.owner == worker
         }
         if held:
-            with suppress(BunqueueError), hurried():  # then their leases run out
+            with suppress(BunqueueError), fail_fast():  # then their leases run out
                 self._engine.db.repeatable("release_runs", held, False)
 
 

@@ -7,7 +7,7 @@ import logging
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from bunqueue_py._util.durations import ms_to_moment
+from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres.push import Units
 from bunqueue_py.engines.rules.schedules import (
     MAX_COUNTED,
@@ -29,7 +29,7 @@ from bunqueue_py.model.schedule import (
     Scheduler,
     definition_body,
     definition_from,
-    planned_moments,
+    scheduled_times,
     scheduler_view,
 )
 from bunqueue_py.model.timing import Timing
@@ -77,7 +77,7 @@ class Stored(NamedTuple):
             "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
         )
         if planned is not None and engine.storage._duties:
-            engine.duties.schedules_due.arm(max(planned, engine.context.now()))
+            engine.maintenance.schedules_due.arm(max(planned, engine.context.now()))
         return bool(stored)
 
 
@@ -167,7 +167,7 @@ def preview_schedule(
     engine: PostgresEngine, queue: str, schedule_id: str, n: int
 ) -> list[datetime] | None:
     found = _find(engine, queue, schedule_id)
-    return None if found is None else planned_moments(found.definition, found.progress, n)
+    return None if found is None else scheduled_times(found.definition, found.progress, n)
 
 
 def schedule_history(
@@ -176,7 +176,9 @@ def schedule_history(
     rows = engine.db.read("schedule_history", queue, schedule_id)
     if rows is None:
         return None
-    return [ScheduledJob(job_id, ms_to_moment(at_ms), JobState(end)) for job_id, at_ms, end in rows]
+    return [
+        ScheduledJob(job_id, ms_to_datetime(at_ms), JobState(end)) for job_id, at_ms, end in rows
+    ]
 
 
 class Firings:

@@ -17,7 +17,7 @@ from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import BunqueueError, ManagerClosedError
 from bunqueue_py.model.events import EVENT_TYPES, Inbox
-from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.fail_fast import fail_fast
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
@@ -81,7 +81,7 @@ class Session:
 
     def try_to_report(self) -> None:
         """Reports now if the server answers. Otherwise the next pulse does."""
-        with suppress(BunqueueError), hurried(lambda: self._engine.runs_threads):
+        with suppress(BunqueueError), fail_fast(lambda: self._engine.runs_threads):
             self.report()
 
     def workers(self) -> list[dict[str, Any]]:

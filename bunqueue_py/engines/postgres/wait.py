@@ -19,7 +19,7 @@ from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_queue_name
-from bunqueue_py.model.fail_fast import hurried
+from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.types import GroupChoice, JobState
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def _ending(engine: PostgresEngine, look: Look, waiter: Waiter, deadline: int | 
         return waiter.cancelled or (deadline is not None and engine.context.now() >= deadline)
 
     def ending() -> tuple[Any, int | None]:
-        with hurried(is_over):
+        with fail_fast(is_over):
             return look()
 
     return ending
@@ -173,7 +173,7 @@ class _OutcomeWait:
         self._was_there = True
         return None, SOON_MS if tag == b"busy" else None
 
-    @hurried()
+    @fail_fast()
     def timeout_error(self) -> WaitTimeoutError:
         engine = self._engine
         job = query.get_job(engine, self._job_id)

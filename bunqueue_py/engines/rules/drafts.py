@@ -60,12 +60,12 @@ def draft(
 ) -> tuple[JobRecord, PerJobOptions | None]:
     """Makes a record that is in no index yet. Everything that can be checked without a lock has
     been checked."""
-    cache, own = context.options, None
+    cache, per_job = context.options, None
     shared, priority = cache.default, 0
     if options:
-        shared, priority, own, custom_id, key, terms = cache.resolve(options, context.wall)
+        shared, priority, per_job, custom_id, key, terms = cache.resolve(options, context.wall)
         if shared.repeat is not None:
-            shared, own = first_run(context, shared, own, terms)
+            shared, per_job = first_run(context, shared, per_job, terms)
     try:
         name = cache.names[name]
     except (KeyError, TypeError):
@@ -77,11 +77,11 @@ def draft(
     if len(encoded) > context.max_data_bytes:
         raise too_large_error("data", len(encoded), context.max_data_bytes)
     record = JobRecord(new_id(), queue, name, shared, priority, encoded)
-    if own is not None:
-        record.custom_id, record.unique_key, record.key_terms = custom_id, key, terms
-        if own.depends_on:
-            own = context.resolve_dependencies(own)
-    return record, own
+    if per_job is not None:
+        record.custom_id, record.unique_key, record.dedup_policy = custom_id, key, terms
+        if per_job.depends_on:
+            per_job = context.resolve_dependencies(per_job)
+    return record, per_job
 
 
 class BatchDependencies(NamedTuple):
@@ -92,15 +92,15 @@ class BatchDependencies(NamedTuple):
     outside: list[str]
 
 
-def link_dependencies(record: JobRecord, own: PerJobOptions) -> list[str]:
+def link_dependencies(record: JobRecord, per_job: PerJobOptions) -> list[str]:
     """Notes in a new record which jobs it depends on, and returns their ids."""
-    for value in own.depends_on:
+    for value in per_job.depends_on:
         if not isinstance(value, str):
             raise ValidationError(
                 "depends_on: a JobSpec can be a dependency only in the call that also adds it "
                 "(add_bulk, push_batch); here, pass the Job that its add() returned"
             )
-    return _link_named(record, own, {})
+    return _link_named(record, per_job, {})
 
 
 def _link_batch(
@@ -115,9 +115,9 @@ def _link_batch(
                 places[id(known)] = -1
     before: list[list[int]] = []
     outside: list[str] = []
-    for i, (record, own) in enumerate(drafts):
+    for i, (record, per_job) in enumerate(drafts):
         inside: dict[int, int] = {}
-        for n, value in enumerate(() if own is None else own.depends_on):
+        for n, value in enumerate(() if per_job is None else per_job.depends_on):
             if isinstance(value, str):
                 continue
             place = places.get(id(value))
@@ -126,22 +126,22 @@ def _link_batch(
                 raise ValidationError(f"jobs[{i}]: depends_on[{n}] is a JobSpec that {what}")
             inside[id(value)] = place
         before.append(list(inside.values()))
-        if own is not None and own.depends_on:
+        if per_job is not None and per_job.depends_on:
             named = {key: drafts[place][0].id for key, place in inside.items()}
-            outside += _link_named(record, own, named)
+            outside += _link_named(record, per_job, named)
     return BatchDependencies(_sorted_by_dependency(before), outside)
 
 
-def _link_named(record: JobRecord, own: PerJobOptions, named: dict[int, str]) -> list[str]:
+def _link_named(record: JobRecord, per_job: PerJobOptions, named: dict[int, str]) -> list[str]:
     extras = record.need_extras()
     links = extras.links = Links()
     outside: list[str] = []
-    for value in own.depends_on:
+    for value in per_job.depends_on:
         if isinstance(value, str):
             outside.append(value)
-            links.add(value, own.on_dependency_failure, child=False)
+            links.add(value, per_job.on_dependency_failure, child=False)
         else:
-            links.add(named[id(value)], own.on_dependency_failure, child=False)
+            links.add(named[id(value)], per_job.on_dependency_failure, child=False)
     return outside
 
 

@@ -9,7 +9,7 @@ from bunqueue_py._util.sync import running_loop
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.model.failure import one_line
-from bunqueue_py.model.job import ACTIVE, GATED, JobRecord, links_of
+from bunqueue_py.model.job import ACTIVE, BLOCKED, JobRecord, links_of
 from bunqueue_py.model.rows import JobSnapshot, current_snapshot
 from bunqueue_py.types import JobCounts, JobState
 
@@ -86,7 +86,7 @@ def describe_job(
     place_of: Callable[[str], tuple[JobState, str] | None],
 ) -> str:
     """The state of an unfinished job. `place_of` returns the state and queue of another one."""
-    if record.state == GATED:
+    if record.state == BLOCKED:
         links = links_of(record)
         ids = [] if links is None else links.waited_for()
         more = f" and {len(ids) - _JOBS_NAMED:,} more" if len(ids) > _JOBS_NAMED else ""
@@ -99,8 +99,8 @@ def describe_job(
         return f"it has been active{since}, attempt {attempt} of {record.options.attempts}"
     text = f"it is {job_state}"
     if job_state is JobState.DELAYED:
-        anchored = record.extras is not None and record.extras.anchored
-        text += f", due in {_in_seconds(record.run_at_ms - (wall if anchored else now))}"
+        by_wall_clock = record.extras is not None and record.extras.by_wall_clock
+        text += f", due in {_in_seconds(record.run_at_ms - (wall if by_wall_clock else now))}"
     if record.extras is not None and record.extras.attempts:
         last = record.extras.attempts[-1]
         text += f", after attempt {last.attempt} of {record.options.attempts} failed with "

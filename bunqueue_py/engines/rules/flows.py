@@ -23,28 +23,28 @@ class FlowDraft(NamedTuple):
 
     plan: FlowPlan
     records: list[JobRecord]
-    owns: list[PerJobOptions]
+    per_job_options: list[PerJobOptions]
     special: list[int]
 
 
 def draft_flow(context: Context, plan: FlowPlan) -> FlowDraft:
     """Makes a record for each node. Errors name the node's path."""
     records: list[JobRecord] = []
-    owns: list[PerJobOptions] = []
+    per_job_options: list[PerJobOptions] = []
     special: list[int] = []
     try:
         for node in plan.nodes:
             options = node.options
             if "deduplication" in options or "repeat" in options:
                 raise ValidationError("a flow's jobs can have neither deduplication nor repeat")
-            record, own = draft(context, None, node.name, node.data, dict(options))
-            for job_id in () if own is None else own.depends_on:
+            record, per_job = draft(context, None, node.name, node.data, dict(options))
+            for job_id in () if per_job is None else per_job.depends_on:
                 if not isinstance(job_id, str):
                     raise ValidationError("depends_on: a flow's jobs are its children")
             if options:
                 special.append(len(records))
             records.append(record)
-            owns.append(own or ONLY_NAMES)
+            per_job_options.append(per_job or ONLY_NAMES)
     except ValidationError as error:
         raise ValidationError(f"{plan.path(len(records))}: {error}") from error
     except SerializationError as error:
@@ -52,18 +52,18 @@ def draft_flow(context: Context, plan: FlowPlan) -> FlowDraft:
         raise SerializationError(f"{path}: {error}", path=error.path) from error
     except TypeError as error:
         raise TypeError(f"{plan.path(len(records))}: {error}") from error
-    return FlowDraft(plan, records, owns, special)
+    return FlowDraft(plan, records, per_job_options, special)
 
 
 def outside_dependencies(flow: FlowDraft, i: int) -> list[str]:
     """The ids of the jobs outside the flow that this one depends on."""
-    return [str(job_id) for job_id in flow.owns[i].depends_on]
+    return [str(job_id) for job_id in flow.per_job_options[i].depends_on]
 
 
 def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
     """Links the records: children to parents, in a chain each root to the one before, and the last
     root to the existing job `parent_id`."""
-    plan, records, owns = flow.plan, flow.records, flow.owns
+    plan, records, per_job_options = flow.plan, flow.records, flow.per_job_options
     for policy in {plan.nodes[root].on_failure for root in plan.roots}:
         checked_policy(policy)
     all_links: dict[int, Links] = {}
@@ -73,10 +73,10 @@ def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
     if parent_id is not None:
         _link_children(flow, all_links, plan.roots, parent_id, None)
     for i in flow.special:
-        if owns[i].depends_on:
+        if per_job_options[i].depends_on:
             links = all_links.get(i) or all_links.setdefault(i, _own_links(records[i]))
             for job_id in outside_dependencies(flow, i):
-                links.add(job_id, owns[i].on_dependency_failure, child=False)
+                links.add(job_id, per_job_options[i].on_dependency_failure, child=False)
     if chain:
         for before, i in zip(plan.roots, plan.roots[1:], strict=False):
             links = all_links.get(i) or all_links.setdefault(i, Links())
@@ -111,9 +111,9 @@ def _link_children(
             known = common[text] = _shared_link(parent_id, checked_policy(text))
         code, record.extras = known
         edges[record.id] = code
-        own = all_links.get(number)
-        if own is not None:
-            own.parent_id, own.on_failure = parent_id, policy_of(code)
+        per_job = all_links.get(number)
+        if per_job is not None:
+            per_job.parent_id, per_job.on_failure = parent_id, policy_of(code)
     if links is not None:
         links.unmet = len(edges)
 

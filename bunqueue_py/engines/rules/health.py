@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import optional_moment
+from bunqueue_py._util.durations import optional_datetime
 from bunqueue_py.engines.runtime.alarms import DueTime, TaskStats
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
@@ -61,7 +61,7 @@ def report_from(
             found.job_id,
             found.entry.queue,
             found.entry.status.name,
-            optional_moment(found.started_ms),
+            optional_datetime(found.started_ms),
             None if found.timeout_ms is None else found.timeout_ms / 1000,
         )
         for found in overdue
@@ -105,7 +105,7 @@ def _task_health(stats: TaskStats) -> TaskHealth:
     return TaskHealth(
         name=stats.name,
         runs=stats.runs,
-        last_run=optional_moment(stats.last_run_ms),
+        last_run=optional_datetime(stats.last_run_ms),
         duration=stats.duration_ms / 1000,
         lateness=stats.late_ms / 1000,
         failures=stats.failures,
@@ -136,7 +136,7 @@ NORMAL_SHARE = 0.8
 events would alternate while it stays near the bound."""
 
 
-class QueueFigures(NamedTuple):
+class QueueLoad(NamedTuple):
     """What the checks need to know of a queue, read under its lock."""
 
     pending: int
@@ -233,7 +233,7 @@ class Checks(ABC):
         soon = now + context.periods.check_interval
         names = self._queues_to_check()
         moments: list[int | None] = []
-        queues: dict[str, QueueFigures] = {}
+        queues: dict[str, QueueLoad] = {}
         for name in names:
             figures = self._read_queue(name)
             if figures is None:
@@ -262,7 +262,7 @@ class Checks(ABC):
         """The queues that may have changed since the last round, including deleted ones."""
 
     @abstractmethod
-    def _read_queue(self, name: str) -> QueueFigures | None:
+    def _read_queue(self, name: str) -> QueueLoad | None:
         """Returns `None` if there is no such queue."""
 
     def _forget_queue(self, name: str) -> None:
@@ -270,7 +270,7 @@ class Checks(ABC):
             self._since.pop((reason, name), None)
             self._end(reason, name)
 
-    def _check_size(self, name: str, queue: QueueFigures) -> None:
+    def _check_size(self, name: str, queue: QueueLoad) -> None:
         """Too many jobs are pending. Needs no next round: the number changes only with an event."""
         bound = self._context.config.queue_size_alarm
         if queue.pending > bound:
@@ -279,7 +279,7 @@ class Checks(ABC):
         elif queue.pending <= bound * NORMAL_SHARE:
             self._end("queue_large", name, count=queue.pending)
 
-    def _check_idle(self, name: str, queue: QueueFigures, now: int) -> int | None:
+    def _check_idle(self, name: str, queue: QueueLoad, now: int) -> int | None:
         """Jobs are ready and may start, but none has started for `queue_idle_after`. Returns when
         to look again."""
         problem = ("queue_idle", name)
@@ -296,7 +296,7 @@ class Checks(ABC):
         # its end comes with an event
         return None
 
-    def _check_workers(self, queues: dict[str, QueueFigures], now: int, soon: int) -> int | None:
+    def _check_workers(self, queues: dict[str, QueueLoad], now: int, soon: int) -> int | None:
         """Every slot of a worker is busy while jobs are ready. Returns when to look again."""
         due: int | None = None
         here = set()

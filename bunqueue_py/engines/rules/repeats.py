@@ -14,8 +14,8 @@ from bunqueue_py.errors import (
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import (
     ONLY_NAMES,
-    AnyTerms,
-    KeyTerms,
+    AnyDedupPolicy,
+    DedupPolicy,
     Options,
     PerJobOptions,
     is_held,
@@ -25,7 +25,7 @@ _log = logging.getLogger("bunqueue_py.schedules")
 
 
 def first_run(
-    context: Context, options: Options, own: PerJobOptions | None, terms: AnyTerms
+    context: Context, options: Options, per_job: PerJobOptions | None, terms: AnyDedupPolicy
 ) -> tuple[Options, PerJobOptions | None]:
     """The options of a new job with `repeat`, with its first run planned. Raises `ValidationError`,
     also for a key that outlives its job: the next run would be a duplicate."""
@@ -37,16 +37,16 @@ def first_run(
             "last"
         )
     now, wall = context.now(), context.wall()
-    given = ONLY_NAMES if own is None else own
+    given = ONLY_NAMES if per_job is None else per_job
     moment = wall + given.delay_ms if given.run_at_wall_ms is None else given.run_at_wall_ms
     if plan.start_ms is not None and moment < plan.start_ms:
         moment = plan.start_ms
-        own = given._replace(delay_ms=0, run_at_wall_ms=moment)
+        per_job = given._replace(delay_ms=0, run_at_wall_ms=moment)
     if plan.end_ms is not None and moment > plan.end_ms:
         raise ValidationError("repeat: end must not be before the first run")
     moment = max(moment, wall)
     planned = moment if plan.timing.by_wall else now + moment - wall
-    return replace(options, repeat=plan._replace(run=1, planned_ms=planned)), own
+    return replace(options, repeat=plan._replace(run=1, planned_ms=planned)), per_job
 
 
 def next_run(
@@ -74,15 +74,15 @@ def next_run(
         context.new_id(), record.queue, record.name, options, record.priority, record.data
     )
     successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
-    terms = record.key_terms
-    successor.key_terms = (
-        KeyTerms(terms.ttl_ms, terms.mode) if isinstance(terms, KeyTerms) else terms
+    terms = record.dedup_policy
+    successor.dedup_policy = (
+        DedupPolicy(terms.ttl_ms, terms.mode) if isinstance(terms, DedupPolicy) else terms
     )
     extras = record.extras
-    own = PerJobOptions(
+    per_job = PerJobOptions(
         0 if by_wall else moment - now,
         moment if by_wall else None,
         () if extras is None else extras.tags,
         None if extras is None else extras.group,
     )
-    return successor, own
+    return successor, per_job

@@ -12,9 +12,9 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import (
-    AnyTerms,
+    AnyDedupPolicy,
+    DedupPolicy,
     JobSpec,
-    KeyTerms,
     Options,
     PerJobOptions,
     StoredTags,
@@ -42,10 +42,10 @@ class Template(NamedTuple):
     data: bytes
     options: Options
     priority: int
-    own: PerJobOptions | None
+    per_job: PerJobOptions | None
     custom_id: str | None
     key: str | None
-    terms: AnyTerms
+    terms: AnyDedupPolicy
 
 
 def define_schedule(
@@ -84,7 +84,7 @@ def template_of(context: Context, definition: Definition) -> Template:
 
 def _resolve_options(
     context: Context, options: dict[str, Any]
-) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyTerms]:
+) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyDedupPolicy]:
     return context.options.resolve(dict(options), context.wall)
 
 
@@ -165,13 +165,15 @@ def plan_firing(
 def scheduled_record(
     job_id: str, queue: Any, template: Template
 ) -> tuple[JobRecord, PerJobOptions | None]:
-    name, data, options, priority, own, custom_id, key, terms = template
+    name, data, options, priority, per_job, custom_id, key, terms = template
     record = JobRecord(job_id, queue, name, options, priority, data)
-    if own is None:
+    if per_job is None:
         return record, None
     record.custom_id, record.unique_key = custom_id, key
     # each job needs terms of its own, since they have moments
-    record.key_terms = (
-        KeyTerms(terms.ttl_ms, terms.mode, terms.held) if isinstance(terms, KeyTerms) else terms
+    record.dedup_policy = (
+        DedupPolicy(terms.ttl_ms, terms.mode, terms.held)
+        if isinstance(terms, DedupPolicy)
+        else terms
     )
-    return record, own
+    return record, per_job

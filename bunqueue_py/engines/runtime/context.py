@@ -65,9 +65,9 @@ class Context(_WeaklyReferable):
     waits: LogThrottle
     """Logs waits that may never end."""
 
-    def resolve_dependencies(self, own: PerJobOptions) -> PerJobOptions:
+    def resolve_dependencies(self, per_job: PerJobOptions) -> PerJobOptions:
         """The options of a new job, with the ids under which this engine knows its dependencies."""
-        return own
+        return per_job
 
 
 def build_context(

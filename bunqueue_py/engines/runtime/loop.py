@@ -28,7 +28,7 @@ SHARE = 10
 """Beside other busy threads, a pass works for a tenth of the time."""
 
 
-class GiveWay:
+class LetOthersRun:
     """Pauses a long pass, so that other threads get the interpreter. Called between two batches,
     with no lock held, by the thread of one loop.
 
@@ -67,8 +67,8 @@ class GiveWay:
         self._work_ns = min(max(MIN_WORK_NS, away // SHARE), MAX_WORK_NS) if busy else MIN_WORK_NS
 
 
-def never_give_way() -> None:
-    """Replaces `GiveWay` where the caller runs the passes on its own thread."""
+def keep_running() -> None:
+    """Replaces `LetOthersRun` where the caller runs the passes on its own thread."""
 
 
 _log = logging.getLogger("bunqueue_py.tasks")
@@ -213,9 +213,9 @@ class TaskLoop:
         self._stopping = False
         self._owed_ms: int | None = None
         self._threaded = threaded
-        self._pauses = GiveWay(clock, lambda: self._stopping) if threaded else None
+        self._pauses = LetOthersRun(clock, lambda: self._stopping) if threaded else None
         #: called by tasks between two batches, with no lock held
-        self.give_way: Callable[[], None] = self._pauses or never_give_way
+        self.let_others_run: Callable[[], None] = self._pauses or keep_running
         #: called on the loop's own thread, with no lock held, with how late each pass begins
         self.on_pass: Callable[[int], None] | None = None
         #: how late the current pass began; 0 where the caller runs the passes

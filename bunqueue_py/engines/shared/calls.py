@@ -40,7 +40,7 @@ Packed = tuple[list[Any], list[bytes]]
 class Link(Protocol):
     """The way to an owner. `told` is what that says of itself."""
 
-    told: dict[str, Any]
+    handshake: dict[str, Any]
     has_ended: bool
 
     def call(self, message: Packed, *, waits: float) -> Packed:
@@ -166,16 +166,16 @@ class OwnerCalls:
     def use(self, link: Link) -> None:
         """Goes on with that owner: tells it what it cannot know, then lets calls go to it. Raises
         `Disconnected` if it has ended meanwhile."""
-        self.codec.max_timeline = link.told["max_timeline"]
+        self.codec.max_timeline = link.handshake["max_timeline"]
         with self._lock:
             is_awaited = self._owner is not None
-            opening, commit = link.told["last_commit"]
+            opening, commit = link.handshake["last_commit"]
             if opening == self._opening:
                 # a repeated add would bring back a job that has run and was deleted
                 self._committed = commit
                 self._drop_if_on_disk(list(self._kept))
-            self._opening = link.told["opening"]
-            self._owner, self._committed, self._settled = link.told["id"], 0, inf
+            self._opening = link.handshake["opening"]
+            self._owner, self._committed, self._settled = link.handshake["id"], 0, inf
             self._unstarted.clear()
             kept = list(self._kept)
             for call in kept:
@@ -232,7 +232,7 @@ class OwnerCalls:
             try:
                 if link is not None:
                     commit = self._ask(link, "flush", round(left * 1000))
-                    self.committed(link.told["id"], commit)
+                    self.committed(link.handshake["id"], commit)
             except Disconnected:
                 self.lost(link)
             except OwnerSilent as error:
@@ -419,9 +419,8 @@ class OwnerCalls:
                 if link is None:
                     text = self.problem or f"no process owns the shared file: {_NO_OWNER}"
                 else:
-                    text = (
-                        f"process {link.told['pid']}, which owns the shared file, does not answer"
-                    )
+                    pid = link.handshake["pid"]
+                    text = f"process {pid}, which owns the shared file, does not answer"
                 raise StorageError(text) from error
 
     def once(self, kind: str, *values: Any) -> Any:
@@ -439,7 +438,7 @@ class OwnerCalls:
                 "the process that owned the shared file exited during this call, which may have "
                 "taken effect: check before you repeat the call"
             ) from None
-        self.committed(link.told["id"], commit)
+        self.committed(link.handshake["id"], commit)
         return found
 
     def keep(

@@ -1,4 +1,4 @@
-"""`JoinedEngine`: reaches the jobs of a file whose owner is another process."""
+"""`SharedEngine`: reaches the jobs of a file whose owner is another process."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Handle:
 class RemoteEvents:
     """An `EventSubscription`."""
 
-    def __init__(self, engine: JoinedEngine, number: int) -> None:
+    def __init__(self, engine: SharedEngine, number: int) -> None:
         self._engine = engine
         self._number = number
 
@@ -100,7 +100,7 @@ class RemoteEvents:
         self._engine.unlisten(self._number)
 
 
-class JoinedEngine(ForwardedOperations, Engine):
+class SharedEngine(ForwardedOperations, Engine):
     """The `Engine` of a manager that has joined the owner of a file.
 
     Every call is a message to the owner. What the application puts into a job is encoded and
@@ -120,7 +120,7 @@ class JoinedEngine(ForwardedOperations, Engine):
         manager: Any,
         config: ManagerConfig,
         clock: Clock,
-        find: Callable[[JoinedEngine], None],
+        find: Callable[[SharedEngine], None],
         *,
         threaded: bool = True,
         timeout_s: float = 30,
@@ -141,8 +141,8 @@ class JoinedEngine(ForwardedOperations, Engine):
         self.alarm = Alarm()
         self.beats = TaskLoop("beat", clock, self.alarm, threaded=threaded)
         self._tasks = TaskRegistry(5)
-        self._courier = Mailbox("courier", lambda call: call(), clock.timeline_ms)
-        self._courier_runs = False
+        self._loop_waker = Mailbox("courier", lambda call: call(), clock.timeline_ms)
+        self._loop_waker_runs = False
         self._threads = ThreadPool()
         self._waits = ThreadPool("waits", MAX_WAITS)
         self._workers: dict[int, tuple[ManagedWorker, BackgroundTask, int, WorkerStatus, str]] = {}
@@ -224,13 +224,13 @@ class JoinedEngine(ForwardedOperations, Engine):
     @property
     def max_data_bytes(self) -> int:
         link = self.calls.link
-        return MAX_DATA_BYTES if link is None else int(link.told["max_data_bytes"])
+        return MAX_DATA_BYTES if link is None else int(link.handshake["max_data_bytes"])
 
     @property
     def owner_pid(self) -> int | None:
         """The process that owns the file; `None` if there is none now."""
         link = self.calls.link
-        return None if link is None else link.told["pid"]
+        return None if link is None else link.handshake["pid"]
 
     def iter_jobs(self, queue: str, states: Sequence[JobState], /) -> Iterator[Job]:
         self.check_open()
@@ -413,7 +413,7 @@ class JoinedEngine(ForwardedOperations, Engine):
             self.beats.stop,
             self._threads.close,
             self._waits.close,
-            self._courier.close,
+            self._loop_waker.close,
         ):
             seconds = None if deadline is None else max(0, deadline - now()) / 1000
             ended = end(seconds) and ended
@@ -539,7 +539,7 @@ class JoinedEngine(ForwardedOperations, Engine):
             with self._lock:
                 handle.cancelled = True
             # both may wait for the owner, and the event loop must not
-            self.start_courier()
+            self.start_loop_waker()
             self.post(partial(self._send_cancel, queue, handle))
             self.post(partial(self._give_back, taken))
             raise
@@ -707,14 +707,14 @@ class JoinedEngine(ForwardedOperations, Engine):
             return 0
         return sum(inbox.drain() for inbox, _, _ in list(self._inboxes.values()))
 
-    def start_courier(self) -> None:
+    def start_loop_waker(self) -> None:
         with self._lock:
-            if not self._courier_runs and self.runs_threads:
-                self._courier_runs = True
-                self._courier.start()
+            if not self._loop_waker_runs and self.runs_threads:
+                self._loop_waker_runs = True
+                self._loop_waker.start()
 
     def post(self, fn: Callable[[], None]) -> None:
-        self._courier.offer(fn)
+        self._loop_waker.offer(fn)
 
     def take_notice(self, values: list[Any], blobs: list[bytes]) -> None:
         """Something that the owner tells by itself."""

@@ -14,7 +14,7 @@ from typing import Any
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import spawn
 from bunqueue_py.clock import elapsed
-from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.calls import Link, Packed
 from bunqueue_py.engines.shared.channel import Connection, OwnerSilent, connect
 from bunqueue_py.engines.shared.server import FAREWELL_S, Greeting, Peer
@@ -60,8 +60,8 @@ class SocketLink:
         self._warned = False
         self.has_ended = False
         self._notices, found = self._open(greeting, 0)
-        self.told: dict[str, Any] = found[1]
-        self._greeting = greeting._replace(peer=self.told["peer"])
+        self.handshake: dict[str, Any] = found[1]
+        self._greeting = greeting._replace(peer=self.handshake["peer"])
         self._free: deque[Connection] = deque()
         #: the connections that were used since the last look for idle ones
         self._used: set[Connection] = set()
@@ -199,12 +199,12 @@ class MemoryLink:
     has_ended = False
 
     def __init__(
-        self, owner: LocalEngine, notify: Notify, takeover: Takeover | None = None
+        self, owner: MemoryEngine, notify: Notify, takeover: Takeover | None = None
     ) -> None:
         self.peer = Peer(owner, 0, os.getpid(), takeover=takeover)
         self.peer.deliver = lambda values, blobs: notify(_crossed(values), blobs)
         self.peer.start()
-        self.told = self.peer.welcome()
+        self.handshake = self.peer.welcome()
 
     def call(self, message: Packed, *, waits: float) -> Packed:
         values, blobs = message

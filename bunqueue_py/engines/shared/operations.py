@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from bunqueue_py.engines.operations import Operations, OutboxOperations
 
 if TYPE_CHECKING:
-    from bunqueue_py.engines.shared.engine import JoinedEngine
+    from bunqueue_py.engines.shared.engine import SharedEngine
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -20,7 +20,7 @@ def repeatable(operation: F) -> F:
     """The operation changes nothing, or does no harm if it runs twice. If the owner exits before it
     replies, the call is sent to the next owner."""
 
-    def method(engine: JoinedEngine, /, *args: Any, **options: Any) -> Any:
+    def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
         return engine.calls.read("do", operation.__name__, list(args), options)
 
@@ -31,7 +31,7 @@ def replayed(operation: F) -> F:
     """The operation changes something and is idempotent. The call is kept until its change is on
     disk, and replayed to the next owner if the owner exits before that."""
 
-    def method(engine: JoinedEngine, /, *args: Any, **options: Any) -> Any:
+    def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
         return engine.calls.keep("do", operation.__name__, list(args), options)
 
@@ -42,7 +42,7 @@ def ends_run(operation: F) -> F:
     """`replayed`, for an operation that ends the run whose token is its second argument. The
     operation also needs an entry in `_ENDS` of the server."""
 
-    def method(engine: JoinedEngine, /, *args: Any, **options: Any) -> Any:
+    def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
         return engine.calls.keep("do", operation.__name__, list(args), options, ends=[args[1]])
 
@@ -53,7 +53,7 @@ def once(operation: F) -> F:
     """The operation is not idempotent, so it is never repeated. The call returns when its change is
     on disk, and raises `StorageError` if the owner exits before that."""
 
-    def method(engine: JoinedEngine, /, *args: Any, **options: Any) -> Any:
+    def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
         return engine.calls.once("do", operation.__name__, list(args), options)
 
@@ -61,7 +61,7 @@ def once(operation: F) -> F:
 
 
 class ForwardedOperations(Operations, OutboxOperations):
-    """The operations that are one plain message each. `JoinedEngine` has the others."""
+    """The operations that are one plain message each. `SharedEngine` has the others."""
 
     # jobs
     get_job = repeatable(Operations.get_job)
@@ -167,7 +167,7 @@ class ForwardedOperations(Operations, OutboxOperations):
 
     # metrics
     manager_stats = repeatable(Operations.manager_stats)
-    read_figures = repeatable(Operations.read_figures)
+    read_metrics = repeatable(Operations.read_metrics)
     worker_infos = repeatable(Operations.worker_infos)
 
     # outbox

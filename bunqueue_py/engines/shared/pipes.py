@@ -63,8 +63,8 @@ class PipeStream:
         owner, client = (
             hmac.digest(self._key, role + challenges, "sha256") for role in (b"owner", b"client")
         )
-        proof, expected = (owner, client) if self._is_owner else (client, owner)
-        if not hmac.compare_digest(exchange(proof, len(expected)), expected):
+        tombstone, expected = (owner, client) if self._is_owner else (client, owner)
+        if not hmac.compare_digest(exchange(tombstone, len(expected)), expected):
             raise Disconnected
 
     def settimeout(self, seconds: float | None) -> None:

@@ -18,7 +18,7 @@ from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import LEAF, make_lock, spawn
 from bunqueue_py.clock import elapsed
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import control, expiry, pull, push, query, wait, workers
 from bunqueue_py.engines.operations import Operations, OutboxOperations
@@ -139,7 +139,7 @@ class Peer:
 
     def __init__(
         self,
-        engine: LocalEngine,
+        engine: MemoryEngine,
         number: int,
         pid: int,
         notices: Connection | None = None,
@@ -735,11 +735,11 @@ _ENDS: dict[str, Any] = {
 """The verbs that end runs, and what they return where an earlier owner has done that."""
 
 _OWN: dict[str, Callable[..., Any]] = {
-    "health": LocalEngine.health,
-    "next_due": LocalEngine.next_due,
-    "backup": LocalEngine.backup,
-    "verify": LocalEngine.verify,
-    "new_worker_name": LocalEngine.new_worker_name,
+    "health": MemoryEngine.health,
+    "next_due": MemoryEngine.next_due,
+    "backup": MemoryEngine.backup,
+    "verify": MemoryEngine.verify,
+    "new_worker_name": MemoryEngine.new_worker_name,
 }
 
 
@@ -755,7 +755,7 @@ class Server:
 
     def __init__(
         self,
-        engine: LocalEngine,
+        engine: MemoryEngine,
         database: str,
         version: str,
         schema: int,

@@ -17,9 +17,9 @@ from bunqueue_py._util.durations import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.engines.memory.engine import LocalEngine
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.channel import OwnerSilent
-from bunqueue_py.engines.shared.engine import JoinedEngine
+from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink, OtherVersion, SocketLink
 from bunqueue_py.engines.shared.server import PROTOCOL, Greeting, Server, settings_of
 from bunqueue_py.engines.shared.takeover import PATIENCE_S, Takeover
@@ -63,7 +63,7 @@ class SharingManager(Protocol):
     def _switch_engine(self, engine: Engine) -> None: ...
 
 
-BeforeJudging = Callable[[LocalEngine, list[JobRecord]], None]
+BeforeRecovery = Callable[[MemoryEngine, list[JobRecord]], None]
 
 
 class Sharing:
@@ -79,7 +79,7 @@ class Sharing:
         share: Share,
         config: ManagerConfig,
         clock: Clock,
-        own: Callable[[BeforeJudging], LocalEngine],
+        own: Callable[[BeforeRecovery], MemoryEngine],
     ) -> None:
         self._manager = weakref.ref(manager)
         self._storage = storage
@@ -101,8 +101,8 @@ class Sharing:
         self._server: Server | None = None
         self._takeover: Takeover | None = None
         #: it stays when this process takes over: calls that began with it end through it
-        self._joined: JoinedEngine | None = None
-        self._owned: LocalEngine | None = None
+        self._joined: SharedEngine | None = None
+        self._owned: MemoryEngine | None = None
         #: held while the manager gets another engine
         self._switching = threading.RLock()
 
@@ -162,8 +162,8 @@ class Sharing:
             self._clock.wait(self._pause, _POLL_MS)
 
     def _own_or_join(
-        self, joined: JoinedEngine, take_over: BeforeJudging, may_own: bool = True
-    ) -> LocalEngine | None:
+        self, joined: SharedEngine, take_over: BeforeRecovery, may_own: bool = True
+    ) -> MemoryEngine | None:
         """Opens the file, or links `joined` to its owner and returns `None`. Raises `Disconnected`
         if neither can be done now."""
         if self._may_own and may_own:
@@ -185,8 +185,8 @@ class Sharing:
             raise
         return None
 
-    def _new_joined(self) -> JoinedEngine:
-        return JoinedEngine(
+    def _new_joined(self) -> SharedEngine:
+        return SharedEngine(
             self._manager(),
             self._config,
             self._clock,
@@ -194,7 +194,7 @@ class Sharing:
             timeout_s=self._storage.answer_timeout_s,
         )
 
-    def _connect(self, engine: JoinedEngine) -> SocketLink:
+    def _connect(self, engine: SharedEngine) -> SocketLink:
         link = SocketLink(
             self._database,
             Greeting(PROTOCOL, _version(), SCHEMA, self._config.serializer.name, os.getpid(), 0),
@@ -202,7 +202,7 @@ class Sharing:
             engine.calls.lost,
             self._storage.answer_timeout_s,
         )
-        self._compare_settings(link.told)
+        self._compare_settings(link.handshake)
         return link
 
     def _compare_settings(self, told: dict[str, Any]) -> None:
@@ -250,7 +250,7 @@ class Sharing:
             self._is_closing = True
 
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
-        """Closes the engines; see `LocalEngine.close`."""
+        """Closes the engines; see `MemoryEngine.close`."""
         ended, problem = True, None
         try:
             if self._joined is not None:
@@ -272,7 +272,7 @@ class Sharing:
     # -- another owner -----------------------------------------------------------------------
 
     def _take_over(
-        self, engine: LocalEngine, lost: list[JobRecord], joined: JoinedEngine | None = None
+        self, engine: MemoryEngine, lost: list[JobRecord], joined: SharedEngine | None = None
     ) -> None:
         """The file is open: hears which runs go on elsewhere, and what was not on disk yet."""
         engine.start_writing()
@@ -286,7 +286,7 @@ class Sharing:
             joined.calls.use(MemoryLink(engine, joined.take_notice, takeover))
         takeover.wait()
 
-    def _find_next(self, joined: JoinedEngine) -> None:
+    def _find_next(self, joined: SharedEngine) -> None:
         """Owns the file, or joins the process that was faster."""
         calls = joined.calls
         # a new file would look healthy, and lack all jobs, schedules and limits
@@ -310,7 +310,7 @@ class Sharing:
                 return
             self._clock.wait(self._pause, pause_ms)
 
-    def _become_owner(self, engine: LocalEngine) -> None:
+    def _become_owner(self, engine: MemoryEngine) -> None:
         assert self._takeover is not None
         engine.open()
         self._is_made.wait()

@@ -22,8 +22,8 @@ from bunqueue_py.engines.memory.ops.workers import renew
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.model.cancel import LOCK_LOST, DeliveryOwner
-from bunqueue_py.model.job import ACTIVE, GATED, PENDING, JobRecord
-from bunqueue_py.storage.sqlite.reader import Reader, find_rest
+from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord
+from bunqueue_py.storage.sqlite.reader import Reader, find_metadata
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.storage.sqlite.writer import LAST_COMMIT
 
@@ -113,7 +113,7 @@ class Takeover:
         queue = record.queue
         with queue.lock, changing(state, queue.shard):
             is_taken = record.state == ACTIVE and record not in self._lost
-            is_behind = record.state == GATED or record.attempts_made < run.attempts
+            is_behind = record.state == BLOCKED or record.attempts_made < run.attempts
             if (is_taken or is_behind) and not last:
                 return False  # the end of an earlier run, or of a dependency, has yet to come
             if record.attempts_made > run.attempts or record.state not in (PENDING, ACTIVE):
@@ -166,7 +166,7 @@ def _read_last_commit(state: State) -> list[int]:
     if not isinstance(state.storage, SqliteStorage):
         return [0, 0]
     reader = Reader(state.storage.real_path)
-    for _, body in reader.read(lambda connection: find_rest(connection, *LAST_COMMIT)):
+    for _, body in reader.read(lambda connection: find_metadata(connection, *LAST_COMMIT)):
         with suppress(ValueError, TypeError):  # without it, more calls are repeated
             opening, commit = map(int, json.loads(body))
             return [opening, commit]

@@ -147,11 +147,13 @@ class Committer:
             if blobs:
                 yield from _insertions(put, blobs)
                 yield from _deletions(delete, blobs)
-        if marks.rest:
-            yield from self._statements_for_rest(marks.rest)
+        if marks.metadata:
+            yield from self._statements_for_metadata(marks.metadata)
 
-    def _statements_for_rest(self, rest: dict[tuple[str, str], Any]) -> Iterator[FilledStatement]:
-        put, delete = self._statements.put_rest, self._statements.delete_rest
+    def _statements_for_metadata(
+        self, rest: dict[tuple[str, str], Any]
+    ) -> Iterator[FilledStatement]:
+        put, delete = self._statements.put_metadata, self._statements.delete_metadata
         present = [(kind, key, body) for (kind, key), body in rest.items() if body is not None]
         for batch in _batches(present, put.max_rows):
             values: list[Any] = []
@@ -255,7 +257,7 @@ def _estimated_size(marks: Marks) -> int:
     size = step * sum(len(row[DATA] or b"") + len(row[RESULT] or b"") + 300 for row in sample)
     for blobs in (marks.payloads, marks.results):
         size += sum(len(data) for data in blobs.values() if data is not None)
-    return size + 300 * len(marks.rest)
+    return size + 300 * len(marks.metadata)
 
 
 def _batches(rows: Iterable[Any], size: int) -> Iterator[list[Any]]:

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import CONNECTION, make_lock
 from bunqueue_py.errors import StorageError
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING
+from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import INLINE_BYTES, RESULT, RESULT_SIZE, JobRow, Marks
 from bunqueue_py.storage.sqlite import database
@@ -55,7 +55,7 @@ _CONDITIONS = {
     JobState.WAITING: f"state = {PENDING} AND priority <= 0 AND run_at <= :now",
     JobState.PRIORITIZED: f"state = {PENDING} AND priority > 0 AND run_at <= :now",
     JobState.DELAYED: f"state = {PENDING} AND run_at > :now",
-    JobState.WAITING_CHILDREN: f"state = {GATED}",
+    JobState.WAITING_CHILDREN: f"state = {BLOCKED}",
     JobState.ACTIVE: f"state = {ACTIVE}",
     JobState.COMPLETED: f"state = {COMPLETED}",
     JobState.FAILED: f"state = {FAILED}",
@@ -239,23 +239,23 @@ def iterate_rows(connection: Connection, batch: int) -> Iterator[StoredRow]:
         yield from rows
 
 
-def list_rest(connection: Connection, kind: str) -> list[tuple[Any, Any]]:
+def list_metadata(connection: Connection, kind: str) -> list[tuple[Any, Any]]:
     """Returns (key, body) of all rows of that kind in the table `rest`, sorted by key."""
     return connection.execute(
         "SELECT key, body FROM rest WHERE kind = ? ORDER BY key", (kind,)
     ).fetchall()
 
 
-def list_rest_of(connection: Connection, kind: str, owner: str) -> list[tuple[Any, Any]]:
-    """Like `list_rest`, but only keys that begin with `owner` and a NUL."""
+def list_metadata_of(connection: Connection, kind: str, owner: str) -> list[tuple[Any, Any]]:
+    """Like `list_metadata`, but only keys that begin with `owner` and a NUL."""
     return connection.execute(
         "SELECT key, body FROM rest WHERE kind = ? AND key > ? AND key < ? ORDER BY key",
         (kind, bindable(f"{owner}\0"), bindable(f"{owner}\1")),
     ).fetchall()
 
 
-def find_rest(connection: Connection, kind: str, key: str) -> list[tuple[Any, Any]]:
-    """Like `list_rest`, but only the row with that key."""
+def find_metadata(connection: Connection, kind: str, key: str) -> list[tuple[Any, Any]]:
+    """Like `list_metadata`, but only the row with that key."""
     return connection.execute(
         "SELECT key, body FROM rest WHERE kind = ? AND key = ?", (kind, bindable(key))
     ).fetchall()

@@ -41,24 +41,24 @@ from bunqueue_py.model.codec import (
     encode,
     extras_text,
     options_text,
+    read_dedup,
     read_extras,
     read_options,
-    read_terms,
 )
-from bunqueue_py.model.job import FAILED, STILL_GATED, ExtrasRow
+from bunqueue_py.model.job import FAILED, STILL_BLOCKED, ExtrasRow
 from bunqueue_py.model.options import MAX_PRIORITY, Options
 from bunqueue_py.model.rows import (
     ATTEMPTS_MADE,
     CREATED,
     CUSTOM_ID,
+    DEDUP,
     ENTERED,
     EXTRAS,
     INLINE_BYTES,
     RESULT_SIZE,
     STARTED,
-    TERMS,
+    DedupRow,
     JobRow,
-    TermsRow,
     keeps_result,
 )
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, Connection, explained, sqlite3
@@ -82,8 +82,8 @@ _PADDING = " " * 34
 _NOT_STARTED = "null" + " " * 10
 """As long as the time at which a job starts. The last space is for the state, which takes no byte
 while it is 0 or 1."""
-_GATED_PADDING = " " * 11
-"""For a job that waits for others: as long as the time that replaces `STILL_GATED` later."""
+_BLOCKED_PADDING = " " * 11
+"""For a job that waits for others: as long as the time that replaces `STILL_BLOCKED` later."""
 
 
 class UndecodableRowError(StorageError):
@@ -181,7 +181,7 @@ class RowEncoder:
 
 def _meta(head: str, row: JobRow) -> str | bytearray:
     created, started, attempts = row[CREATED], row[STARTED], row[ATTEMPTS_MADE]
-    custom_id, terms, extras = row[CUSTOM_ID], row[TERMS], row[EXTRAS]
+    custom_id, terms, extras = row[CUSTOM_ID], row[DEDUP], row[EXTRAS]
     result_size = row[RESULT_SIZE]
     plain = custom_id is None and terms is None and extras is None
     if plain and started is None and not attempts and result_size < 0 and created == row[ENTERED]:
@@ -197,13 +197,13 @@ def _meta(head: str, row: JobRow) -> str | bytearray:
     return text if text.isascii() else bindable(text)
 
 
-def _meta_end(custom_id: str | None, terms: TermsRow | None, extras: ExtrasRow | None) -> str:
+def _meta_end(custom_id: str | None, terms: DedupRow | None, extras: ExtrasRow | None) -> str:
     text = "null,null"
     if custom_id is not None or terms is not None:
         text = "".join(encode([custom_id, terms], 0))[1:-1]
     if extras is None:
         return f",{text},null"
-    padding = _GATED_PADDING if extras.timeline == STILL_GATED else ""
+    padding = _BLOCKED_PADDING if extras.timeline == STILL_BLOCKED else ""
     return f",{text},{extras_text(extras)}{padding}"
 
 
@@ -320,7 +320,7 @@ class RowDecoder:
             attempts,
             size,
             custom_id,
-            None if terms is None else read_terms(terms),
+            None if terms is None else read_dedup(terms),
             None if extras is None else read_extras(extras),
         )
         if not more:
@@ -431,11 +431,11 @@ class Statements:
     __slots__ = (
         "delete_jobs",
         "delete_payloads",
-        "delete_rest",
+        "delete_metadata",
         "delete_results",
         "put_jobs",
         "put_payloads",
-        "put_rest",
+        "put_metadata",
         "put_results",
     )
 
@@ -451,7 +451,7 @@ class Statements:
         )
         self.put_payloads = _put_blobs("payloads", variables)
         self.put_results = _put_blobs("results", variables)
-        self.put_rest = Statement(
+        self.put_metadata = Statement(
             "INSERT INTO rest(kind,key,body)VALUES",
             "(?,?,?)",
             "ON CONFLICT(kind,key)DO UPDATE SET body=excluded.body",
@@ -460,7 +460,7 @@ class Statements:
         self.delete_jobs = _delete_by_id("jobs", variables)
         self.delete_payloads = _delete_by_id("payloads", variables)
         self.delete_results = _delete_by_id("results", variables)
-        self.delete_rest = Statement(
+        self.delete_metadata = Statement(
             "DELETE FROM rest WHERE(kind,key)IN(VALUES", "(?,?)", ")", variables
         )
 
@@ -549,7 +549,7 @@ def _with_payload(connection: Connection, raw: tuple[Any, ...]) -> tuple[Any, ..
     return raw if found is None else (*raw[:_DATA_COLUMN], *found, *raw[_DATA_COLUMN + 1 :])
 
 
-def stored_rest(connection: Connection, path: str) -> list[tuple[str, str, Any]]:
+def stored_metadata(connection: Connection, path: str) -> list[tuple[str, str, Any]]:
     """Reads (kind, key, body) of the table `rest`. Logs and skips rows that it cannot decode."""
     connection.text_factory = text_or_bytes
     try:

@@ -49,7 +49,7 @@ from bunqueue_py.storage.sqlite.paths import (
     usable_path,
 )
 from bunqueue_py.storage.sqlite.reader import OwnerReader
-from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_rest
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
 from bunqueue_py.storage.sqlite.unflushed import (
     UnflushedFile,
     UnflushedPaths,
@@ -418,7 +418,7 @@ def open_session(
             write_meta(opened.connection, "clean", 0)
             check_serializer(opened.connection, serializer_name, real)
             unflushed_files = apply_unflushed(opened.connection, unflushed_paths)
-            rest = stored_rest(opened.connection, real)
+            rest = stored_metadata(opened.connection, real)
             committer = Committer(opened.connection, partial(_reconnect, ownership))
             writer = Writer(
                 committer,

@@ -164,7 +164,7 @@ def _lines(marks: Marks, paths: UnflushedPaths) -> Iterator[list[Any] | dict[str
     for kind, blobs in (("payload", marks.payloads), ("result", marks.results)):
         for job_id, data in blobs.items():
             yield [kind, job_id] if data is None else [kind, job_id, data]
-    for (kind, key), body in marks.rest.items():
+    for (kind, key), body in marks.metadata.items():
         entry = ["rest", kind, bindable(key)]
         yield entry if body is None else [*entry, to_json(body)]
 
@@ -294,13 +294,13 @@ def _apply(connection: Connection, lines: Iterable[list[Any]]) -> None:
         "job": make.put_jobs,
         "payload": make.put_payloads,
         "result": make.put_results,
-        "rest": make.put_rest,
+        "rest": make.put_metadata,
     }
     delete = {
         "job": make.delete_jobs,
         "payload": make.delete_payloads,
         "result": make.delete_results,
-        "rest": make.delete_rest,
+        "rest": make.delete_metadata,
     }
     for kind, *values in lines:
         statement = put[kind] if len(values) == put[kind].width else delete[kind]

@@ -571,7 +571,7 @@ class Writer:
                 self._call_guard(began)
                 if rows:
                     if self.commit_listeners:
-                        self._merged.rest[LAST_COMMIT] = [self.opening, commit]
+                        self._merged.metadata[LAST_COMMIT] = [self.opening, commit]
                     self._committer.commit(self._merged)
                     self._merged = no_marks()
                     self.commits += 1

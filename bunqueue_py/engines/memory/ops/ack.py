@@ -11,19 +11,20 @@ from typing import NamedTuple
 
 from bunqueue_py.engines.memory.ops.admit import complete_and_repeat
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
-from bunqueue_py.engines.memory.ops.dependencies import review, settle_gated
-from bunqueue_py.engines.memory.ops.effects import cancel_reason, emit, interrupt, mark
-from bunqueue_py.engines.memory.ops.finish import complete, fail_for_good, log_failure
+from bunqueue_py.engines.memory.ops.dependencies import review, settle_blocked
+from bunqueue_py.engines.memory.ops.finish import complete, fail_permanently, log_failure
 from bunqueue_py.engines.memory.ops.locking import (
     after_change,
     after_lock,
     changing,
-    check_gate,
     check_open,
+    check_status,
     commit_to_await,
-    ttl_due,
     wait_for_commit,
 )
+from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit, interrupt
+from bunqueue_py.engines.memory.ops.rebuild import ttl_due
 from bunqueue_py.engines.memory.shard.deadlines import TTL
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
@@ -54,7 +55,7 @@ ALREADY_ENDED = Outcome(False, "already_finalized")
 
 
 def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Outcome:
-    """Completes the job if the token is that of its delivery (see `judge_token`). For a durable
+    """Completes the job if the token is that of its delivery (see `check_token`). For a durable
     job, waits until that is on disk; raises `StorageError` with `accepted` if that fails."""
     record = state.index.get(job_id)
     if record is None:
@@ -66,17 +67,17 @@ def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Out
         began_ns = timings.now_ns()
     shard, clock = queue.shard, state.now
     with queue.lock:
-        if shard.gate != OPEN:
-            check_gate(state, shard)
+        if shard.status != OPEN:
+            check_status(state, shard)
         delivery = record.delivery
         if delivery is None or delivery.token != token:
-            refused = judge_token(record, token, late_ack=True)
+            refused = check_token(record, token, late_ack=True)
             if refused is not None:
                 return outcome_or_lock_error(record, refused)
-        shard.gate = BROKEN
+        shard.status = BROKEN
         finish = complete if record.options.repeat is None else complete_and_repeat
         finish(state, queue, record, data, clock())
-        shard.gate = OPEN
+        shard.status = OPEN
         commit = commit_to_await(state, record) if record.options.durable else 0
     if shard.completions & state.trim_mask == 0 or shard.finished_bytes > state.trim_bytes:
         trim_completed(state)
@@ -130,8 +131,8 @@ def _ack_queue(
     position."""
     shard, index = queue.shard, state.index
     with queue.lock:
-        if shard.gate:
-            check_gate(state, shard)
+        if shard.status:
+            check_status(state, shard)
         now = state.now()
         for i in range(position, len(items)):
             job_id, token, data = items[i]
@@ -143,21 +144,21 @@ def _ack_queue(
                 return i
             delivery = record.delivery
             if delivery is None or delivery.token != token:
-                refused = judge_token(record, token, late_ack=True)
+                refused = check_token(record, token, late_ack=True)
                 if refused is not None:
                     outcomes.append(refused)
                     continue
-            shard.gate = BROKEN
+            shard.status = BROKEN
             finish = complete if record.options.repeat is None else complete_and_repeat
             finish(state, queue, record, data, now)
-            shard.gate = OPEN
+            shard.status = OPEN
             outcomes.append(APPLIED)
             if shard.dirty is not None and record.options.durable:
                 waits.append((commit_to_await(state, record), job_id))
     return len(items)
 
 
-def judge_token(record: JobRecord, token: str | None, *, late_ack: bool) -> Outcome | None:
+def check_token(record: JobRecord, token: str | None, *, late_ack: bool) -> Outcome | None:
     """Why a report of a run with this token is refused; `None` if it is accepted.
 
     No token is needed if the job was pulled without a lock. With `late_ack`, a run that was
@@ -228,12 +229,12 @@ def fail(
         # another run could not read it either
         reason = FailureReason.UNDECODABLE
     with queue.lock, changing(state, shard):
-        refused = judge_token(record, token, late_ack=work_done)
+        refused = check_token(record, token, late_ack=work_done)
         if refused is None:
             now = state.now()
             failure = Failure(reason, text, stack)
             if record.delivery is None:
-                fail_for_good(state, queue, record, failure, now)
+                fail_permanently(state, queue, record, failure, now)
                 decision = RetryDecision(None, reason)
             else:
                 decision = fail_run(
@@ -297,7 +298,7 @@ def fail_run(
     decision = decide_retry(record, row, wait_ms, now, lost=lost)
     if decision.retry_at_ms is None:
         whole = whole._replace(reason=decision.reason)
-        fail_for_good(state, queue, record, whole, now, charged=row, lost=lost)
+        fail_permanently(state, queue, record, whole, now, charged=row, lost=lost)
         return decision
     if queue.shard.times is not None:
         note_run(queue.shard.times, record, now)
@@ -337,7 +338,7 @@ def wake_for_job(
 # -- runs that charge no attempt -------------------------------------------------------------------
 
 
-def give_back(
+def requeue_run(
     state: State, queue: QueueState, record: JobRecord, now: int, delay_ms: int, *, started: bool
 ) -> None:
     """Makes an active job pending again, without charging an attempt. The shard's lock is held.
@@ -361,7 +362,7 @@ def give_back(
     wake_for_job(state, queue, record, now, ready=ready)
 
 
-def give_back_unstarted(
+def requeue_unstarted(
     state: State, queue: QueueState, items: Sequence[tuple[str, str | None]]
 ) -> None:
     """Gives back jobs of one queue, by id and token, whose handlers have not started. Holds the
@@ -374,7 +375,7 @@ def give_back_unstarted(
             if record is None or record.queue is not queue or record.delivery is None:
                 continue
             if record.delivery.token == token:
-                give_back(state, queue, record, now, 0, started=False)
+                requeue_run(state, queue, record, now, 0, started=False)
     after_lock(state, shard)
 
 
@@ -400,7 +401,7 @@ def hand_over(state: State, queue: QueueState, views: Sequence[Job]) -> None:
             try:
                 storage.wait_committed(storage.next_commit)
             except BaseException as error:
-                give_back_unstarted(state, queue, [(view._id, view.token) for view in views])
+                requeue_unstarted(state, queue, [(view._id, view.token) for view in views])
                 if isinstance(error, StorageError):
                     guarded = f"for the first {CRASH_GUARD_MS // 1000} s"
                     raise StorageError(
@@ -434,7 +435,7 @@ def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
     queue: QueueState = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
-        refused = judge_token(record, token, late_ack=False)
+        refused = check_token(record, token, late_ack=False)
         if refused is None:
             now = state.now()
             links = links_of(record)
@@ -443,12 +444,12 @@ def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
             else:
                 queue.leave_active(record, now)
                 record.park(now)
-                queue.gate(record)
+                queue.block(record)
                 mark(queue, record)
                 if state.events.any:
                     emit(state, queue, "released", job_id, now)
                 # failures of dependencies while it ran have had no effect until now
-                settle_gated(state, queue, record, review(state, record, links), now)
+                settle_blocked(state, queue, record, review(state, record, links), now)
                 wake_for_job(state, queue, record, now, ready=False)
     if refused is not None:
         outcome_or_lock_error(record, refused)

@@ -8,9 +8,15 @@ from collections.abc import Iterable
 
 from bunqueue_py.engines.memory.ops.dependencies import begin_waiting, dependency_status
 from bunqueue_py.engines.memory.ops.dependents import mark_edges
-from bunqueue_py.engines.memory.ops.effects import emit, mark, mark_held_key
-from bunqueue_py.engines.memory.ops.finish import complete, delete_record, fail_for_good, remove_job
-from bunqueue_py.engines.memory.ops.locking import changing, check_gate, check_open
+from bunqueue_py.engines.memory.ops.finish import (
+    complete,
+    delete_record,
+    fail_permanently,
+    remove_job,
+)
+from bunqueue_py.engines.memory.ops.locking import changing, check_open, check_status
+from bunqueue_py.engines.memory.ops.marks import mark, mark_held_key
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.registries.dependencies import GONE
 from bunqueue_py.engines.memory.shard.deadlines import TTL
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -39,7 +45,7 @@ def admit(
     state: State,
     queue: QueueState,
     record: JobRecord,
-    own: PerJobOptions | None,
+    per_job: PerJobOptions | None,
     now: int,
     done_on_file: frozenset[str] = NOTHING,
     fresh: bool = False,
@@ -52,13 +58,13 @@ def admit(
     """
     record.created_ms = record.run_at_ms = record.entered_ms = now
     ready, failure, shard = True, None, queue.shard
-    if own is None:
+    if per_job is None:
         queue.admitted += 1
         queue.seq = seq = queue.seq + 1
         state.index[record.id] = record
         queue.ready.add_new(record, seq)
     else:
-        holder = _apply_own(state, queue, record, own, now)
+        holder = _apply_own(state, queue, record, per_job, now)
         if holder is not None:
             return holder, _report_duplicate(state, queue, holder, now)
         queue.admitted += 1
@@ -76,8 +82,8 @@ def admit(
             mark_edges(queue, record, links)
         if links is not None and (links.unmet or failure is not None):
             ready = False
-            record.gate(now, new=True)
-            queue.gate(record)
+            record.block(now, new=True)
+            queue.block(record)
         else:
             # a moment in the past has its place before the jobs that are here
             ready = queue.place(record, now, in_order=record.run_at_ms >= now)
@@ -102,7 +108,7 @@ def admit(
         )
     if failure is not None:
         data = record.data
-        fail_for_good(state, queue, record, failure, now)
+        fail_permanently(state, queue, record, failure, now)
         record.data = data  # for the caller's `Job`, even if `remove_on_fail` has deleted the job
         return record, JobState.FAILED
     if queue.waiters.line and not queue.paused:
@@ -127,7 +133,7 @@ def _report_duplicate(state: State, queue: QueueState, holder: JobRecord, now: i
 
 
 def _apply_own(
-    state: State, queue: QueueState, record: JobRecord, own: PerJobOptions, now: int
+    state: State, queue: QueueState, record: JobRecord, per_job: PerJobOptions, now: int
 ) -> JobRecord | None:
     """Copies the job's own options to the record. Returns the live job that has its custom id or
     key instead, if there is one. A finished job with the same custom id is deleted."""
@@ -142,22 +148,22 @@ def _apply_own(
             return owner
     if holder is not None:
         delete_record(state, queue, holder, remember=True)
-    if own.tags:
-        record.need_extras().tags = own.tags
-    if own.trace is not None:
-        record.need_extras().trace = own.trace
-    if own.group is not None:
-        record.need_extras().group = own.group
-    if own.run_at_wall_ms is not None:
-        late_ms = state.wall() - own.run_at_wall_ms
+    if per_job.tags:
+        record.need_extras().tags = per_job.tags
+    if per_job.trace is not None:
+        record.need_extras().trace = per_job.trace
+    if per_job.group is not None:
+        record.need_extras().group = per_job.group
+    if per_job.run_at_wall_ms is not None:
+        late_ms = state.wall() - per_job.run_at_wall_ms
         if late_ms >= 0:
             # what is due already gets its place on the timeline
             record.run_at_ms = max(0, now - late_ms)
         else:
-            record.run_at_ms = own.run_at_wall_ms
-            record.need_extras().anchored = True
-    elif own.delay_ms:
-        record.run_at_ms = now + own.delay_ms
+            record.run_at_ms = per_job.run_at_wall_ms
+            record.need_extras().by_wall_clock = True
+    elif per_job.delay_ms:
+        record.run_at_ms = now + per_job.delay_ms
     return None
 
 
@@ -168,16 +174,16 @@ def admission_error(
     state: State,
     queue: QueueState,
     record: JobRecord,
-    own: PerJobOptions,
+    per_job: PerJobOptions,
     now: int,
     done_on_file: frozenset[str] = NOTHING,
 ) -> BunqueueError | None:
     """Why the job must be refused for what is in the queue now: a full group, an unknown
     dependency, or a job that it cannot replace. Changes nothing."""
     refused: BunqueueError | None = None
-    if own.group_limit is not None:
-        refused = group_full_error(queue, record, own, now)
-    if refused is None and own.depends_on:
+    if per_job.group_limit is not None:
+        refused = group_full_error(queue, record, per_job, now)
+    if refused is None and per_job.depends_on:
         refused = unknown_dependency_error(state, queue, record, now, done_on_file)
     if refused is None and state.dependencies.dependents:
         refused = irreplaceable_owner_error(state, queue, record, now)
@@ -185,24 +191,24 @@ def admission_error(
 
 
 def group_full_error(
-    queue: QueueState, record: JobRecord, own: PerJobOptions, now: int
+    queue: QueueState, record: JobRecord, per_job: PerJobOptions, now: int
 ) -> GroupFullError | None:
     """The error of a job whose group is full. `None` also for a duplicate, and for a job that
     replaces another of its group."""
-    if queue.groups is None or own.group is None or own.group_limit is None:
+    if queue.groups is None or per_job.group is None or per_job.group_limit is None:
         return None
-    group = queue.groups.by_name.get(own.group)
-    if group is None or group.pending_total < own.group_limit:
+    group = queue.groups.by_name.get(per_job.group)
+    if group is None or group.pending_total < per_job.group_limit:
         return None
     if _is_duplicate(queue, record, now):
         return None
     if record.unique_key is not None:
         prior = queue.unique_keys.owner(record.unique_key, now)
-        if prior is not None and prior.state < ACTIVE and _group_name(prior) == own.group:
+        if prior is not None and prior.state < ACTIVE and _group_name(prior) == per_job.group:
             return None
     return GroupFullError(
-        f"group {own.group!r} of queue {queue.name!r} has {group.pending_total} waiting jobs; "
-        f"group_limit={own.group_limit} allows no more. Add it later, or raise the limit"
+        f"group {per_job.group!r} of queue {queue.name!r} has {group.pending_total} waiting jobs; "
+        f"group_limit={per_job.group_limit} allows no more. Add it later, or raise the limit"
     )
 
 
@@ -278,8 +284,8 @@ def complete_and_repeat(
     found = next_run(state, record, now, queue.shard.after.append)
     complete(state, queue, record, data, now)
     if found is not None:
-        successor, own = found
-        admit(state, queue, successor, own, now)
+        successor, per_job = found
+        admit(state, queue, successor, per_job, now)
 
 
 # -- deduplication keys ----------------------------------------------------------------------------
@@ -291,7 +297,7 @@ def key_owner(state: State, queue_name: str, key: str) -> str | None:
         check_open(state)
         return None
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         record = queue.unique_keys.owner(key, state.now())
         return None if record is None else record.id
 

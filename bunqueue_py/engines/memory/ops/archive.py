@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from bunqueue_py.engines.memory.ops.effects import mark_held_key
+from bunqueue_py.engines.memory.ops.marks import mark_held_key
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
@@ -20,6 +20,7 @@ from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import is_held
 from bunqueue_py.model.rows import (
     DATA,
+    DEDUP,
     EXTRAS,
     INLINE_BYTES,
     QUEUE,
@@ -27,7 +28,6 @@ from bunqueue_py.model.rows import (
     RESULT_SIZE,
     SEQ,
     STATE,
-    TERMS,
     JobRow,
     Marks,
     record_from,
@@ -56,13 +56,13 @@ def leave_to_file(queue: QueueState, record: JobRecord) -> None:
     """Prepares a completed record for its deletion from memory. The shard's lock is held. If it
     still holds its deduplication key, the key is stored separately, since freeing it later will not
     find the record."""
-    if not is_held(record.key_terms):
+    if not is_held(record.dedup_policy):
         return
     mark_held_key(queue, record)
     dirty = queue.shard.dirty
     assert dirty is not None
     row = row_of(record, seq_of(record) or 0)
-    dirty.put_row((*row[:TERMS], None, *row[EXTRAS:]))
+    dirty.put_row((*row[:DEDUP], None, *row[EXTRAS:]))
 
 
 def read_archived_job(state: State, job_id: str) -> JobRow | None:

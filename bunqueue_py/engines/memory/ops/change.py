@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.ack import judge_token, outcome_or_lock_error, wake_for_job
+from bunqueue_py.engines.memory.ops.ack import check_token, outcome_or_lock_error, wake_for_job
 from bunqueue_py.engines.memory.ops.admit import refuse_taken_key, take_key
 from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
-from bunqueue_py.engines.memory.ops.dependencies import failed_dependency, gate_again
+from bunqueue_py.engines.memory.ops.dependencies import block_again, failed_dependency
 from bunqueue_py.engines.memory.ops.dependents import in_retry_order, note_effect
-from bunqueue_py.engines.memory.ops.effects import emit, mark, mark_data, mark_revived
 from bunqueue_py.engines.memory.ops.finish import (
-    fail_for_good,
+    fail_permanently,
     has_retention_age,
     notify_if_empty,
     remove_job,
@@ -21,24 +20,26 @@ from bunqueue_py.engines.memory.ops.locking import (
     after_change,
     after_lock,
     changing,
-    check_gate,
     check_open,
+    check_status,
     commit_to_await,
     look_up,
-    ttl_due,
     wait_for_writer,
 )
+from bunqueue_py.engines.memory.ops.marks import mark, mark_data, mark_revived
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.rebuild import ttl_due
 from bunqueue_py.engines.memory.registries.dependencies import RETRIED, Effect
 from bunqueue_py.engines.memory.shard.deadlines import TTL
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.unique_keys import begin_terms, key_conflict
+from bunqueue_py.engines.memory.shard.unique_keys import begin_policy, key_conflict
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.values import NOT_ISSUED
 from bunqueue_py.errors import JobStateError, LockError
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, GATED, PENDING, JobRecord, links_of
+from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING, JobRecord, links_of
 from bunqueue_py.types import FailureReason, JobState
 
 _BATCH = 250
@@ -99,7 +100,7 @@ def revive(
             state.results.drop(record.id)
     queue.counted.pop(record.id, None)
     # first, because a rebuild must find that the live job may have its key
-    begin_terms(record, now)
+    begin_policy(record, now)
     record.revive(now, automatic=automatic, delay_ms=delay_ms)
     if aged:
         # only now, see `drop_ttl`
@@ -107,7 +108,7 @@ def revive(
     if record.unique_key is not None:
         take_key(state, queue, record, now)
     ready = False
-    if links_of(record) is None or not gate_again(state, queue, record, now):
+    if links_of(record) is None or not block_again(state, queue, record, now):
         ready = queue.place(record, now)
     mark_revived(queue, record, result_size)
     if record.id in state.dependencies.dependents:
@@ -220,7 +221,7 @@ def retry_all(state: State, queue_name: str, job_state: JobState, limit: int | N
     queue = ensure_queue(state, queue_name)
     shard, failed = queue.shard, job_state is JobState.FAILED
     with queue.lock:
-        check_gate(state, shard)
+        check_status(state, shard)
         records = list((queue.dead.records if failed else queue.completed).values())
     if failed:
         records = in_retry_order(records)
@@ -303,8 +304,8 @@ def discard(state: State, job_id: str, queue_name: str | None) -> bool:
     shard = queue.shard
     with queue.lock, changing(state, shard):
         require_present(state, record)
-        _require_state(state, queue, record, GATED, "discarded: only a job that waits can be")
-        fail_for_good(state, queue, record, _DISCARDED, state.now())
+        _require_state(state, queue, record, BLOCKED, "discarded: only a job that waits can be")
+        fail_permanently(state, queue, record, _DISCARDED, state.now())
         commit = commit_to_await(state, record)
     after_change(state, shard, commit, job_id)
     return True
@@ -319,9 +320,9 @@ def update_data(
         require_present(state, record)
         refused = None
         if token is not None or record.state == ACTIVE:
-            refused = judge_token(record, token, late_ack=False)
+            refused = check_token(record, token, late_ack=False)
         elif record.state == COMPLETED:
-            _require_state(state, queue, record, GATED, "given other data")
+            _require_state(state, queue, record, BLOCKED, "given other data")
         if refused is None:
             if record.data == data:
                 return False
@@ -347,14 +348,14 @@ def change_priority(
     with queue.lock, changing(state, shard):
         require_present(state, record)
         _require_state(
-            state, queue, record, GATED, "moved: only a job that waits can change its place"
+            state, queue, record, BLOCKED, "moved: only a job that waits can change its place"
         )
         options = record.options
         if lifo is not None:
             options = state.options.with_lifo(options, lifo)
         if record.priority == priority and record.options is options:
             return False
-        if record.state == GATED:
+        if record.state == BLOCKED:
             record.priority, record.options = priority, options
         else:
             queue.reprioritize(record, priority, options, state.now())
@@ -372,8 +373,8 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
         now = state.now()
         due = now + delay_ms
         delayed = queue.state_of(record, now, state.wall()) is JobState.DELAYED
-        anchored = queue.anchored.holds(record)
-        if (due == record.run_at_ms and not anchored) or not (delayed or delay_ms):
+        by_wall_clock = queue.by_wall_clock.holds(record)
+        if (due == record.run_at_ms and not by_wall_clock) or not (delayed or delay_ms):
             return False
         ready = queue.move_to(record, due, now, "delayed" if delay_ms else "promoted")
         mark(queue, record)
@@ -387,7 +388,7 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
 def _require_state(
     state: State, queue: QueueState, record: JobRecord, most: int, what: str
 ) -> None:
-    """Refuses a record whose state comes after `most` (pending < gated < active < ...)."""
+    """Refuses a record whose state comes after `most` (pending < blocked < active < ...)."""
     if record.state > most:
         seen = queue.state_of(record, state.now(), state.wall())
         hint = "; retry() runs it again" if record.state in (COMPLETED, FAILED) else ""

@@ -12,12 +12,12 @@ from heapq import heapify, heappop
 from typing import NamedTuple
 
 from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, is_written, newest_mark
-from bunqueue_py.engines.memory.ops.counters import keep_tally
-from bunqueue_py.engines.memory.ops.dependents import pin_proof
-from bunqueue_py.engines.memory.ops.effects import mark_queue
+from bunqueue_py.engines.memory.ops.counters import keep_counters
+from bunqueue_py.engines.memory.ops.dependents import pin_tombstone
 from bunqueue_py.engines.memory.ops.finish import delete_oldest_completed
-from bunqueue_py.engines.memory.ops.locking import changing, check_gate
-from bunqueue_py.engines.memory.registries.results import Proof
+from bunqueue_py.engines.memory.ops.locking import changing, check_status
+from bunqueue_py.engines.memory.ops.marks import mark_queue
+from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.shard.deadlines import SWEEP_AT
 from bunqueue_py.engines.memory.shard.groups import Groups
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size, settings_body
@@ -206,7 +206,7 @@ def delete_unused_queue(
     """
     with shard.lock:
         queue = shard.queues.get(name)
-        if queue is None or shard.gate or queue.admitted != queue.departed:
+        if queue is None or shard.status or queue.admitted != queue.departed:
             return False, None
         now = state.now()
         if not is_unused(queue):
@@ -214,7 +214,7 @@ def delete_unused_queue(
             queue.empty_since_ms = now
         if queue.empty_since_ms + after > now:
             return False, queue.empty_since_ms + after
-        shard.gate = BROKEN
+        shard.status = BROKEN
         # stale entries of deleted jobs refer to it too
         queue.clear()
         known = _own_references(shard, queue)
@@ -227,8 +227,8 @@ def delete_unused_queue(
             shard.queues[name] = queue
             state.queues[name] = queue
         else:
-            keep_tally(queue)
-        shard.gate = OPEN
+            keep_counters(queue)
+        shard.status = OPEN
     return gone, None if gone else now + after
 
 
@@ -253,7 +253,7 @@ def delete_strays(state: State, records: Sequence[JobRecord]) -> int:
             continue
         queue: QueueState = record.queue
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             if record.state == REMOVED and state.index.get(record.id) is record:
                 del state.index[record.id]
                 gone += 1
@@ -263,9 +263,9 @@ def delete_strays(state: State, records: Sequence[JobRecord]) -> int:
 _TRIM_BATCH = 256
 
 
-def trim_completed(state: State, give_way: Callable[[], None] | None = None) -> None:
+def trim_completed(state: State, let_others_run: Callable[[], None] | None = None) -> None:
     """Called without a lock after completions: deletes the oldest completed jobs until the limits
-    hold, with some room to spare. Each leaves a proof. Calls `give_way` between batches.
+    hold, with some room to spare. Each leaves a proof. Calls `let_others_run` between batches.
 
     Several threads may do this at once; each checks the limits before each batch. A lock that is
     tried without waiting could stay locked after an exception.
@@ -285,8 +285,8 @@ def trim_completed(state: State, give_way: Callable[[], None] | None = None) -> 
             # the oldest job is not in the file yet and stays until it is; the clean-up tries again
             clean_up_soon(state)
             return
-        if give_way is not None:
-            give_way()
+        if let_others_run is not None:
+            let_others_run()
 
 
 def _excess(state: State, room: int) -> tuple[int, int]:
@@ -359,7 +359,7 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
                 return gone
             at = found[-1][:2]
             with queue.lock:
-                check_gate(state, shard)
+                check_status(state, shard)
                 dirty = shard.dirty
                 assert dirty is not None
                 for ended_ms, _, job_id in found:
@@ -371,8 +371,8 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
                         if job_id in state.dependencies.dependents:
                             # its dependents may still ask for it
                             has_result = job_id in state.results.pinned
-                            proof = Proof(queue.name, ended_ms, has_result, None)
-                            pin_proof(state, queue, job_id, proof)
+                            tombstone = Tombstone(queue.name, ended_ms, has_result, None)
+                            pin_tombstone(state, queue, job_id, tombstone)
                         # their sizes are unknown here: large enough to delete the rows of long
                         # values too
                         dirty.delete(job_id, INLINE_BYTES + 1, INLINE_BYTES + 1)

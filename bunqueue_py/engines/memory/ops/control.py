@@ -14,14 +14,15 @@ from bunqueue_py.engines.memory.ops.cleanup import (
     request_cleanup,
     request_cleanup_at,
 )
-from bunqueue_py.engines.memory.ops.effects import emit, mark_group, mark_queue
 from bunqueue_py.engines.memory.ops.finish import delete_record, notify_if_empty, notify_watchers
 from bunqueue_py.engines.memory.ops.locking import (
     after_change,
     changing,
-    check_gate,
+    check_status,
     wait_for_writer,
 )
+from bunqueue_py.engines.memory.ops.marks import mark_group, mark_queue
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -66,7 +67,7 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
             queue.promote_due(now, state.wall())
             if left is None:
                 due = sum(queue.delayed.count_due(now)) + sum(
-                    queue.anchored.count_due(state.wall())
+                    queue.by_wall_clock.count_due(state.wall())
                 )
                 left = queue.pending if delayed else queue.ready_count + due
             size = min(_DRAIN_BATCH, left)
@@ -100,7 +101,10 @@ def _pending_batch(
     last: list[JobRecord] = []
     sources = [*queue.ready_streams(True), *queue.ready_streams(False)]
     if delayed:
-        sources += [iter(queue.delayed.members.values()), iter(queue.anchored.members.values())]
+        sources += [
+            iter(queue.delayed.members.values()),
+            iter(queue.by_wall_clock.members.values()),
+        ]
     for record in chain.from_iterable(sources):
         if len(batch) >= limit or (len(last) >= limit and not others_left):
             break
@@ -247,7 +251,7 @@ def set_worker_group_concurrency(
 def limits_of(state: State, queue_name: str) -> LimitsView:
     queue = ensure_queue(state, queue_name)
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         now, limits = state.now(), queue.limits or Limits()
         window = limits.live_window(now)
         return LimitsView(
@@ -265,7 +269,7 @@ def limits_of(state: State, queue_name: str) -> LimitsView:
 def group_of(state: State, queue_name: str, group: str) -> GroupView:
     queue = ensure_queue(state, queue_name)
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         found = None if queue.groups is None else queue.groups.by_name.get(group)
         if found is None:
             return GroupView({}, 0, False)
@@ -275,7 +279,7 @@ def group_of(state: State, queue_name: str, group: str) -> GroupView:
 def group_names(state: State, queue_name: str) -> list[str]:
     queue = ensure_queue(state, queue_name)
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         if queue.groups is None:
             return []
         now = state.now()

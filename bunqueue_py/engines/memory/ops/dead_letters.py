@@ -16,15 +16,16 @@ from bunqueue_py.engines.memory.ops.change import (
     revive,
 )
 from bunqueue_py.engines.memory.ops.dependents import in_retry_order
-from bunqueue_py.engines.memory.ops.effects import emit, mark_queue
 from bunqueue_py.engines.memory.ops.finish import delete_record, remove_job
-from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_gate, check_open
+from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_open, check_status
+from bunqueue_py.engines.memory.ops.marks import mark_queue
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.query import snapshot_now
 from bunqueue_py.engines.memory.shard.deadlines import DEAD_EXPIRY
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.values import LetterStats
+from bunqueue_py.engines.values import DeadLetterStats
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
 from bunqueue_py.model.job import FAILED, JobRecord, dead_letter_info
@@ -74,13 +75,13 @@ def list_dead_letters(
         return []
     if wanted == ALL_DEAD_LETTERS:
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             records = islice(queue.dead.records.values(), offset, offset + limit)
             return [snapshot_now(state, queue, record) for record in records]
     views: list[Job] = []
     for batch in _letter_batches(state, queue, wanted):
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             for record in batch:
                 if _is_wanted(queue, record, wanted):
                     offset -= 1
@@ -97,7 +98,7 @@ def count_dead_letters(state: State, queue_name: str) -> int:
     return 0 if queue is None else len(queue.dead)
 
 
-def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
+def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
     """O(dead letters), in batches."""
     check_open(state)
     reasons: Counter[str] = Counter()
@@ -107,7 +108,7 @@ def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
     for batch in () if queue is None else _letter_batches(state, queue):
         assert queue is not None
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             for record in batch:
                 if queue.dead.records.get(record.id) is not record:
                     continue
@@ -117,7 +118,7 @@ def dead_letter_stats(state: State, queue_name: str) -> LetterStats:
                 retriable += dead_letter.next_retry_ms is not None
                 retried += extras.dlq_retries > 0
                 moments.append(dead_letter.since_ms)
-    return LetterStats(
+    return DeadLetterStats(
         reasons, retriable, retried, min(moments, default=None), max(moments, default=None)
     )
 
@@ -136,14 +137,14 @@ def _letter_batches(
 ) -> Iterator[list[JobRecord]]:
     """The matching dead letters in lists of up to 256. Each may be gone when its turn comes."""
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         records = list(queue.dead.records.values())
     for i in range(0, len(records), _LETTERS_AT_ONCE):
         batch = records[i : i + _LETTERS_AT_ONCE]
         if wanted != ALL_DEAD_LETTERS:
             batch = [record for record in batch if wanted.search.matches(record)]
             with queue.lock:
-                check_gate(state, queue.shard)
+                check_status(state, queue.shard)
                 batch = [record for record in batch if _is_wanted(queue, record, wanted)]
         yield batch
 

@@ -14,14 +14,14 @@ from typing import NamedTuple
 from bunqueue_py.engines.memory.ops.dependents import (
     mark_edges,
     note_effect,
-    pin_proof,
+    pin_tombstone,
     settle_met,
     store_edge,
     unblock,
-    unpin_proof,
+    unpin_tombstone,
 )
-from bunqueue_py.engines.memory.ops.finish import fail_for_good
-from bunqueue_py.engines.memory.ops.locking import changing, check_gate
+from bunqueue_py.engines.memory.ops.finish import fail_permanently
+from bunqueue_py.engines.memory.ops.locking import changing, check_status
 from bunqueue_py.engines.memory.registries.dependencies import (
     DEAD,
     DONE,
@@ -40,9 +40,9 @@ from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.failure import MAX_ERROR_CHARACTERS, Failure
 from bunqueue_py.model.job import (
     ACTIVE,
+    BLOCKED,
     COMPLETED,
     FAILED,
-    GATED,
     PENDING,
     REMOVED,
     JobRecord,
@@ -94,11 +94,11 @@ def dependency_status(state: State, job_id: str) -> DependencyStatus:
                 return DependencyStatus(LIVE, name)
             failure = None if record.extras is None else record.extras.failure
             return DependencyStatus(DEAD, name, "" if failure is None else failure.error)
-        proof = state.proofs.get(job_id)
-        if proof is not None:
-            if proof.failure is None:
-                return DependencyStatus(DONE, proof.queue, left=True)
-            return DependencyStatus(DEAD, proof.queue, proof.failure.error, left=True)
+        tombstone = state.tombstones.get(job_id)
+        if tombstone is not None:
+            if tombstone.failure is None:
+                return DependencyStatus(DONE, tombstone.queue, left=True)
+            return DependencyStatus(DEAD, tombstone.queue, tombstone.failure.error, left=True)
     return DependencyStatus(GONE, left=True)
 
 
@@ -126,9 +126,9 @@ def begin_waiting(
     for job_id, code in links.edges.items():
         if status_of(code) == MET:
             state.results.pin(job_id)
-            proof = None if job_id in state.index else state.proofs.get(job_id)
-            if proof is not None and job_id not in state.proofs.pinned:
-                note_effect(state, record.queue.shard, Effect(KEPT, job_id, proof.queue))
+            tombstone = None if job_id in state.index else state.tombstones.get(job_id)
+            if tombstone is not None and job_id not in state.tombstones.pinned:
+                note_effect(state, record.queue.shard, Effect(KEPT, job_id, tombstone.queue))
     return failure
 
 
@@ -166,13 +166,13 @@ def _shortened(error: str) -> str:
     return f"{error[: _MAX_NESTED_ERROR // 2]} ... {error[-_MAX_NESTED_ERROR // 2 :]}"
 
 
-def settle_gated(
+def settle_blocked(
     state: State, queue: QueueState, record: JobRecord, failure: Failure | None, now: int
 ) -> None:
-    """Called when the edges of a gated record have changed: it fails, gets ready, or waits on."""
+    """Called when the edges of a blocked record have changed: it fails, gets ready, or waits on."""
     links = links_of(record)
     if failure is not None:
-        fail_for_good(state, queue, record, failure, now)
+        fail_permanently(state, queue, record, failure, now)
     elif links is None or not links.unmet:
         unblock(state, queue, record, now)
 
@@ -196,7 +196,7 @@ def failed_dependency(state: State, links: Links) -> str | None:
     return None
 
 
-def gate_again(state: State, queue: QueueState, record: JobRecord, now: int) -> bool:
+def block_again(state: State, queue: QueueState, record: JobRecord, now: int) -> bool:
     """A retried job waits again for its unmet dependencies. Returns whether it has any."""
     links = links_of(record)
     if links is None:
@@ -207,8 +207,8 @@ def gate_again(state: State, queue: QueueState, record: JobRecord, now: int) -> 
     mark_edges(queue, record, links)
     if not links.unmet:
         return False
-    record.gate(now)
-    queue.gate(record)
+    record.block(now)
+    queue.block(record)
     return True
 
 
@@ -263,7 +263,7 @@ def _apply_same_kind(state: State, effects: list[Effect]) -> None:
     if effect.kind == DONE:
         _settle_completed(state, effects)
     elif effect.kind in (FREED, KEPT):
-        _update_proof(state, effect)
+        _update_tombstone(state, effect)
     elif effect.kind == REVIEW_ALL:
         review_all(state)
     else:
@@ -306,7 +306,7 @@ def _settle_unsuccessful(state: State, job_id: str, effect: Effect) -> None:
     shard = queue.shard
     with queue.lock, changing(state, shard):
         links = links_of(record)
-        if record.state == GATED and links is not None and effect.job_id in links.edges:
+        if record.state == BLOCKED and links is not None and effect.job_id in links.edges:
             _settle_failed(state, queue, record, links, effect)
     if shard.after:
         shard.call_after()
@@ -326,7 +326,7 @@ def _settle_failed(
     failure = apply_failure_policy(links, other, seen)
     if failure is None:
         store_edge(queue, record, links, other)
-    settle_gated(state, queue, record, failure, state.now())
+    settle_blocked(state, queue, record, failure, state.now())
 
 
 def _store_dependent_edge(state: State, job_id: str, effect: Effect) -> None:
@@ -336,36 +336,36 @@ def _store_dependent_edge(state: State, job_id: str, effect: Effect) -> None:
         return
     queue: QueueState = record.queue
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         links = links_of(record)
         if record.state <= FAILED and links is not None and effect.job_id in links.edges:
             store_edge(queue, record, links, effect.job_id)
 
 
-def _update_proof(state: State, effect: Effect) -> None:
+def _update_tombstone(state: State, effect: Effect) -> None:
     """Pins the proof of a deleted job while it has dependents, and unpins it when it has none."""
     queue = state.queues.get(effect.queue)
     if queue is None:
         return
     shard = queue.shard
     with queue.lock:
-        check_gate(state, shard)
-        job_id, proofs = effect.job_id, state.proofs
+        check_status(state, shard)
+        job_id, tombstones = effect.job_id, state.tombstones
         needed = job_id in state.dependencies.dependents
         if not needed:
-            unpin_proof(state, queue, job_id)
-        elif job_id not in state.index and job_id not in proofs.pinned:
-            proof = proofs.get(job_id)
-            if proof is not None:
-                pin_proof(state, queue, job_id, proof)
+            unpin_tombstone(state, queue, job_id)
+        elif job_id not in state.index and job_id not in tombstones.pinned:
+            tombstone = tombstones.get(job_id)
+            if tombstone is not None:
+                pin_tombstone(state, queue, job_id, tombstone)
 
 
 def review_all(state: State) -> None:
     """Looks at the dependencies of every job that waits: after an interrupted verb, and when a file
     is opened."""
-    # including gated jobs without any dependency
+    # including blocked jobs without any dependency
     waiting: dict[str, list[str]] = {
-        job_id: [] for queue in list(state.queues.values()) for job_id in list(queue.gated)
+        job_id: [] for queue in list(state.queues.values()) for job_id in list(queue.blocked)
     }
     for other, dependents in state.dependencies.everything().items():
         for job_id in dependents:
@@ -382,19 +382,19 @@ def review_all(state: State) -> None:
             unknown = [other for other in others if links is None or other not in links.edges]
             if unknown:
                 state.dependencies.unregister(job_id, unknown)
-            if links is None or record.state not in (PENDING, GATED, ACTIVE, FAILED):
+            if links is None or record.state not in (PENDING, BLOCKED, ACTIVE, FAILED):
                 continue
             failure = review(state, record, links)
-            if record.state == GATED:
-                settle_gated(state, queue, record, failure, state.now())
+            if record.state == BLOCKED:
+                settle_blocked(state, queue, record, failure, state.now())
         if shard.after:
             shard.call_after()
 
 
 def review(state: State, record: JobRecord, links: Links) -> Failure | None:
-    """Looks at all unmet dependencies of the record and settles those that have ended. For a gated
-    record it also applies failures. Returns why the record must fail, if it must. Its shard's lock
-    is held."""
+    """Looks at all unmet dependencies of the record and settles those that have ended. For a
+    blocked record it also applies failures. Returns why the record must fail, if it must. Its
+    shard's lock is held."""
     failure = None
     for job_id, code in list(links.edges.items()):
         if status_of(code) not in (UNMET, SKIPPED):
@@ -403,7 +403,7 @@ def review(state: State, record: JobRecord, links: Links) -> Failure | None:
         if seen.kind == DONE:
             links.settle(job_id, MET)
         elif (
-            record.state == GATED
+            record.state == BLOCKED
             and seen.kind != LIVE
             # a failure before may have made this one optional
             and status_of(links.edges[job_id]) == UNMET

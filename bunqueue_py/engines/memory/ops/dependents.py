@@ -8,14 +8,15 @@ from binascii import b2a_base64
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from bunqueue_py.engines.memory.ops.effects import emit, mark
+from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, FREED, GONE, Effect
-from bunqueue_py.engines.memory.registries.results import Proof
+from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.job import COMPLETED, FAILED, GATED, REMOVED, JobRecord, links_of
+from bunqueue_py.model.job import BLOCKED, COMPLETED, FAILED, REMOVED, JobRecord, links_of
 from bunqueue_py.model.links import (
     EDGES_A_ROW,
     EDGES_KIND,
@@ -28,7 +29,7 @@ from bunqueue_py.model.links import (
 )
 from bunqueue_py.storage.base import longest_in_json
 
-PROOF_KIND = "proof"
+TOMBSTONE_KIND = "proof"
 _effect = Effect._make
 _MOST_AT_ONCE = 16
 """Maximum number of dependents in the same shard that a completed job makes ready by itself, under
@@ -105,8 +106,11 @@ def note_deletion(
     if was not in (COMPLETED, FAILED):
         return False
     failure = record.extras.failure if was == FAILED and record.extras is not None else None
-    pin_proof(
-        state, queue, job_id, Proof(queue.name, record.entered_ms, record.result_size >= 0, failure)
+    pin_tombstone(
+        state,
+        queue,
+        job_id,
+        Tombstone(queue.name, record.entered_ms, record.result_size >= 0, failure),
     )
     return True
 
@@ -140,16 +144,16 @@ def release_edges(state: State, queue: QueueState, record: JobRecord, links: Lin
     if not links.edges:
         return
     freed = state.dependencies.unregister(record.id, links.edges)
-    if state.proofs.pinned or state.results.pinned:
+    if state.tombstones.pinned or state.results.pinned:
         for job_id in freed:
             unpin_outcome(state, queue.shard, job_id)
 
 
 def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
     """The job has no dependents any more: its result and proof may be deleted like any other."""
-    results, proofs = state.results, state.proofs.pinned
-    if proofs and job_id in proofs:
-        note_effect(state, shard, Effect(FREED, job_id, proofs[job_id].queue))
+    results, tombstones = state.results, state.tombstones.pinned
+    if tombstones and job_id in tombstones:
+        note_effect(state, shard, Effect(FREED, job_id, tombstones[job_id].queue))
     if results.pinned:
         results.unpin(job_id)
         if job_id in state.dependencies.dependents:
@@ -160,30 +164,30 @@ def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
 # -- on disk -------------------------------------------------------------------------------------
 
 
-def pin_proof(state: State, queue: QueueState, job_id: str, proof: Proof) -> None:
-    """Keeps the proof, and the result if there is one, until `unpin_proof`; on disk too. The lock
-    of that queue's shard is held."""
-    state.proofs.pin(job_id, proof)
+def pin_tombstone(state: State, queue: QueueState, job_id: str, tombstone: Tombstone) -> None:
+    """Keeps the proof, and the result if there is one, until `unpin_tombstone`; on disk too. The
+    lock of that queue's shard is held."""
+    state.tombstones.pin(job_id, tombstone)
     dirty = queue.shard.dirty
     if dirty is not None:
-        result = state.results.get(job_id) if proof.has_result else None
+        result = state.results.get(job_id) if tombstone.has_result else None
         storage = state.storage
         if result and storage is not None and len(result) > longest_in_json(storage):
             result = None  # after a restart it has expired
-        dirty.mark_rest(PROOF_KIND, job_id, proof_body(proof, result))
+        dirty.mark_metadata(TOMBSTONE_KIND, job_id, tombstone_body(tombstone, result))
 
 
-def proof_body(proof: Proof, result: bytes | None) -> list[Any]:
+def tombstone_body(tombstone: Tombstone, result: bytes | None) -> list[Any]:
     """A proof in a form that JSON can hold."""
     text = None if result is None else b2a_base64(result, newline=False).decode()
-    return [proof.queue, proof.finished_ms, proof.has_result, proof.failure, text]
+    return [tombstone.queue, tombstone.finished_ms, tombstone.has_result, tombstone.failure, text]
 
 
-def unpin_proof(state: State, queue: QueueState, job_id: str) -> None:
+def unpin_tombstone(state: State, queue: QueueState, job_id: str) -> None:
     """The proof may be deleted like any other. The lock of that queue's shard is held."""
-    state.proofs.unpin(job_id)
+    state.tombstones.unpin(job_id)
     if queue.shard.dirty is not None:
-        queue.shard.dirty.mark_rest(PROOF_KIND, job_id, None)
+        queue.shard.dirty.mark_metadata(TOMBSTONE_KIND, job_id, None)
 
 
 def mark_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
@@ -191,7 +195,7 @@ def mark_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
     dirty = queue.shard.dirty
     if dirty is not None and len(links.edges) > INLINE_EDGES:
         for i, chunk in enumerate(links.chunks()):
-            dirty.mark_rest(EDGES_KIND, edges_name(record.id, i), chunk)
+            dirty.mark_metadata(EDGES_KIND, edges_name(record.id, i), chunk)
 
 
 def store_edge(queue: QueueState, record: JobRecord, links: Links, job_id: str) -> None:
@@ -225,7 +229,7 @@ def drop_edges(queue: QueueState, record: JobRecord, links: Links, before: int =
     edges = max(before, len(links.edges))
     if dirty is not None and edges > INLINE_EDGES:
         for i, _ in enumerate(range(0, edges, EDGES_A_ROW)):
-            dirty.mark_rest(EDGES_KIND, edges_name(record.id, i), None)
+            dirty.mark_metadata(EDGES_KIND, edges_name(record.id, i), None)
 
 
 def edges_name(job_id: str, i: int) -> str:
@@ -250,7 +254,7 @@ def settle_met(
         if record.state <= FAILED:
             waited = links.unmet
             links.settle(job_id, MET)
-            if waited and not links.unmet and record.state == GATED:
+            if waited and not links.unmet and record.state == BLOCKED:
                 unblock(state, record.queue, record, now)
 
 
@@ -260,9 +264,9 @@ def unblock(
     record: JobRecord,
     now: int,
 ) -> None:
-    """The gated record waits for no other job any more: makes it ready, or delayed if it has a
+    """The blocked record waits for no other job any more: makes it ready, or delayed if it has a
     delay. The caller has set the gate."""
-    del queue.gated[record.id]
+    del queue.blocked[record.id]
     record.unblock(now)
     # in an empty queue it may use the fast lane, like a new job
     place = queue.ready

@@ -8,12 +8,14 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from bunqueue_py.engines.memory.ops.ack import fail_run, give_back, wait_before_retry
+from bunqueue_py.engines.memory.ops.ack import fail_run, requeue_run, wait_before_retry
 from bunqueue_py.engines.memory.ops.dead_letters import apply_dead_letter_deadline
-from bunqueue_py.engines.memory.ops.effects import emit, mark_queue
-from bunqueue_py.engines.memory.ops.finish import delete_record, fail_for_good
-from bunqueue_py.engines.memory.ops.locking import changing, check_gate, ttl_due, wait_for_writer
+from bunqueue_py.engines.memory.ops.finish import delete_record, fail_permanently
+from bunqueue_py.engines.memory.ops.locking import changing, check_status, wait_for_writer
+from bunqueue_py.engines.memory.ops.marks import mark_queue
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.rebuild import ttl_due
 from bunqueue_py.engines.memory.shard.deadlines import (
     LEASE,
     RETENTION,
@@ -40,7 +42,7 @@ def expire(state: State, queue: QueueState, record: JobRecord, now: int) -> bool
         return False
     assert record.options.ttl_ms is not None
     text = f"not started within its ttl of {record.options.ttl_ms / 1000:g} s"
-    fail_for_good(state, queue, record, Failure(FailureReason.TTL_EXPIRED, text), now)
+    fail_permanently(state, queue, record, Failure(FailureReason.TTL_EXPIRED, text), now)
     return True
 
 
@@ -269,7 +271,7 @@ def end_runs_of_process(state: State, is_its: Callable[[str], bool], why: str) -
                 if delivery.begun:
                     fail_lost_run(state, delivery, failure, wait_ms, now)
                 else:
-                    give_back(state, queue, delivery.record, now, 0, started=False)
+                    requeue_run(state, queue, delivery.record, now, 0, started=False)
                 ended += 1
         queue.shard.call_after()
     wait_for_writer(state)
@@ -341,10 +343,10 @@ def get_stall_settings(state: State, queue_name: str) -> StallSettings:
     return StallSettings() if queue is None else queue.stalls
 
 
-def extend_after_delay(state: State, late_ms: int, give_way: Callable[[], None]) -> int:
+def extend_after_delay(state: State, late_ms: int, let_others_run: Callable[[], None]) -> int:
     """Extends the leases, heartbeats and timeouts of all runs by a delay of this process, since
     their heartbeats were delayed too. No lease gets longer than a heartbeat now would make it, and
-    each has at least 5 s left. Calls `give_way` between batches. Returns the number of runs.
+    each has at least 5 s left. Calls `let_others_run` between batches. Returns the number of runs.
 
     Only the moments in the deliveries are changed; their deadlines follow when they are due. So an
     exception in between does no harm.
@@ -354,13 +356,13 @@ def extend_after_delay(state: State, late_ms: int, give_way: Callable[[], None])
         records = _active_records(shard)
         while batch := list(islice(records, RUNS_AT_ONCE)):
             with shard.lock:
-                check_gate(state, shard)
+                check_status(state, shard)
                 now = state.now()
                 for record in batch:
                     if record.delivery is not None and record.state == ACTIVE:
                         _extend_run(record.delivery, late_ms, now)
                         moved += 1
-            give_way()
+            let_others_run()
     return moved
 
 

@@ -7,15 +7,8 @@ from functools import partial
 from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, leave_to_file
 from bunqueue_py.engines.memory.ops.counters import record_minute
 from bunqueue_py.engines.memory.ops.dependents import note_deletion, note_end, settle_met
-from bunqueue_py.engines.memory.ops.effects import (
-    cancel_reason,
-    delete_log,
-    emit,
-    interrupt,
-    mark,
-    mark_deleted,
-    mark_history,
-)
+from bunqueue_py.engines.memory.ops.marks import delete_log, mark, mark_deleted, mark_history
+from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit, interrupt
 from bunqueue_py.engines.memory.shard.deadlines import RETENTION
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
@@ -25,9 +18,9 @@ from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import (
     ACTIVE,
+    BLOCKED,
     COMPLETED,
     FAILED,
-    GATED,
     PENDING,
     AttemptRow,
     JobRecord,
@@ -48,7 +41,7 @@ def complete(
         # first, so that the result is there when the completion can be seen
         state.results.put(job_id, data)
         size = len(data)
-    if now >= queue.tally_due_ms:
+    if now >= queue.counters_due_ms:
         record_minute(state, queue, now)
     if shard.times is not None and record.delivery is not None:
         note_run(shard.times, record, now)
@@ -93,7 +86,7 @@ def complete(
         settle_met(state, job_id, freed, now)
 
 
-def fail_for_good(
+def fail_permanently(
     state: State,
     queue: QueueState,
     record: JobRecord,
@@ -107,7 +100,7 @@ def fail_for_good(
     is the row of the attempt in which it failed, if it was running."""
     log_failure(state, queue, record, failure, charged=charged)
     failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
-    if now >= queue.tally_due_ms:
+    if now >= queue.counters_due_ms:
         record_minute(state, queue, now)
     if queue.shard.times is not None and charged is not None:
         note_run(queue.shard.times, record, now)
@@ -176,8 +169,8 @@ def remove_from_place(queue: QueueState, record: JobRecord, now: int) -> None:
         seq = seq_of(record)
         queue.unplace(record, now)
         record.key = departed_key(seq)
-    elif record.state == GATED:
-        del queue.gated[record.id]
+    elif record.state == BLOCKED:
+        del queue.blocked[record.id]
 
 
 def drop_ttl(queue: QueueState, record: JobRecord) -> None:
@@ -227,7 +220,9 @@ def delete_record(
         pass  # its dependents need the proof and the result
     elif remember and was > ACTIVE:
         failure = record.extras.failure if was == FAILED and record.extras is not None else None
-        state.proofs.put(job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure))
+        state.tombstones.put(
+            job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure)
+        )
     elif record.result_size >= 0:
         state.results.drop(job_id)
     if state.logs.jobs and job_id in state.logs.jobs:
@@ -307,7 +302,7 @@ def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
 
 def remove_job(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
     """Deletes a job because a user asked for it, with an event."""
-    live = record.state in (PENDING, GATED, ACTIVE)
+    live = record.state in (PENDING, BLOCKED, ACTIVE)
     delete_record(state, queue, record, remember=not live)
     if live:
         notify_watchers(queue, record.id, "removed", None)

@@ -9,23 +9,23 @@ from itertools import islice
 from typing import Any
 
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.ack import NO_JOB, judge_token, outcome_or_lock_error
+from bunqueue_py.engines.memory.ops.ack import NO_JOB, check_token, outcome_or_lock_error
 from bunqueue_py.engines.memory.ops.admit import admit, first_unknown_error, group_full_error
 from bunqueue_py.engines.memory.ops.archive import missing_job_error
 from bunqueue_py.engines.memory.ops.change import find_record, require_present
-from bunqueue_py.engines.memory.ops.dependencies import dependency_status, settle_gated
+from bunqueue_py.engines.memory.ops.dependencies import dependency_status, settle_blocked
 from bunqueue_py.engines.memory.ops.dependents import drop_edges, mark_edges, unpin_outcome
-from bunqueue_py.engines.memory.ops.effects import mark
 from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import (
     after_lock,
     changing,
-    check_gate,
+    check_status,
     look_up,
     refuse_push,
     wait_for_commit,
     wait_for_writer,
 )
+from bunqueue_py.engines.memory.ops.marks import mark
 from bunqueue_py.engines.memory.ops.push import completed_on_file, ensure_queue
 from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -50,8 +50,8 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.flow_node import MAX_LEVELS, FlowPlan
 from bunqueue_py.model.job import (
     ACTIVE,
+    BLOCKED,
     COMPLETED,
-    GATED,
     PENDING,
     REMOVED,
     JobRecord,
@@ -122,13 +122,13 @@ def add_drafts(
     """Adds all or none. The locks of all their shards are held, and that of the parent's shard."""
     records = flow.records
     for shard in held:
-        check_gate(state, shard)
+        check_status(state, shard)
     now = state.now()
     if parent is not None and parent_record is not None:
         _refuse_parent(state, parent_record, parent, flow)
     _refuse_drafts(state, flow, now, done_on_file)
     for shard in held:
-        shard.gate = BROKEN
+        shard.status = BROKEN
     try:
         if parent_record is not None:
             _adopt_child(state, parent_record, records[-1], now)
@@ -137,7 +137,7 @@ def add_drafts(
         _remove_all(parent_record, records)
         raise
     for shard in held:
-        shard.gate = OPEN
+        shard.status = OPEN
     return jobs
 
 
@@ -156,7 +156,7 @@ def _refuse_drafts(state: State, flow: FlowDraft, now: int, done_on_file: frozen
     coming: dict[tuple[str, str], int] = {}
     custom_ids: set[tuple[str, str]] = set()
     for i in flow.special:
-        record, own = flow.records[i], flow.owns[i]
+        record, per_job = flow.records[i], flow.per_job_options[i]
         queue: QueueState = record.queue
         refused: BunqueueError | None = None
         if record.custom_id is not None:
@@ -173,11 +173,13 @@ def _refuse_drafts(state: State, flow: FlowDraft, now: int, done_on_file: frozen
                     f"{queue.name!r} comes twice"
                 )
             custom_ids.add(name)
-        if own.group is not None:
-            group = (queue.name, own.group)
+        if per_job.group is not None:
+            group = (queue.name, per_job.group)
             n = coming[group] = coming.get(group, 0) + 1
-            refused = refused or _flow_group_error(queue, record, own, n, flow.plan.path(i), now)
-        if own.depends_on and refused is None:
+            refused = refused or _flow_group_error(
+                queue, record, per_job, n, flow.plan.path(i), now
+            )
+        if per_job.depends_on and refused is None:
             # its other dependencies are in the flow
             refused = _flow_dependency_error(
                 state, outside_dependencies(flow, i), done_on_file, flow.plan.path(i)
@@ -187,20 +189,20 @@ def _refuse_drafts(state: State, flow: FlowDraft, now: int, done_on_file: frozen
 
 
 def _flow_group_error(
-    queue: QueueState, record: JobRecord, own: PerJobOptions, coming: int, path: str, now: int
+    queue: QueueState, record: JobRecord, per_job: PerJobOptions, coming: int, path: str, now: int
 ) -> GroupFullError | None:
-    if own.group_limit is None or own.group is None:
+    if per_job.group_limit is None or per_job.group is None:
         return None
-    full = group_full_error(queue, record, own, now)
+    full = group_full_error(queue, record, per_job, now)
     if full is not None:
         return GroupFullError(f"{path}: {full}")
-    group = None if queue.groups is None else queue.groups.by_name.get(own.group)
+    group = None if queue.groups is None else queue.groups.by_name.get(per_job.group)
     waiting = 0 if group is None else group.pending_total
-    if waiting + coming <= own.group_limit:
+    if waiting + coming <= per_job.group_limit:
         return None
     return GroupFullError(
-        f"{path}: group {own.group!r} of queue {queue.name!r} has {waiting} waiting jobs, and this "
-        f"flow would add {coming}; group_limit={own.group_limit} allows no more"
+        f"{path}: group {per_job.group!r} of queue {queue.name!r} has {waiting} waiting jobs, "
+        f"and this flow would add {coming}; group_limit={per_job.group_limit} allows no more"
     )
 
 
@@ -226,7 +228,7 @@ def _refuse_parent(
             job_id=parent_record.id,
         )
     if parent.held:
-        refused = judge_token(parent_record, parent.token, late_ack=False)
+        refused = check_token(parent_record, parent.token, late_ack=False)
         if refused is not None:
             if refused is NO_JOB:
                 raise not_found_error(parent_record.id)
@@ -290,10 +292,10 @@ def _path_between(state: State, start: str, goal: str) -> list[str] | None:
 def _admit_all(state: State, flow: FlowDraft, now: int, done_on_file: frozenset[str]) -> list[Job]:
     """Admits the records in their order, in which each job comes after those that it depends on."""
     jobs = []
-    for record, own in zip(flow.records, flow.owns, strict=True):
+    for record, per_job in zip(flow.records, flow.per_job_options, strict=True):
         # a job that depends only on others of the flow needs no look at existing jobs
-        fresh = not own.depends_on
-        job, job_state = admit(state, record.queue, record, own, now, done_on_file, fresh=fresh)
+        fresh = not per_job.depends_on
+        job, job_state = admit(state, record.queue, record, per_job, now, done_on_file, fresh=fresh)
         jobs.append(state.snapshot(job, job_state, job is not record))
     return jobs
 
@@ -308,8 +310,8 @@ def _adopt_child(state: State, parent_record: JobRecord, child: JobRecord, now: 
     state.dependencies.register(parent_record.id, (child.id,))
     if parent_record.state == PENDING:
         queue.unplace(parent_record, now)
-        parent_record.gate(now)
-        queue.gate(parent_record)
+        parent_record.block(now)
+        queue.block(parent_record)
     mark(queue, parent_record)
     mark_edges(queue, parent_record, links)
 
@@ -324,7 +326,7 @@ def _remove_all(parent_record: JobRecord | None, records: Sequence[JobRecord]) -
         links = links_of(parent_record)
         if links is not None:
             links.drop(records[-1].id)
-            if parent_record.state == GATED and not links.unmet:
+            if parent_record.state == BLOCKED and not links.unmet:
                 parent_record.unblock(parent_record.entered_ms)
 
 
@@ -375,7 +377,7 @@ def _edges_of(state: State, job_id: str) -> Iterator[tuple[str, int]]:
     """The job's dependencies as they are now, without deleted ones."""
     record, queue = find_record(state, job_id, None)
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         require_present(state, record)
         links = links_of(record)
         edges = () if links is None else tuple(links.edges.items())
@@ -386,8 +388,8 @@ def _dependency_result(state: State, job_id: str, other: str) -> Any:
     record = state.index.get(other)
     if record is not None and record.state == COMPLETED and record.result_size < 0:
         return None
-    proof = None if record is not None else state.proofs.get(other)
-    if proof is not None and not proof.has_result:
+    tombstone = None if record is not None else state.tombstones.get(other)
+    if tombstone is not None and not tombstone.has_result:
         return None
     data = state.results.get(other)
     if data is None:
@@ -429,8 +431,8 @@ def _remove_edges(
         dropped = [other for other in others if links.drop(other)]
         if dropped:
             _edges_removed(state, queue, record, links, dropped, before)
-        if record.state == GATED:
-            settle_gated(state, queue, record, None, state.now())
+        if record.state == BLOCKED:
+            settle_blocked(state, queue, record, None, state.now())
     after_lock(state, shard)
     return dropped
 
@@ -484,14 +486,14 @@ def _waiting_children(state: State, record: JobRecord) -> list[str]:
     """The ids of the children that the job waits for and that have not started."""
     queue: QueueState = record.queue
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         links = links_of(record)
         others = [] if links is None else links.waited_for()
         edges = {} if links is None else {other: links.edges[other] for other in others}
     waiting = []
     for other, code in edges.items():
         child = state.index.get(other)
-        if is_child(code) and child is not None and child.state in (PENDING, GATED):
+        if is_child(code) and child is not None and child.state in (PENDING, BLOCKED):
             waiting.append(other)
     return waiting
 
@@ -502,7 +504,7 @@ def _remove_if_waiting(state: State, record: JobRecord) -> bool:
     queue: QueueState = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
-        waits = state.index.get(record.id) is record and record.state in (PENDING, GATED)
+        waits = state.index.get(record.id) is record and record.state in (PENDING, BLOCKED)
         if waits:
             remove_job(state, queue, record, state.now())
             if not queue.active:

@@ -52,11 +52,11 @@ def _read_jobs(state: State, body: str) -> tuple[list[tuple[JobRecord, PerJobOpt
 def _read_job(state: State, job: dict[str, Any]) -> tuple[JobRecord, PerJobOptions]:
     row = row_from_parts(job["job"], b64decode(job["data"]), state.config.max_timeline)
     record = record_from(row, ensure_queue(state, row[QUEUE]))
-    own = PerJobOptions(**job["options"])
+    per_job = PerJobOptions(**job["options"])
     # a job that this one depends on may have turned out to be a duplicate
-    ids = {str(i): state.outboxes.ids.get(str(i), str(i)) for i in own.depends_on}
+    ids = {str(i): state.outboxes.ids.get(str(i), str(i)) for i in per_job.depends_on}
     rename_dependencies(record, ids)
-    return record, own._replace(tags=tuple(own.tags), depends_on=tuple(ids.values()))
+    return record, per_job._replace(tags=tuple(per_job.tags), depends_on=tuple(ids.values()))
 
 
 def register_outbox(state: State, database: str) -> str:
@@ -108,7 +108,9 @@ def take_row(state: State, database: str, row_id: str, body: str) -> int:
     if row_id in state.outboxes.receipts.get(database, ()):
         return 0
     jobs, is_flow = _read_jobs(state, body)
-    done_on_file = completed_on_file(state, {str(i) for _, own in jobs for i in own.depends_on})
+    done_on_file = completed_on_file(
+        state, {str(i) for _, per_job in jobs for i in per_job.depends_on}
+    )
     if state.storage is not None and state.storage.troubled:
         refuse_push(state, durable=False)
 
@@ -121,7 +123,7 @@ def take_row(state: State, database: str, row_id: str, body: str) -> int:
         else:
             job_id = _add_job(state, *jobs[0], done_on_file)
         if held[0].dirty is not None:
-            held[0].dirty.mark_rest(RECEIPT_KIND, row_id, [database, job_id])
+            held[0].dirty.mark_metadata(RECEIPT_KIND, row_id, [database, job_id])
         state.outboxes.add_receipt(row_id, database, job_id)
 
     shards = {record.queue.shard for record, _ in jobs}
@@ -132,21 +134,23 @@ def take_row(state: State, database: str, row_id: str, body: str) -> int:
 
 
 def _add_job(
-    state: State, record: JobRecord, own: PerJobOptions, done_on_file: frozenset[str]
+    state: State, record: JobRecord, per_job: PerJobOptions, done_on_file: frozenset[str]
 ) -> str:
     queue, now = record.queue, state.now()
     with changing(state, queue.shard):
-        refused = admission_error(state, queue, record, own, now, done_on_file)
+        refused = admission_error(state, queue, record, per_job, now, done_on_file)
         if refused is not None:
             raise refused
-        return admit(state, queue, record, own, now, done_on_file)[0].id
+        return admit(state, queue, record, per_job, now, done_on_file)[0].id
 
 
 def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
     # the records are linked already; the plan only names them in errors, as `jobs[i]`
     plan = FlowPlan("jobs")
     plan.roots, plan.parents = list(range(len(jobs))), [None] * len(jobs)
-    return FlowDraft(plan, [record for record, _ in jobs], [own for _, own in jobs], plan.roots)
+    return FlowDraft(
+        plan, [record for record, _ in jobs], [per_job for _, per_job in jobs], plan.roots
+    )
 
 
 def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
@@ -168,4 +172,4 @@ def _store(state: State, kind: str, keys: Iterable[str], body: Any) -> None:
     with shard.lock, changing(state, shard):
         if shard.dirty is not None:
             for key in keys:
-                shard.dirty.mark_rest(kind, key, body)
+                shard.dirty.mark_metadata(kind, key, body)

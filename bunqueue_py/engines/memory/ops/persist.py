@@ -16,14 +16,19 @@ from bunqueue_py._util.sync import SHARD, age_objects, collector_paused, make_lo
 from bunqueue_py.engines.memory.ops.ack import (
     CRASH_GUARD_MS,
     fail_run,
-    give_back,
+    requeue_run,
     wait_before_retry,
 )
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
-from bunqueue_py.engines.memory.ops.counters import begin_tally, mark_last_counts, restore_minutes
+from bunqueue_py.engines.memory.ops.counters import (
+    begin_counting,
+    mark_last_counts,
+    restore_minutes,
+)
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
-from bunqueue_py.engines.memory.ops.dependents import PROOF_KIND, mark_changed_edges
-from bunqueue_py.engines.memory.ops.effects import (
+from bunqueue_py.engines.memory.ops.dependents import TOMBSTONE_KIND, mark_changed_edges
+from bunqueue_py.engines.memory.ops.finish import fail_permanently
+from bunqueue_py.engines.memory.ops.marks import (
     QUEUE_KIND,
     mark,
     mark_group,
@@ -33,8 +38,7 @@ from bunqueue_py.engines.memory.ops.effects import (
     mark_queue,
     restore_logs,
 )
-from bunqueue_py.engines.memory.ops.finish import fail_for_good
-from bunqueue_py.engines.memory.ops.locking import (
+from bunqueue_py.engines.memory.ops.rebuild import (
     STRAY_SHARE,
     RestoredQueue,
     rebuild,
@@ -47,12 +51,12 @@ from bunqueue_py.engines.memory.registries.outboxes import (
     OUTBOX_KIND,
     RECEIPT_KIND,
 )
-from bunqueue_py.engines.memory.registries.results import Proof
+from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.shard.dirty import GROUP_KIND, HELD_KEY_KIND, Dirty, held_key_name
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, restore_group, restore_settings
 from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key
 from bunqueue_py.engines.memory.shard.shard import BROKEN, CLOSED, FORKED, OPEN, Shard
-from bunqueue_py.engines.memory.shard.unique_keys import terms_apply
+from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
@@ -73,7 +77,7 @@ from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.links import EDGES_KIND, put_edges, read_chunk
 from bunqueue_py.model.logs import LOG_KIND, LogLine, read_log_line
 from bunqueue_py.model.minutes import MINUTES_KIND
-from bunqueue_py.model.options import REPLACE, SKIP, KeyTerms, is_held
+from bunqueue_py.model.options import REPLACE, SKIP, DedupPolicy, is_held
 from bunqueue_py.model.rows import ENTERED, ID, OPTIONS, QUEUE, RUN_AT, SEQ, JobRow, record_from
 from bunqueue_py.model.schedule import (
     HISTORY_KIND,
@@ -97,7 +101,7 @@ def collect(state: State, begin: BeginCommit) -> None:
 
     def collect_all(shards: Sequence[Shard]) -> None:
         for shard in shards:
-            if shard.gate == BROKEN:
+            if shard.status == BROKEN:
                 rebuild(state, shard)
         into = begin()
         for shard in shards:
@@ -126,12 +130,12 @@ def storage_changed(state: State, problem: StorageError | None) -> None:
 
 
 def open_storage(
-    state: State, before_judging: Callable[[list[JobRecord]], None] = lambda lost: None
+    state: State, before_recovery: Callable[[list[JobRecord]], None] = lambda lost: None
 ) -> None:
     """Opens the storage and restores what it has. From then on, changes are marked. Raises
     `StorageError`; the storage is then closed again, unchanged. Raises `ValidationError` if the
     storage cannot keep values as large as `max_data_bytes` allows; it has not been opened then.
-    `before_judging`: see `restore`."""
+    `before_recovery`: see `restore`."""
     storage = state.storage
     assert storage is not None
     if state.config.max_data_bytes > storage.max_value_bytes:
@@ -144,7 +148,7 @@ def open_storage(
         for shard in state.shards.shards:
             shard.dirty = Dirty(storage.marked)
         with collector_paused():
-            restore(state, recovered, before_judging)
+            restore(state, recovered, before_recovery)
             age_objects()
     except BaseException:
         storage.close()
@@ -169,27 +173,27 @@ def close_shards(state: State) -> None:
 def _give_back_jobs(state: State, shard: Shard) -> None:
     """Makes active jobs pending again without charging an attempt: a regular close loses no run.
     The gate is not set: jobs that an exception leaves active are given back at the next open."""
-    if shard.gate == BROKEN:
+    if shard.status == BROKEN:
         rebuild(state, shard)
     now = state.now()
     for queue in shard.queues.values():
         mark_last_counts(state, queue, now)
         for record in list(queue.active.values()):
-            give_back(state, queue, record, now, 0, started=True)
+            requeue_run(state, queue, record, now, 0, started=True)
 
 
 def disown_shards(state: State) -> None:
     """Called in a forked child: closes all shards without taking their locks, which a thread of the
     parent may have held."""
     for shard in state.shards.shards:
-        shard.gate = FORKED
+        shard.status = FORKED
         shard.lock = make_lock(f"forked shard {shard.index}", SHARD + shard.index)
         for queue in shard.queues.values():
             queue.lock = shard.lock
 
 
 def _close_shard(shard: Shard) -> None:
-    shard.gate = CLOSED
+    shard.status = CLOSED
     for queue in shard.queues.values():
         queue.waiters.wake(len(queue.waiters))
         for waiter in queue.empty_waiters:
@@ -206,20 +210,20 @@ def _close_shard(shard: Shard) -> None:
 def restore(
     state: State,
     recovered: Recovered,
-    before_judging: Callable[[list[JobRecord]], None] = lambda lost: None,
+    before_recovery: Callable[[list[JobRecord]], None] = lambda lost: None,
 ) -> None:
     """Restores everything that the storage has. Runs that were under way are lost, or after a
-    regular close given back without charging an attempt. Marks what this changes. `before_judging`
+    regular close given back without charging an attempt. Marks what this changes. `before_recovery`
     may take runs out of the list that go on in another process."""
     now = state.now()
     held: list[tuple[str, Any]] = []
     logs: dict[str, list[LogLine]] = {}
     schedules: dict[str, dict[str, Any]] = {kind: {} for kind in SCHEDULE_KINDS}
     ties = StoredDependencies()
-    for kind, key, body in recovered.rest:
+    for kind, key, body in recovered.metadata:
         if kind == HELD_KEY_KIND:
             held.append((key, body))
-        elif kind in (PROOF_KIND, EDGES_KIND):
+        elif kind in (TOMBSTONE_KIND, EDGES_KIND):
             with _skip_unreadable(kind, key):
                 ties.take(kind, key, body)
         elif kind == QUEUE_KIND:
@@ -268,14 +272,14 @@ def restore(
     for part in parts.values():
         hold_keys(part.others, now)
         ties.fasten(state, part.others)
-    ties.keep_proofs(state)
+    ties.keep_tombstones(state)
     _remember_starts(state, parts, now)
     for shard in state.shards.shards:
         with shard.lock:
-            shard.gate = BROKEN
+            shard.status = BROKEN
             rebuild_indexes(state, shard, parts)
-            shard.gate = OPEN
-    before_judging(lost)
+            shard.status = OPEN
+    before_recovery(lost)
     _end_lost_runs(state, lost, clean=recovered.clean)
     _keep_unreadable(state, broken)
     restore_logs(state, logs)
@@ -293,7 +297,7 @@ def hold_keys(records: Iterable[JobRecord], now: int) -> None:
     """Restores the keys that finished jobs still hold. The rebuild finds those of live jobs by
     itself."""
     for record in records:
-        if record.state > ACTIVE and is_held(record.key_terms) and terms_apply(record, now):
+        if record.state > ACTIVE and is_held(record.dedup_policy) and policy_applies(record, now):
             record.queue.unique_keys.restore_held(record)
 
 
@@ -311,7 +315,7 @@ def restore_held_key(
             checked_int(moment, "moment", 0, LIMIT - 1)
     if until_ms is None or until_ms - shift <= now:
         if queue.shard.dirty is not None:
-            queue.shard.dirty.mark_rest(HELD_KEY_KIND, held_key_name(queue.name, key), None)
+            queue.shard.dirty.mark_metadata(HELD_KEY_KIND, held_key_name(queue.name, key), None)
         return
     holder = _key_holder(state, queue, job_id, key, ttl_ms, mode, until_ms - shift)
     queue.unique_keys.restore_held(holder)
@@ -331,7 +335,7 @@ def _key_holder(
     """A record that stands for the deleted job which still holds its key."""
     record = JobRecord(job_id, queue, "", state.options.default, 0, b"")
     record.created_ms = record.run_at_ms = record.entered_ms = 0
-    record.unique_key, record.key_terms = key, KeyTerms(ttl_ms, mode, True, until_ms)
+    record.unique_key, record.dedup_policy = key, DedupPolicy(ttl_ms, mode, True, until_ms)
     record.remove()
     return record
 
@@ -340,16 +344,16 @@ class StoredDependencies:
     """Stored edges with rows of their own, and proofs of deleted jobs, until the records are
     there."""
 
-    __slots__ = ("edges", "proofs")
+    __slots__ = ("edges", "tombstones")
 
     def __init__(self) -> None:
         self.edges: dict[str, list[tuple[str, list[tuple[str, int]]]]] = {}
-        self.proofs: dict[str, tuple[Proof, bytes | None]] = {}
+        self.tombstones: dict[str, tuple[Tombstone, bytes | None]] = {}
 
     def take(self, kind: str, key: str, body: Any) -> None:
         """Reads one row. Raises `ValueError` and the like for one that makes no sense."""
-        if kind == PROOF_KIND:
-            self.proofs[key] = _read_proof(body)
+        if kind == TOMBSTONE_KIND:
+            self.tombstones[key] = _read_tombstone(body)
         else:
             job_id, _, number = key.partition("\0")
             self.edges.setdefault(job_id, []).append((number, read_chunk(body)))
@@ -366,18 +370,18 @@ class StoredDependencies:
             if links.edges and record.state != COMPLETED:
                 state.dependencies.register(record.id, links.edges)
 
-    def keep_proofs(self, state: State) -> None:
+    def keep_tombstones(self, state: State) -> None:
         """Pins the proofs of jobs with dependents. Deletes the rows of other proofs, and edges of
         deleted jobs."""
         dirty = next(shard.dirty for shard in state.shards.shards)
-        for job_id, (proof, result) in self.proofs.items():
+        for job_id, (tombstone, result) in self.tombstones.items():
             if job_id in state.dependencies.dependents and job_id not in state.index:
-                state.proofs.pin(job_id, proof)
+                state.tombstones.pin(job_id, tombstone)
                 if result is not None:
                     state.results.pin(job_id, result)
             else:
-                state.proofs.put(job_id, proof)
-                _delete_row(dirty, PROOF_KIND, job_id)
+                state.tombstones.put(job_id, tombstone)
+                _delete_row(dirty, TOMBSTONE_KIND, job_id)
         for job_id, chunks in self.edges.items():
             for number, _ in chunks:
                 _delete_row(dirty, EDGES_KIND, f"{job_id}\0{number}")
@@ -385,10 +389,10 @@ class StoredDependencies:
 
 def _delete_row(dirty: Dirty | None, kind: str, key: str) -> None:
     if dirty is not None:
-        dirty.mark_rest(kind, key, None)
+        dirty.mark_metadata(kind, key, None)
 
 
-def _read_proof(body: Any) -> tuple[Proof, bytes | None]:
+def _read_tombstone(body: Any) -> tuple[Tombstone, bytes | None]:
     queue, finished_ms, has_result, failure, text = body
     if not (
         isinstance(queue, str)
@@ -401,7 +405,7 @@ def _read_proof(body: Any) -> tuple[Proof, bytes | None]:
         reason, error, stack = failure
         failure = Failure(FailureReason(reason), str(error), tuple(map(str, stack)))
     result = None if text is None else a2b_base64(text)
-    return Proof(queue, finished_ms, has_result, failure), result
+    return Tombstone(queue, finished_ms, has_result, failure), result
 
 
 def _queue_of(state: State, name: str) -> QueueState:
@@ -409,7 +413,7 @@ def _queue_of(state: State, name: str) -> QueueState:
     found = state.queues.get(name)
     if found is None:
         checked_queue_name(name)
-    return found or state.shards.queue(state.queues, name, partial(begin_tally, state))
+    return found or state.shards.queue(state.queues, name, partial(begin_counting, state))
 
 
 def _restore_jobs(
@@ -505,14 +509,14 @@ def _move_moments_back(state: State, shift: int) -> None:
     )
     for record in state.index.values():
         extras = record.extras
-        if extras is None or not extras.anchored:
+        if extras is None or not extras.by_wall_clock:
             record.run_at_ms = max(0, record.run_at_ms - shift)
         record.entered_ms = max(0, record.entered_ms - shift)
         record.created_ms = max(0, record.created_ms - shift)
         if record.started_ms is not None:
             record.started_ms = max(0, record.started_ms - shift)
-        terms = record.key_terms
-        if isinstance(terms, KeyTerms) and terms.until_ms:
+        terms = record.dedup_policy
+        if isinstance(terms, DedupPolicy) and terms.until_ms:
             terms.until_ms = max(1, terms.until_ms - shift)
         if extras is not None and extras.dead_letter is not None:
             extras.dead_letter.since_ms = max(0, extras.dead_letter.since_ms - shift)
@@ -607,12 +611,12 @@ def _end_lost_runs(state: State, lost: list[JobRecord], *, clean: bool) -> None:
         wait_ms = 0 if clean else wait_before_retry(state, record, _WORKER_LOST.error)
         with queue.lock:
             now = state.now()
-            queue.shard.gate = BROKEN
+            queue.shard.status = BROKEN
             if clean:
-                give_back(state, queue, record, now, 0, started=True)
+                requeue_run(state, queue, record, now, 0, started=True)
             else:
                 fail_run(state, queue, record, _WORKER_LOST, wait_ms, now, lost=True)
-            queue.shard.gate = OPEN
+            queue.shard.status = OPEN
 
 
 def _keep_unreadable(state: State, broken: list[StorageError]) -> None:
@@ -632,12 +636,12 @@ def _keep_unreadable(state: State, broken: list[StorageError]) -> None:
         record = JobRecord(job_id, queue, "undecodable", state.options.default, 0, data)
         with queue.lock:
             now = state.now()
-            queue.shard.gate = BROKEN
+            queue.shard.status = BROKEN
             record.created_ms = record.run_at_ms = record.entered_ms = now
             queue.admitted += 1
             state.index[job_id] = record
             queue.place(record, now)
             mark_new(queue, record)
             failure = Failure(FailureReason.UNDECODABLE, bounded(str(error)))
-            fail_for_good(state, queue, record, failure, now)
-            queue.shard.gate = OPEN
+            fail_permanently(state, queue, record, failure, now)
+            queue.shard.status = OPEN

@@ -9,10 +9,11 @@ from functools import partial
 from heapq import heappush
 from typing import Any
 
-from bunqueue_py.engines.memory.ops.ack import give_back, hand_over, runs_alone
-from bunqueue_py.engines.memory.ops.effects import emit, mark
+from bunqueue_py.engines.memory.ops.ack import hand_over, requeue_run, runs_alone
 from bunqueue_py.engines.memory.ops.expiry import expire, is_expired
-from bunqueue_py.engines.memory.ops.locking import after_lock, changing, check_gate, check_open
+from bunqueue_py.engines.memory.ops.locking import after_lock, changing, check_open, check_status
+from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.workers import release_unstarted
 from bunqueue_py.engines.memory.shard.deadlines import LEASE, TIMEOUT, watch_for_stall
@@ -53,13 +54,13 @@ def pull(
         began_ns = timings.now_ns()
     shard, clock = queue.shard, state.now
     with queue.lock:
-        if shard.gate != OPEN:
-            check_gate(state, shard)
+        if shard.status != OPEN:
+            check_status(state, shard)
         if waiter is not None and waiter.cancelled:
             return []
-        shard.gate = BROKEN
+        shard.status = BROKEN
         views = _take_jobs(state, queue, limit, clock(), lease_ms, owner, group, prefetch)
-        shard.gate = OPEN
+        shard.status = OPEN
     if timings is not None and began_ns and views:
         timings.pull.end(began_ns)
     if shard.after or state.alarm.needs_start:
@@ -123,15 +124,15 @@ def take_or_join_line(
     """
     shard = queue.shard
     with queue.lock:
-        if shard.gate:
-            check_gate(state, shard)
+        if shard.status:
+            check_status(state, shard)
         # the first in the line stays the first, since it has the timer for the next due job
         first = queue.waiters.leave(waiter) or waiter.woken
         was_woken = waiter.woken
         # one moment for the whole call: if a limit ended between two readings of the clock, nothing
         # could start at the first, and there would be nothing to wait for at the second
         now = state.now()
-        shard.gate = BROKEN
+        shard.status = BROKEN
         views = []
         if not waiter.cancelled:
             views = _take_jobs(
@@ -147,7 +148,7 @@ def take_or_join_line(
                 queue.wake(1, now, timer=False)
             queue.waiters.join(waiter, first=first)
             until = _wake_at(state, queue, waiter, now, deadline)
-        shard.gate = OPEN
+        shard.status = OPEN
     if shard.after or state.alarm.needs_start:
         # an expired job may have dependents, and this run may have the manager's first deadline
         after_lock(state, shard)
@@ -208,7 +209,7 @@ def _take_jobs(
         return []
     groups = queue.groups
     timed, moved, opened = False, 0, 0
-    if queue.delayed.members or queue.anchored.members:
+    if queue.delayed.members or queue.by_wall_clock.members:
         # these jobs become ready by time alone
         timed, moved = True, queue.promote_due(now, state.wall())
     if queue.limits is not None or groups is not None:
@@ -422,7 +423,7 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
         return False
     queue: QueueState = record.queue
     shard = queue.shard
-    if not (state.events.active is not None or queue.paused or shard.gate):
+    if not (state.events.active is not None or queue.paused or shard.status):
         delivery = record.delivery
         if delivery is None or delivery.token != token:
             return False
@@ -443,7 +444,7 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
             return True
         now = state.now()
         if queue.paused:
-            give_back(state, queue, record, now, 0, started=False)
+            requeue_run(state, queue, record, now, 0, started=False)
             return False
         delivery.begun = True
         record.started_ms = now

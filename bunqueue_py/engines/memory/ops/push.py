@@ -10,10 +10,10 @@ from typing import Any
 from bunqueue_py._util.sync import collector_paused
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.admit import NOTHING, admission_error, admit
-from bunqueue_py.engines.memory.ops.counters import begin_tally
+from bunqueue_py.engines.memory.ops.counters import begin_counting
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status
-from bunqueue_py.engines.memory.ops.effects import emit
-from bunqueue_py.engines.memory.ops.locking import after_change, check_gate, refuse_push
+from bunqueue_py.engines.memory.ops.locking import after_change, check_status, refuse_push
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.registries.dependencies import GONE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, Shard
@@ -42,7 +42,7 @@ def ensure_queue(state: State, name: object) -> QueueState:
         return state.queues[name]
 
     def announce(queue: QueueState) -> None:
-        begin_tally(state, queue)
+        begin_counting(state, queue)
         if state.events.any:
             emit(state, queue, "queue_created", None, state.now())
 
@@ -55,10 +55,10 @@ def push(state: State, queue_name: str, data: Any, name: str, options: dict[str,
     timings, began_ns = state.timings, 0
     if timings is not None and (queue is None or not queue.seq & SAMPLED):
         began_ns = timings.now_ns()
-    record, own = draft(state, queue, name, data, options)
+    record, per_job = draft(state, queue, name, data, options)
     done_on_file = NOTHING
-    if own is not None and own.depends_on:
-        done_on_file = completed_on_file(state, link_dependencies(record, own))
+    if per_job is not None and per_job.depends_on:
+        done_on_file = completed_on_file(state, link_dependencies(record, per_job))
     storage, durable, commit = state.storage, False, 0
     if storage is not None:
         durable = record.options.durable
@@ -69,17 +69,17 @@ def push(state: State, queue_name: str, data: Any, name: str, options: dict[str,
         queue = record.queue = ensure_queue(state, queue_name)
     shard, clock, snapshot = queue.shard, state.now, state.snapshot
     with queue.lock:
-        if shard.gate != OPEN:
-            check_gate(state, shard)
+        if shard.status != OPEN:
+            check_status(state, shard)
         now = clock()
-        if own is not None:
-            refused = admission_error(state, queue, record, own, now, done_on_file)
+        if per_job is not None:
+            refused = admission_error(state, queue, record, per_job, now, done_on_file)
             if refused is not None:
                 raise refused
-        shard.gate = BROKEN
-        found, job_state = admit(state, queue, record, own, now, done_on_file)
+        shard.status = BROKEN
+        found, job_state = admit(state, queue, record, per_job, now, done_on_file)
         job = snapshot(found, job_state, found is not record)
-        shard.gate = OPEN
+        shard.status = OPEN
         if durable and storage is not None:
             commit = storage.next_commit
     if storage is not None or shard.after or state.alarm.needs_start:
@@ -138,23 +138,23 @@ def _admit_batch(
     found: dict[int, Job] = {}
     refused, at = None, 0
     with queue.lock:
-        if shard.gate:
-            check_gate(state, shard)
+        if shard.status:
+            check_status(state, shard)
         now = state.now()
-        shard.gate = BROKEN
+        shard.status = BROKEN
         for at in order:
-            record, own = drafts[at]
-            if own is not None:
+            record, per_job = drafts[at]
+            if per_job is not None:
                 if batch is not None:
                     rename_dependencies(record, alias)
-                refused = admission_error(state, queue, record, own, now, done_on_file)
+                refused = admission_error(state, queue, record, per_job, now, done_on_file)
                 if refused is not None:
                     break
-            job, job_state = admit(state, queue, record, own, now, done_on_file)
+            job, job_state = admit(state, queue, record, per_job, now, done_on_file)
             found[at] = snapshot(job, job_state, job is not record)
             if batch is not None and job is not record:
                 alias[record.id] = job.id
-        shard.gate = OPEN
+        shard.status = OPEN
         commit = storage.next_commit if durable and found and storage is not None else 0
     jobs = list(found.values()) if batch is None else [found[i] for i in sorted(found)]
     return shard, jobs, refused, at, commit

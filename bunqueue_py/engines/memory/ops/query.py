@@ -7,16 +7,16 @@ from itertools import islice
 from typing import Any
 
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.locking import changing, check_gate, check_open, look_up
+from bunqueue_py.engines.memory.ops.locking import changing, check_open, check_status, look_up
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.shard.pages import (
     ACTIVE,
     ANCHORED,
+    BLOCKED,
     DEAD,
     DELAYED,
     DONE,
     END,
-    GATED,
     GROUP_HEAPS,
     GROUP_LANES,
     HEAP,
@@ -50,7 +50,7 @@ def get_job(state: State, job_id: str) -> Job | None:
             continue  # another thread has brought it back
         queue: QueueState = record.queue
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             if state.index.get(job_id) is record:
                 return snapshot_now(state, queue, record)
         if not archive.file_keeps_completed(state):
@@ -65,7 +65,7 @@ def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | Non
     if queue is None:
         return None
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         record = queue.custom_ids.get(custom_id)
         if record is None:
             return None
@@ -88,9 +88,9 @@ def get_result(state: State, job_id: str) -> Any:
     if record is not None:
         has_result = record.state == COMPLETED and record.result_size >= 0
     else:
-        proof = state.proofs.get(job_id)
-        has_result = proof is not None and proof.failure is None and proof.has_result
-        if proof is None:
+        tombstone = state.tombstones.get(job_id)
+        has_result = tombstone is not None and tombstone.failure is None and tombstone.has_result
+        if tombstone is None:
             row = archive.read_archived_job(state, job_id)
             has_result = row is not None and row[RESULT_SIZE] >= 0
     if not has_result:
@@ -136,7 +136,7 @@ def get_jobs(
     if queue is None:
         return []
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         now, wall = state.now(), state.wall()
         records = queue.listing(states, now, wall, newest_first=newest_first)
         return [
@@ -150,7 +150,7 @@ def counts(state: State, queue_name: str) -> JobCounts:
     if queue is None:
         return JobCounts()
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         return queue.counts(state.now(), state.wall())
 
 
@@ -159,7 +159,7 @@ def counts_per_priority(state: State, queue_name: str) -> dict[int, int]:
     if queue is None:
         return {}
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         return queue.counts_per_priority()
 
 
@@ -191,7 +191,7 @@ PAGE = 500
 _SHELVES = {
     JobState.COMPLETED: {DONE},
     JobState.FAILED: {DEAD},
-    JobState.WAITING_CHILDREN: {GATED},
+    JobState.WAITING_CHILDREN: {BLOCKED},
     JobState.ACTIVE: {ACTIVE},
     JobState.DELAYED: {DELAYED, ANCHORED},
     # delayed jobs that were due at the start have been moved to these

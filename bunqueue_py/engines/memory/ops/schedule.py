@@ -13,24 +13,24 @@ from datetime import datetime
 from typing import Any
 
 from bunqueue_py.engines.memory.ops.admit import NOTHING, admission_error, admit, group_full_error
-from bunqueue_py.engines.memory.ops.effects import (
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    after_lock,
+    changing,
+    check_open,
+    check_status,
+    refuse_push,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.marks import (
     arm_schedule,
-    emit,
     mark_history,
     mark_new,
     mark_progress,
     mark_schedule,
     mark_schedule_gone,
 )
-from bunqueue_py.engines.memory.ops.locking import (
-    after_change,
-    after_lock,
-    changing,
-    check_gate,
-    check_open,
-    refuse_push,
-    wait_for_writer,
-)
+from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.registries.schedules import Schedule, Staged
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -70,8 +70,8 @@ from bunqueue_py.model.schedule import (
     Scheduler,
     definition_from,
     history_view,
-    planned_moments,
     progress_from,
+    scheduled_times,
     scheduler_view,
 )
 from bunqueue_py.model.timing import CORRECTION_MS, Timing
@@ -172,11 +172,15 @@ def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> Job | N
         if schedule.gone:
             return None
         now = state.now()
-        record, own = scheduled_record(state.new_id(), queue, schedule.template)
-        refused = None if own is None else admission_error(state, queue, record, own, now, NOTHING)
+        record, per_job = scheduled_record(state.new_id(), queue, schedule.template)
+        refused = (
+            None
+            if per_job is None
+            else admission_error(state, queue, record, per_job, now, NOTHING)
+        )
         if refused is not None:
             raise refused
-        found, job_state = admit(state, queue, record, own, now)
+        found, job_state = admit(state, queue, record, per_job, now)
         if found is record:
             state.schedules.note_job(schedule, record.id, now)
             mark_history(schedule)
@@ -200,7 +204,7 @@ def schedule_history(state: State, queue_name: str, schedule_id: str) -> list[Sc
         return queue.state_of(record, state.now(), state.wall())
 
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         return history_view(schedule.history, state_of)
 
 
@@ -229,7 +233,7 @@ def preview_schedule(
     schedule = state.schedules.find(queue_name, schedule_id)
     if schedule is None:
         return None
-    return planned_moments(schedule.definition, schedule.progress, n)
+    return scheduled_times(schedule.definition, schedule.progress, n)
 
 
 def _schedule_view(state: State, schedule: Schedule, with_data: bool = True) -> Scheduler:
@@ -316,7 +320,7 @@ def _replan(state: State, schedule: Schedule) -> None:
     except (CronError, ValidationError):
         return  # it cannot run here
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         if schedule.gone or schedule.progress.paused or not schedule.definition.timing.by_wall:
             return
         schedule.progress = schedule.progress._replace(planned_ms=planned, resume_ms=None)
@@ -422,9 +426,9 @@ def _add_job(
     _, _, runs, skipped, _, _, last_id, _ = schedule.progress
     if reason is None and definition.prevent_overlap and _would_overlap(state, schedule, last_id):
         reason = "overlap"
-    record, own = scheduled_record(state.new_id(), queue, schedule.template)
-    if reason is None and own is not None:
-        reason = _reason_to_skip(queue, record, own, now)
+    record, per_job = scheduled_record(state.new_id(), queue, schedule.template)
+    if reason is None and per_job is not None:
+        reason = _reason_to_skip(queue, record, per_job, now)
     if reason is not None:
         schedule.progress = schedule.progress._replace(
             planned_ms=next_ms, resume_ms=None, skipped=skipped + 1
@@ -438,9 +442,9 @@ def _add_job(
     state.schedules.note_job(schedule, record.id, now)
     if state.storage is None:
         _emit_schedule_event(state, schedule, "cron_fired", planned_ms, now, record.id)
-        admit(state, queue, record, own, now)
+        admit(state, queue, record, per_job, now)
     else:
-        _stage(state, schedule, record, own, planned_ms, now)
+        _stage(state, schedule, record, per_job, planned_ms, now)
         mark_history(schedule)
     schedule.progress = _tuple(
         Progress, (next_ms, None, runs, skipped, planned_ms, now, record.id, False)
@@ -462,7 +466,7 @@ def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> boo
 
 
 def _reason_to_skip(
-    queue: QueueState, record: JobRecord, own: PerJobOptions, now: int
+    queue: QueueState, record: JobRecord, per_job: PerJobOptions, now: int
 ) -> str | None:
     """Why the job cannot come in now, if so."""
     holder = None if record.custom_id is None else queue.custom_ids.get(record.custom_id)
@@ -470,7 +474,10 @@ def _reason_to_skip(
         return "duplicate"
     if record.unique_key is not None and queue.unique_keys.duplicate_of(record, now) is not None:
         return "duplicate"
-    if own.group_limit is not None and group_full_error(queue, record, own, now) is not None:
+    if (
+        per_job.group_limit is not None
+        and group_full_error(queue, record, per_job, now) is not None
+    ):
         return "group_full"
     return None
 
@@ -479,7 +486,7 @@ def _stage(
     state: State,
     schedule: Schedule,
     record: JobRecord,
-    own: PerJobOptions | None,
+    per_job: PerJobOptions | None,
     planned: int,
     now: int,
 ) -> None:
@@ -489,16 +496,16 @@ def _stage(
     record.created_ms = record.run_at_ms = record.entered_ms = now
     queue.seq += 1
     record.key = departed_key(queue.seq)
-    if own is not None:
-        record.run_at_ms += own.delay_ms
-        if own.tags:
-            record.need_extras().tags = own.tags
-        if own.group is not None:
-            record.need_extras().group = own.group
+    if per_job is not None:
+        record.run_at_ms += per_job.delay_ms
+        if per_job.tags:
+            record.need_extras().tags = per_job.tags
+        if per_job.group is not None:
+            record.need_extras().group = per_job.group
     mark_new(queue, record)
     schedule.staged = record.id
     state.schedules.staged.append(
-        Staged(state.storage.next_commit, schedule, record, own or ONLY_NAMES, planned)
+        Staged(state.storage.next_commit, schedule, record, per_job or ONLY_NAMES, planned)
     )
 
 
@@ -545,7 +552,7 @@ def _publish_job(state: State, item: Staged) -> None:
             return  # already admitted, before an exception
         now = state.now()
         _emit_schedule_event(state, schedule, "cron_fired", item.planned_ms, now, record.id)
-        job, _ = admit(state, queue, record, item.own, now)
+        job, _ = admit(state, queue, record, item.per_job, now)
         dirty = shard.dirty
         assert dirty is not None
         # the writer has the job, so a deletion must reach the file too

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 
 from bunqueue_py.engines.memory.ops.counters import totals_of
-from bunqueue_py.engines.memory.ops.locking import check_gate, check_open
+from bunqueue_py.engines.memory.ops.locking import check_open, check_status
 from bunqueue_py.engines.memory.ops.query import snapshot_now
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import merged
@@ -36,20 +36,20 @@ def overview(state: State) -> list[QueueOverview]:
 
 def _overview_of(state: State, queue: QueueState, slots: int) -> QueueOverview:
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         now, wall = state.now(), state.wall()
         counts = queue.counts(now, wall)
         paused, paused_ms = queue.paused, queue.paused_ms
-        hours = {} if queue.tally is None else queue.tally.recent_hours(totals_of(queue), now)
+        hours = {} if queue.counters is None else queue.counters.recent_hours(totals_of(queue), now)
         groups = [] if queue.groups is None else list(queue.groups.by_name.values())
         moments = queue.ready.first_entered()
-        for index, shift in ((queue.delayed, 0), (queue.anchored, now - wall)):
+        for index, shift in ((queue.delayed, 0), (queue.by_wall_clock, now - wall)):
             due = index.next_ms() if index.members else None
             if due is not None and due + shift <= now:
                 moments.append(due + shift)
     for i in range(0, len(groups), GROUPS_AT_ONCE):
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             moments += [
                 ms for g in groups[i : i + GROUPS_AT_ONCE] for ms in g.ready.first_entered()
             ]
@@ -76,7 +76,7 @@ def find_jobs(
     total, streams = 0, []
     for each in states:
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             now, wall = state.now(), state.wall()
             if count := queue.count_listed(each, now, wall):
                 total += count
@@ -107,7 +107,7 @@ def _snapshots(state: State, records: Iterable[JobRecord]) -> list[Job]:
     for record in records:
         queue: QueueState = record.queue
         with queue.lock:
-            check_gate(state, queue.shard)
+            check_status(state, queue.shard)
             if state.index.get(record.id) is record:
                 job = snapshot_now(state, queue, record)
                 jobs.append(job.detach(with_data=len(record.data) <= INLINE_BYTES))

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.locking import check_gate, look_up
+from bunqueue_py.engines.memory.ops.locking import check_status, look_up
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.query import decode_result
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -46,7 +46,7 @@ def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
     workers = _living_workers(state, queue)
     caller = held_up_by_caller(state, queue, record, blocking=blocking)
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         now, wall = state.now(), state.wall()
         job_state = queue.state_of(record, now, wall)
         parts = [explain.describe_job(record, job_state, now, wall, partial(_place_of, state))]
@@ -62,7 +62,7 @@ def _not_empty(state: State, queue: QueueState) -> WaitTimeoutError:
     caller = held_up_by_caller(state, queue, None, blocking=True)
     causes, due = [] if caller is None else [caller], None
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         now = state.now()
         left = queue.counts(now, state.wall())
         if caller is None and queue.pending:
@@ -78,10 +78,10 @@ def held_up_by_caller(
     caller = explain.Caller.here(state, blocking=blocking)
     if not any(caller):
         return None
-    own = None if caller.job is None else state.index.get(caller.job._id)
+    per_job = None if caller.job is None else state.index.get(caller.job._id)
     job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
     owners = [] if delivery is None else [delivery.owner]
-    runs = own is not None and own.state == ACTIVE
+    runs = per_job is not None and per_job.state == ACTIVE
     return caller.holds_up(queue.name, _living_workers(state, queue), job_id, owners, runs=runs)
 
 
@@ -220,7 +220,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
     try:
         while True:
             with queue.lock:
-                check_gate(state, queue.shard)
+                check_status(state, queue.shard)
                 if queue.is_idle:
                     return
                 waiter.rearm()
@@ -249,7 +249,7 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
     queue: QueueState = record.queue
     active = False
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         if record.state == COMPLETED:
             data = state.results.get(job_id) if record.result_size >= 0 else None
             evicted = data is None and record.result_size >= 0
@@ -330,15 +330,15 @@ def _read_outcome(state: State, job_id: str, watcher: Watcher) -> Any:
 
 
 def _past_outcome(state: State, job_id: str) -> Any:
-    proof = state.proofs.get(job_id)
-    if proof is None:
+    tombstone = state.tombstones.get(job_id)
+    if tombstone is None:
         row = archive.read_archived_job(state, job_id)
         if row is not None:
             return decode_result(state, job_id) if row[RESULT_SIZE] >= 0 else None
         raise JobNotFoundError(
             f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
         )
-    if proof.failure is not None:
-        failure = proof.failure
+    if tombstone.failure is not None:
+        failure = tombstone.failure
         raise JobFailedError(job_id, str(failure.reason), failure.error, failure.stack)
-    return decode_result(state, job_id) if proof.has_result else None
+    return decode_result(state, job_id) if tombstone.has_result else None

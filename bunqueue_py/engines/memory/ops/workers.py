@@ -7,28 +7,23 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bunqueue_py.engines.memory.ops.ack import (
-    give_back,
-    give_back_unstarted,
-    judge_token,
+    check_token,
     outcome_or_lock_error,
+    requeue_run,
+    requeue_unstarted,
 )
 from bunqueue_py.engines.memory.ops.change import find_record, require_present
-from bunqueue_py.engines.memory.ops.effects import (
-    cancel_reason,
-    delete_log_lines,
-    emit,
-    mark,
-    mark_log_line,
-)
-from bunqueue_py.engines.memory.ops.finish import fail_for_good, plan_queue_deletion
+from bunqueue_py.engines.memory.ops.finish import fail_permanently, plan_queue_deletion
 from bunqueue_py.engines.memory.ops.locking import (
     after_change,
     changing,
-    check_gate,
     check_open,
+    check_status,
     commit_to_await,
     wait_for_writer,
 )
+from bunqueue_py.engines.memory.ops.marks import delete_log_lines, mark, mark_log_line
+from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.shard.deadlines import LEASE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -110,7 +105,7 @@ def renew(state: State, job_id: str, token: str | None, duration_ms: int | None)
         return False
     queue: QueueState = record.queue
     with queue.lock, changing(state, queue.shard):
-        refused = judge_token(record, token, late_ack=False)
+        refused = check_token(record, token, late_ack=False)
         if refused is None:
             delivery = record.delivery
             assert delivery is not None
@@ -167,7 +162,7 @@ def release_unstarted(state: State, items: Sequence[tuple[str, str | None]]) -> 
     if queue is None:
         check_open(state)
         return
-    give_back_unstarted(state, queue, items)
+    requeue_unstarted(state, queue, items)
     wait_for_writer(state)
 
 
@@ -179,9 +174,9 @@ def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool
     queue: QueueState = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
-        refused = judge_token(record, token, late_ack=False)
+        refused = check_token(record, token, late_ack=False)
         if refused is None:
-            give_back(state, queue, record, state.now(), delay_ms, started=True)
+            requeue_run(state, queue, record, state.now(), delay_ms, started=True)
     if refused is None:
         after_change(state, shard)
         return True
@@ -199,7 +194,7 @@ def update_progress(
     queue: QueueState = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
-        refused = judge_token(record, token, late_ack=False)
+        refused = check_token(record, token, late_ack=False)
         if refused is None:
             extras = record.need_extras()
             finishing = percent >= 100 > extras.progress
@@ -273,7 +268,7 @@ def _release_batch(state: State, queue: QueueState, batch: list[Delivery]) -> in
         for delivery in batch:
             record = delivery.record
             if record.delivery is delivery:
-                give_back(state, queue, record, now, 0, started=delivery.begun)
+                requeue_run(state, queue, record, now, 0, started=delivery.begun)
                 released += 1
     after_change(state, shard)
     return released
@@ -301,7 +296,7 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
         row = record.attempt_row(failure, now)
         if state.events.any:
             emit(state, queue, "cancelled", job_id, now, {"error": text})
-        fail_for_good(state, queue, record, failure, now, charged=row)
+        fail_permanently(state, queue, record, failure, now, charged=row)
         commit = commit_to_await(state, record)
     after_change(state, shard, commit, job_id)
     return True
@@ -318,7 +313,7 @@ def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellatio
         return Cancellation(state.clock, LOCK_LOST)
     queue: QueueState = record.queue
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         delivery = record.delivery
         if delivery is not None and delivery.token == token:
             return _cancellation_for(state, delivery)
@@ -336,9 +331,9 @@ def announce_closing(state: State, job_id: str, token: str | None) -> None:
         return
     queue: QueueState = record.queue
     with queue.lock:
-        check_gate(state, queue.shard)
+        check_status(state, queue.shard)
         delivery = record.delivery
-        if delivery is not None and judge_token(record, token, late_ack=False) is None:
+        if delivery is not None and check_token(record, token, late_ack=False) is None:
             _cancellation_for(state, delivery).set(CLOSING)
 
 
@@ -376,7 +371,7 @@ def add_log(state: State, job_id: str, token: str | None, text: str, level: str)
     shard = queue.shard
     gone: dict[str, int] = {}
     with queue.lock, changing(state, shard):
-        refused = judge_token(record, token, late_ack=False)
+        refused = check_token(record, token, late_ack=False)
         if refused is None:
             line, gone = state.logs.add(job_id, level, state.now(), text)
             mark_log_line(shard, job_id, line)

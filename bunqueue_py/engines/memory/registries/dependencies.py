@@ -10,7 +10,7 @@ from typing import NamedTuple
 from bunqueue_py._util.sync import LEAF, make_lock
 
 LIVE = -1
-"""The state of a dependency that is pending, gated or active."""
+"""The state of a dependency that is pending, blocked or active."""
 DONE, DEAD, GONE, FREED, KEPT, RETRIED, REVIEW_ALL = range(7)
 """The kinds of effects. The job completed (DONE), failed for good (DEAD), or was deleted without
 having completed (GONE). It left a proof that no job needs any more (FREED), or that a new dependent

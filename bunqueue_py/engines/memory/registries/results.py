@@ -99,7 +99,7 @@ class ResultStore:
                 self._make_room()
 
 
-class Proof(NamedTuple):
+class Tombstone(NamedTuple):
     """What is remembered of a finished job that was deleted. `failure` is `None` if it
     completed."""
 
@@ -109,11 +109,12 @@ class Proof(NamedTuple):
     failure: Failure | None
 
 
-ProofFields = tuple[str, int, bool, Failure | None]
-"""A `Proof` or a plain tuple, which is made faster, and which the garbage collector passes over."""
+TombstoneFields = tuple[str, int, bool, Failure | None]
+"""A `Tombstone` or a plain tuple, which is made faster, and which the garbage collector passes
+over."""
 
 
-class ProofStore:
+class TombstoneStore:
     """Proofs of the jobs that were deleted last: 50,000, and up to 1,000 more.
 
     They are kept in dictionaries of 1,000, which are dropped whole, the oldest first. Deleting
@@ -126,24 +127,24 @@ class ProofStore:
 
     def __init__(self) -> None:
         #: proofs that an unfinished job may still need; they do not count for the bound
-        self.pinned: dict[str, Proof] = {}
+        self.pinned: dict[str, Tombstone] = {}
         self._lock = make_lock("proofs", LEAF)
-        self._chunks: deque[dict[str, ProofFields]] = deque([{}], self.LIMIT // self.CHUNK + 1)
+        self._chunks: deque[dict[str, TombstoneFields]] = deque([{}], self.LIMIT // self.CHUNK + 1)
 
     def __len__(self) -> int:
         with self._lock:
             return sum(map(len, self._chunks))
 
-    def put(self, job_id: str, proof: ProofFields) -> None:
+    def put(self, job_id: str, tombstone: TombstoneFields) -> None:
         """Stores the proof; old ones make room."""
         newest = self._chunks[-1]
-        newest[job_id] = proof  # atomic, so only a new dictionary needs the lock
+        newest[job_id] = tombstone  # atomic, so only a new dictionary needs the lock
         if len(newest) >= self.CHUNK:
             with self._lock:
                 if newest is self._chunks[-1]:
                     self._chunks.append({})
 
-    def get(self, job_id: str) -> Proof | None:
+    def get(self, job_id: str) -> Tombstone | None:
         """The proof, or `None`. If the job was deleted twice, the newer one."""
         with self._lock:
             if self.pinned and job_id in self.pinned:
@@ -151,22 +152,22 @@ class ProofStore:
             for chunk in reversed(self._chunks):
                 found = chunk.get(job_id)
                 if found is not None:
-                    return Proof(*found)
+                    return Tombstone(*found)
         return None
 
-    def pin(self, job_id: str, proof: Proof) -> None:
+    def pin(self, job_id: str, tombstone: Tombstone) -> None:
         """Keeps the proof until `unpin`."""
         with self._lock:
-            self.pinned[job_id] = proof
+            self.pinned[job_id] = tombstone
 
     def unpin(self, job_id: str) -> None:
         """Counts the proof for the bound again, as the newest."""
-        proof = self.pinned.get(job_id)
-        if proof is not None:
+        tombstone = self.pinned.get(job_id)
+        if tombstone is not None:
             # in this order, so that other threads always find it
-            self.put(job_id, proof)
+            self.put(job_id, tombstone)
             with self._lock:
-                if self.pinned.get(job_id) is proof:
+                if self.pinned.get(job_id) is tombstone:
                     del self.pinned[job_id]
 
 

@@ -50,7 +50,7 @@ class Staged(NamedTuple):
     commit: int
     schedule: Schedule
     record: Any
-    own: PerJobOptions
+    per_job: PerJobOptions
     planned_ms: int
 
 

@@ -2,8 +2,8 @@
 shard's lock.
 
 Each end of a job only adds one to the totals of its queue. The first job that ends in a later
-second assigns what was counted before to its minute (`Tally.update`). So the other jobs pay for one
-comparison.
+second assigns what was counted before to its minute (`MinuteCounters.update`). So the other jobs
+pay for one comparison.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _REMAINING = [(1 - RATE_WEIGHT) ** n for n in range(2_000)]
 """By number of idle seconds, the share of a rate that is left. After more seconds it is 0."""
 
 
-class Tally:
+class MinuteCounters:
     """The counts of one queue. The current hour is a list with two counts for each minute. An hour
     that is over is one short text."""
 

@@ -11,7 +11,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING
 
-from bunqueue_py.model.job import COMPLETED, FAILED, GATED, PENDING, Delivery, JobRecord
+from bunqueue_py.model.job import BLOCKED, COMPLETED, FAILED, PENDING, Delivery, JobRecord
 from bunqueue_py.model.settings import StallSettings
 
 if TYPE_CHECKING:
@@ -200,7 +200,7 @@ def is_stale(entry: Entry) -> bool:
         # a lock that was shortened has an earlier entry as well
         return kind == LEASE and subject.deadline_ms != due_ms
     if kind == TTL:
-        return subject.state not in (PENDING, GATED) or subject.started_ms is not None
+        return subject.state not in (PENDING, BLOCKED) or subject.started_ms is not None
     if kind == RETENTION:
         return subject.state not in (COMPLETED, FAILED)
     dead_letter = None if subject.extras is None else subject.extras.dead_letter

@@ -119,7 +119,7 @@ class DelayedIndex:
     until they are more than half of it. `tally` has the number of jobs by priority.
     """
 
-    __slots__ = ("entries", "members", "plain", "prioritized", "tally")
+    __slots__ = ("entries", "members", "plain", "prioritized", "counters")
 
     def __init__(self) -> None:
         self.plain: SortedList[int] = SortedList()
@@ -127,7 +127,7 @@ class DelayedIndex:
         #: by key, in order of admission
         self.members: dict[int, JobRecord] = {}
         self.entries = AdmissionOrder()
-        self.tally: dict[int, int] = {}
+        self.counters: dict[int, int] = {}
 
     def __len__(self) -> int:
         return len(self.members)
@@ -138,7 +138,7 @@ class DelayedIndex:
         self.members[key] = record
         self.entries.append(key)
         (self.prioritized if record.priority > 0 else self.plain).add(key)
-        self.tally[record.priority] = self.tally.get(record.priority, 0) + 1
+        self.counters[record.priority] = self.counters.get(record.priority, 0) + 1
 
     def remove(self, record: JobRecord) -> None:
         """Takes out the record."""
@@ -157,18 +157,18 @@ class DelayedIndex:
         self._uncount(record.priority)
         record.priority = priority
         (self.prioritized if priority > 0 else self.plain).add(key)
-        self.tally[priority] = self.tally.get(priority, 0) + 1
+        self.counters[priority] = self.counters.get(priority, 0) + 1
 
     def _limit_entries(self) -> None:
         if len(self.entries) > _TIDY_AT + 2 * len(self.members):
             self.entries = AdmissionOrder(self.members)
 
     def _uncount(self, priority: int) -> None:
-        left = self.tally[priority] - 1
+        left = self.counters[priority] - 1
         if left:
-            self.tally[priority] = left
+            self.counters[priority] = left
         else:
-            del self.tally[priority]
+            del self.counters[priority]
 
     def holds(self, record: JobRecord) -> bool:
         """Whether the record is in here."""
@@ -246,7 +246,7 @@ class DelayedIndex:
         )
         assert all(self.members[key].priority > 0 for key in self.prioritized)
         assert all(self.members[key].priority <= 0 for key in self.plain)
-        assert self.tally == Counter(r.priority for r in self.members.values()), "tally"
+        assert self.counters == Counter(r.priority for r in self.members.values()), "tally"
         for key, record in self.members.items():
             assert record.key == key and key >> SEQ_BITS == record.run_at_ms, "key of a member"
             assert record.state == PENDING, "a delayed job that is not pending"

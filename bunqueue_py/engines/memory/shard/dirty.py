@@ -57,7 +57,7 @@ class Dirty:
         "jobs",
         "notify_writer",
         "payloads",
-        "rest",
+        "metadata",
         "results",
         "touched",
     )
@@ -69,7 +69,7 @@ class Dirty:
         self.inline: dict[str, bytes] = {}
         self.touched = False
         self.changed_edges: dict[str, JobRecord] = {}
-        self.jobs, self.payloads, self.results, self.rest = no_marks()
+        self.jobs, self.payloads, self.results, self.metadata = no_marks()
 
     def add(self, record: JobRecord) -> None:
         """Marks a new job."""
@@ -152,11 +152,11 @@ class Dirty:
         if result_size > INLINE_BYTES:
             self.results[job_id] = None
 
-    def mark_rest(self, kind: str, key: str, body: Any) -> None:
+    def mark_metadata(self, kind: str, key: str, body: Any) -> None:
         """Marks something else than a job. `body` is data for JSON, `None` deletes it."""
         if not self.touched:
             self.touch()
-        self.rest[kind, key] = body
+        self.metadata[kind, key] = body
 
     def move_to(self, into: list[Marks]) -> None:
         """Appends all changes to `into`, and begins with none."""
@@ -166,8 +166,8 @@ class Dirty:
         # This comes first. After an exception below, the same changes may be passed on twice, which
         # does no harm. But a job that the writer knows must not count as fresh.
         self.fresh = set()
-        into.append(Marks(self.jobs, self.payloads, self.results, self.rest))
-        self.jobs, self.payloads, self.results, self.rest = no_marks()
+        into.append(Marks(self.jobs, self.payloads, self.results, self.metadata))
+        self.jobs, self.payloads, self.results, self.metadata = no_marks()
         self.touched = False
 
     def __len__(self) -> int:
@@ -176,7 +176,7 @@ class Dirty:
             + len(self.jobs)
             + len(self.payloads)
             + len(self.results)
-            + len(self.rest)
+            + len(self.metadata)
         )
 
     def check(self) -> None:

@@ -60,7 +60,7 @@ class Group:
 
     def pending(self) -> dict[int, int]:
         """Returns the number of its ready and delayed jobs by priority. O(distinct priorities)."""
-        counts = self.ready.tally()
+        counts = self.ready.counters()
         if self.delayed:
             counts.update(self.delayed)
         return dict(counts)
@@ -181,7 +181,7 @@ class Groups:
         assert delayed is not None
         _take_one(delayed, record.priority)
 
-    def tally(self) -> Counter[int]:
+    def counters(self) -> Counter[int]:
         """Returns the number of ready jobs of all groups, by priority."""
         counts = Counter(self.others)
         plain = self.ready - sum(self.others.values())
@@ -418,7 +418,7 @@ class Groups:
             if record.extras is not None and record.extras.group is not None:
                 running[record.extras.group] = running.get(record.extras.group, 0) + 1
         ready = prioritized = 0
-        tally: Counter[int] = Counter()
+        counters: Counter[int] = Counter()
         for name, group in self.by_name.items():
             assert group.name == name
             group.ready.check()
@@ -432,12 +432,12 @@ class Groups:
             assert group.ready.lanes is None, "a group with a lane for each priority"
             self._check_place(group, now)
             ready += len(group.ready)
-            tally.update(group.ready.tally())
+            counters.update(group.ready.counters())
             assert group.ready.arrivals is self.arrivals, "numbers of arrival of its own"
             prioritized += sum(1 for s in group.ready.entered(prioritized=True) for _ in s)
         assert not running, "an active job of a group that is not there"
         assert (self.ready, self.prioritized) == (ready, prioritized), "counts over all groups"
-        assert self.tally() == tally, "tally over all groups"
+        assert self.counters() == counters, "tally over all groups"
         assert self.limited_groups <= self.by_name.keys(), "a limit of a group that is not there"
         for name, group in self.line.items():
             assert self.by_name.get(name) is group, "a group in line that is not there"

@@ -2,7 +2,7 @@
 Guarded by the shard's lock.
 
 The listing visits the states in the order opposite to that in which jobs go through them: finished,
-gated, active, delayed, ready, and ready in a group (group by group, first all lanes, then all
+blocked, active, delayed, ready, and ready in a group (group by group, first all lanes, then all
 heaps). In each of them it remembers the last key. A job that changes its state in the meantime is
 either where the listing has been, or gets a new key there: an admission or arrival number that is
 higher than all at the start of the listing. So no job comes twice, and a job that does not move
@@ -22,12 +22,12 @@ from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS, seq_of
 from bunqueue_py.model.job import JobRecord
 
 _ARRIVAL = (1 << SEQ_BITS) - 1
-DONE, DEAD, GATED, ACTIVE, DELAYED, ANCHORED, LANE, HIGH_LANES, LOW_LANES, HEAP = range(10)
+DONE, DEAD, BLOCKED, ACTIVE, DELAYED, ANCHORED, LANE, HIGH_LANES, LOW_LANES, HEAP = range(10)
 GROUP_LANES, GROUP_HEAPS, END = range(10, 13)
 
 _PAGES = 32
-"""Finished, gated and active jobs are searched from the start for each page. So they are listed in
-at most 32 pages, or the total time would grow with the square of their number."""
+"""Finished, blocked and active jobs are searched from the start for each page. So they are listed
+in at most 32 pages, or the total time would grow with the square of their number."""
 
 
 class Cursor(NamedTuple):
@@ -58,11 +58,11 @@ def first_page(queue: QueueState) -> Cursor:
 def next_page(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord], Cursor]:
     """Returns up to `limit` records, and the cursor after them. A page may be empty before `END`.
 
-    For finished, gated and active jobs a page has at least a 32nd of them.
+    For finished, blocked and active jobs a page has at least a 32nd of them.
 
     O(limit) plus the search for the start of the page. That is O(log n) for delayed jobs, the heap
-    and groups; half a millisecond for a million ready jobs; and a step for each finished, gated or
-    active job before the page. The caller must have set the gate to BROKEN.
+    and groups; half a millisecond for a million ready jobs; and a step for each finished, blocked
+    or active job before the page. The caller must have set the gate to BROKEN.
     """
     if at.shelf in (GROUP_LANES, GROUP_HEAPS):
         return _grouped(queue, at, limit)
@@ -75,8 +75,8 @@ def next_page(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord
         stamps = _finished(kept.values(), moment, key, limit)
         found = [record for _, _, record in stamps]
         moment, last = stamps[-1][:2] if stamps else (-1, None)
-    elif shelf in (GATED, ACTIVE):
-        members = queue.gated if shelf == GATED else queue.active
+    elif shelf in (BLOCKED, ACTIVE):
+        members = queue.blocked if shelf == BLOCKED else queue.active
         running = ((_seq_or_0(record), record) for record in members.values())
         limit = max(limit, len(members) // _PAGES)
         # by admission number, so that a job which is given back and pulled again is not repeated
@@ -84,7 +84,7 @@ def next_page(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord
         found = [record for _, record in pairs]
         last = pairs[-1][0] if pairs else None
     elif shelf in (DELAYED, ANCHORED):
-        index = queue.delayed if shelf == DELAYED else queue.anchored
+        index = queue.delayed if shelf == DELAYED else queue.by_wall_clock
         found = index.after(key, limit)
         last = found[-1].key if found else None
     elif shelf in (LANE, HIGH_LANES, LOW_LANES):

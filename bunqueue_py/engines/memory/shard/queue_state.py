@@ -10,7 +10,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import MAX_DURATION_MS
-from bunqueue_py.engines.memory.shard.counters import Tally
+from bunqueue_py.engines.memory.shard.counters import MinuteCounters
 from bunqueue_py.engines.memory.shard.deadlines import check_stall_watch
 from bunqueue_py.engines.memory.shard.delayed import DelayedIndex
 from bunqueue_py.engines.memory.shard.dirty import (
@@ -36,9 +36,9 @@ from bunqueue_py.engines.runtime.waiters import Waiter, Waiters
 from bunqueue_py.model.checks import checked_bool, checked_int, checked_name
 from bunqueue_py.model.job import (
     ACTIVE,
+    BLOCKED,
     COMPLETED,
     FAILED,
-    GATED,
     PENDING,
     REMOVED,
     JobRecord,
@@ -62,7 +62,7 @@ class QueueState:
     """The state of one queue.
 
     `delayed` has jobs that wait for a time on the timeline, `anchored` jobs that were given a
-    `run_at` and wait for that time on the wall clock. `gated` jobs wait for other jobs.
+    `run_at` and wait for that time on the wall clock. `blocked` jobs wait for other jobs.
     `admitted` minus `departed` is always the number of records in the queue.
     """
 
@@ -70,7 +70,7 @@ class QueueState:
         "active",
         "admitted",
         "admitted_shift",
-        "anchored",
+        "by_wall_clock",
         "arrivals",
         "completed",
         "completed_total",
@@ -83,7 +83,7 @@ class QueueState:
         "empty_waiters",
         "event_seq",
         "failed_total",
-        "gated",
+        "blocked",
         "groups",
         "limits",
         "lock",
@@ -95,8 +95,8 @@ class QueueState:
         "shard",
         "stalls",
         "started_ms",
-        "tally",
-        "tally_due_ms",
+        "counters",
+        "counters_due_ms",
         "unique_keys",
         "waiters",
     )
@@ -122,9 +122,9 @@ class QueueState:
         self.admitted_shift = 0
         self.completed_total = 0
         self.failed_total = 0
-        #: created when the first job ends; jobs that end before `tally_due_ms` need not touch it
-        self.tally: Tally | None = None
-        self.tally_due_ms = 0
+        #: created when the first job ends; jobs that end before `counters_due_ms` need not touch it
+        self.counters: MinuteCounters | None = None
+        self.counters_due_ms = 0
         #: both are created with the first grouped job or limit; most queues have neither
         self.groups: Groups | None = None
         self.limits: Limits | None = None
@@ -140,9 +140,9 @@ class QueueState:
         """Empties every structure that can be rebuilt from the records."""
         self.ready = ReadyQueue(self.arrivals)
         self.delayed = DelayedIndex()
-        self.anchored = DelayedIndex()
+        self.by_wall_clock = DelayedIndex()
         self.active: dict[str, JobRecord] = {}
-        self.gated: dict[str, JobRecord] = {}
+        self.blocked: dict[str, JobRecord] = {}
         self.completed = Finished()
         self.counted: OrderedDict[str, JobRecord] = OrderedDict()
         self.dead = DeadLetters(self.dead.settings)
@@ -153,12 +153,12 @@ class QueueState:
     def _key_freed(self, key: str) -> None:
         """Deletes the stored key of a deleted job."""
         if self.shard.dirty is not None:
-            self.shard.dirty.mark_rest(HELD_KEY_KIND, held_key_name(self.name, key), None)
+            self.shard.dirty.mark_metadata(HELD_KEY_KIND, held_key_name(self.name, key), None)
 
     def _group_deleted(self, name: str) -> None:
         """Deletes the stored settings of a group."""
         if self.shard.dirty is not None:
-            self.shard.dirty.mark_rest(GROUP_KIND, group_name(self.name, name), None)
+            self.shard.dirty.mark_metadata(GROUP_KIND, group_name(self.name, name), None)
 
     # -- pending jobs ------------------------------------------------------------------------
 
@@ -175,11 +175,11 @@ class QueueState:
             seq = self.seq
         extras = record.extras
         grouped = extras is not None and extras.group is not None
-        anchored = extras is not None and extras.anchored
-        if anchored or record.run_at_ms > now:
+        by_wall_clock = extras is not None and extras.by_wall_clock
+        if by_wall_clock or record.run_at_ms > now:
             if grouped:
                 self.need_groups().count_in(record)
-            (self.anchored if anchored else self.delayed).push(record, seq)
+            (self.by_wall_clock if by_wall_clock else self.delayed).push(record, seq)
             return False
         if not in_order:
             self.put_ready(record, seq, now)
@@ -196,18 +196,18 @@ class QueueState:
         else:
             self.ready.push(record, seq, by_time=by_time)
 
-    def gate(self, record: JobRecord) -> None:
+    def block(self, record: JobRecord) -> None:
         """Adds a record that waits for other jobs, with a new admission number."""
         self.seq += 1
         record.key = departed_key(self.seq)
-        self.gated[record.id] = record
+        self.blocked[record.id] = record
 
     def unplace(self, record: JobRecord, now: int) -> None:
         """Takes a pending record out of the ready or delayed jobs."""
         groups = None
         if record.extras is not None and record.extras.group is not None:
             groups = self.need_groups()
-        for index in (self.delayed, self.anchored):
+        for index in (self.delayed, self.by_wall_clock):
             if index.holds(record):
                 index.remove(record)
                 if groups is not None:
@@ -323,11 +323,11 @@ class QueueState:
     def promote_due(self, now: int, wall: int) -> int:
         """Moves due jobs to the ready queue, at most 512; returns how many."""
         due = self.delayed.take_due(now, MAX_PROMOTED) if self.delayed.members else []
-        if self.anchored.members and len(due) < MAX_PROMOTED:
-            for record in self.anchored.take_due(wall, MAX_PROMOTED - len(due)):
+        if self.by_wall_clock.members and len(due) < MAX_PROMOTED:
+            for record in self.by_wall_clock.take_due(wall, MAX_PROMOTED - len(due)):
                 # from now on it has a time on the timeline, which says how long it has been due
                 record.run_at_ms = max(0, now - (wall - record.run_at_ms))
-                record.need_extras().anchored = False
+                record.need_extras().by_wall_clock = False
                 due.append(record)
         # in the order in which they became due, because listings show them in this order
         for record in sorted(due, key=_run_at):
@@ -342,8 +342,8 @@ class QueueState:
         moments = []
         if self.delayed.members:
             moments.append(self.delayed.next_ms())
-        if self.anchored.members:
-            due = self.anchored.next_ms()
+        if self.by_wall_clock.members:
+            due = self.by_wall_clock.next_ms()
             moments.append(None if due is None else now + max(0, due - wall))
         if self.groups is not None or self.limits is not None:
             moments.append(self.opens_ms(now))
@@ -365,12 +365,12 @@ class QueueState:
             size += len(ready.lanes)
         if groups is not None:
             size += groups.ready
-        return size + len(self.delayed.members) + len(self.anchored.members)
+        return size + len(self.delayed.members) + len(self.by_wall_clock.members)
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is pending, gated or active."""
-        return not self.active and not self.gated and not self.pending
+        """Whether nothing is pending, blocked or active."""
+        return not self.active and not self.blocked and not self.pending
 
     def wake_if_idle(self) -> None:
         """Wakes the threads that wait for the queue to be idle, if it is."""
@@ -392,7 +392,7 @@ class QueueState:
         A ready record counts as having become ready now. Its group keeps its turn.
         """
         grouped = record.extras is not None and record.extras.group is not None
-        for index in (self.delayed, self.anchored):
+        for index in (self.delayed, self.by_wall_clock):
             if index.holds(record):
                 if grouped:
                     self.need_groups().count_out(record)
@@ -415,27 +415,27 @@ class QueueState:
     def counts_per_priority(self) -> dict[int, int]:
         """Returns the number of ready and delayed jobs by priority, highest first.
         O(distinct priorities)."""
-        sums = self.ready.tally()
-        for part in (self.delayed.tally, self.anchored.tally):
+        sums = self.ready.counters()
+        for part in (self.delayed.counters, self.by_wall_clock.counters):
             sums.update(part)
         if self.groups is not None:
-            sums.update(self.groups.tally())
+            sums.update(self.groups.counters())
         return dict(sorted(sums.items(), reverse=True))
 
     def not_due(self, now: int, wall: int, limit: int) -> list[JobRecord]:
         """Returns up to `limit` delayed jobs, soonest first."""
         ahead = [(record.run_at_ms, record) for record in self.delayed.not_due(now, limit)]
-        if self.anchored.members:
+        if self.by_wall_clock.members:
             shift = now - wall
-            ahead += [(r.run_at_ms + shift, r) for r in self.anchored.not_due(wall, limit)]
+            ahead += [(r.run_at_ms + shift, r) for r in self.by_wall_clock.not_due(wall, limit)]
             ahead.sort(key=_first_item)
         return [record for _, record in ahead[:limit]]
 
     def state_of(self, record: JobRecord, now: int, wall: int) -> JobState:
         """Returns the state that users see."""
         if record.state == PENDING:
-            anchored = record.extras is not None and record.extras.anchored
-            if record.run_at_ms > (wall if anchored else now):
+            by_wall_clock = record.extras is not None and record.extras.by_wall_clock
+            if record.run_at_ms > (wall if by_wall_clock else now):
                 return JobState.DELAYED
             return JobState.PRIORITIZED if record.priority > 0 else JobState.WAITING
         return _STATES.get(record.state, JobState.UNKNOWN)
@@ -464,7 +464,7 @@ class QueueState:
             prioritized += groups.prioritized
         waiting -= prioritized
         delayed = 0
-        for index, moment in ((self.delayed, now), (self.anchored, wall)):
+        for index, moment in ((self.delayed, now), (self.by_wall_clock, wall)):
             if index.members:
                 plain, high = index.count_due(moment)
                 waiting, prioritized = waiting + plain, prioritized + high
@@ -476,7 +476,7 @@ class QueueState:
             waiting,
             prioritized,
             delayed,
-            len(self.gated),
+            len(self.blocked),
             len(self.active),
             self.completed.size,
             len(self.dead.records),
@@ -501,18 +501,20 @@ class QueueState:
                 ),
                 taken(self.delayed.due(now, 0, prioritized=high, newest_first=newest_first)),
                 taken(
-                    self.anchored.due(wall, now - wall, prioritized=high, newest_first=newest_first)
+                    self.by_wall_clock.due(
+                        wall, now - wall, prioritized=high, newest_first=newest_first
+                    )
                 ),
             ]
         if state is JobState.DELAYED:
             return [
                 taken(self.delayed.waiting(now, newest_first=newest_first)),
-                taken(self.anchored.waiting(wall, newest_first=newest_first)),
+                taken(self.by_wall_clock.waiting(wall, newest_first=newest_first)),
             ]
         if state is JobState.COMPLETED:
             return [map(stamped, taken(self.completed.values(newest_first=newest_first)))]
         kept: dict[str, JobRecord] = {
-            JobState.WAITING_CHILDREN: self.gated,
+            JobState.WAITING_CHILDREN: self.blocked,
             JobState.ACTIVE: self.active,
             JobState.FAILED: self.dead.records,
         }.get(state, {})
@@ -549,8 +551,8 @@ class QueueState:
             yield from pending
         for kept in (
             self.delayed.members,
-            self.anchored.members,
-            self.gated,
+            self.by_wall_clock.members,
+            self.blocked,
             self.active,
             self.dead.records,
         ):
@@ -561,7 +563,7 @@ class QueueState:
         """Asserts that all indexes of the queue agree."""
         self.ready.check()
         self.delayed.check()
-        self.anchored.check()
+        self.by_wall_clock.check()
         self.dead.check()
         if self.groups is not None:
             self.groups.check(self.active, now)
@@ -572,16 +574,18 @@ class QueueState:
             assert record.delivery is not None
             check_stall_watch(record.delivery, self.stalls)
         self.completed.check()
-        if self.tally is not None:
-            self.tally.check()
+        if self.counters is not None:
+            self.counters.check()
         assert all(r.state in (COMPLETED, FAILED) for r in self.counted.values()), "counted"
         for custom_id, record in self.custom_ids.items():
             assert record.custom_id == custom_id and record.state != REMOVED, "custom id"
         self.unique_keys.check()
         self.unique_keys.check_complete(self.records(), now)
-        for record in self.gated.values():
-            assert record.state == GATED, "gated"
-            assert record.extras is not None and record.extras.links is not None, "gated by nothing"
+        for record in self.blocked.values():
+            assert record.state == BLOCKED, "blocked"
+            assert record.extras is not None and record.extras.links is not None, (
+                "blocked by nothing"
+            )
             record.extras.links.check()
             assert record.extras.links.unmet > 0, f"job {record.id} waits for nothing"
         for record in self.records():
@@ -590,7 +594,7 @@ class QueueState:
                 assert extras_row(extras, anew=True) == extras.common, (
                     "what several jobs share has changed"
                 )
-        size = self.pending + len(self.gated) + len(self.active)
+        size = self.pending + len(self.blocked) + len(self.active)
         size += len(self.completed) + len(self.dead)
         assert self.admitted - self.departed == size, (
             f"{self.name}: {self.admitted} came, {self.departed} left, but {size} are here"
@@ -607,7 +611,7 @@ def _first_item(entry: tuple[int, JobRecord]) -> int:
 
 
 _STATES = {
-    GATED: JobState.WAITING_CHILDREN,
+    BLOCKED: JobState.WAITING_CHILDREN,
     ACTIVE: JobState.ACTIVE,
     COMPLETED: JobState.COMPLETED,
     FAILED: JobState.FAILED,

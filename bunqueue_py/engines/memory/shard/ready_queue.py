@@ -284,7 +284,7 @@ class PriorityLanes:
         else:
             del self.removed[priority]
 
-    def tally(self) -> Counter[int]:
+    def counters(self) -> Counter[int]:
         """Returns the number of jobs by priority."""
         counts = Counter({p: len(lane) - self.removed.get(p, 0) for p, lane in self.lanes.items()})
         return +counts
@@ -356,7 +356,7 @@ class ReadyQueue:
     The records of the heap are in `members` (priority above 0) and `low` (the others), or in
     `promoted` and `low_promoted` if they were delayed. Each of the four is in the order in which
     its jobs became ready. `arrived` has the keys in order of arrival, stale ones too, for listings
-    that continue later. `heaped` is the number of jobs in the heap, `heap_tally` by priority,
+    that continue later. `heaped` is the number of jobs in the heap, `heap_counts` by priority,
     `heap_high` with a priority above 0.
 
     `append`, `add_new`, and `pop` from a lane are O(1); `push`, and `pop` from the heap, O(log n).
@@ -368,7 +368,7 @@ class ReadyQueue:
         "arrived",
         "heap",
         "heap_high",
-        "heap_tally",
+        "heap_counts",
         "heaped",
         "lane",
         "lanes",
@@ -391,7 +391,7 @@ class ReadyQueue:
         self.arrivals = Arrivals() if arrivals is None else arrivals
         self.heaped = 0
         self.heap_high = 0
-        self.heap_tally: dict[int, int] = {}
+        self.heap_counts: dict[int, int] = {}
 
     def __len__(self) -> int:
         size = len(self.lane.records) - self.lane.stale + self.heaped
@@ -402,13 +402,13 @@ class ReadyQueue:
         """Number of jobs with a priority above 0."""
         return self.heap_high + (0 if self.lanes is None else len(self.lanes.high))
 
-    def tally(self) -> Counter[int]:
+    def counters(self) -> Counter[int]:
         """Returns the number of jobs by priority. O(distinct priorities)."""
-        counts = Counter(self.heap_tally)
+        counts = Counter(self.heap_counts)
         if len(self.lane):
             counts[0] += len(self.lane)
         if self.lanes is not None:
-            counts.update(self.lanes.tally())
+            counts.update(self.lanes.counters())
         return counts
 
     def append(self, record: JobRecord, seq: int) -> None:
@@ -441,7 +441,7 @@ class ReadyQueue:
         else:
             (self.low_promoted if by_time else self.low)[key] = record
         self.heaped += 1
-        self.heap_tally[priority] = self.heap_tally.get(priority, 0) + 1
+        self.heap_counts[priority] = self.heap_counts.get(priority, 0) + 1
         self.arrived.append(key)
         heappush(self.heap, key)
 
@@ -518,11 +518,11 @@ class ReadyQueue:
                 return None
         self.heaped -= 1
         self.heap_high -= high
-        left = self.heap_tally[found.priority] - 1
+        left = self.heap_counts[found.priority] - 1
         if left:
-            self.heap_tally[found.priority] = left
+            self.heap_counts[found.priority] = left
         else:
-            del self.heap_tally[found.priority]
+            del self.heap_counts[found.priority]
         return found
 
     def _at(self, key: int) -> JobRecord | None:
@@ -625,7 +625,7 @@ class ReadyQueue:
         assert numbers == sorted(set(numbers)), "arrivals out of order"
         assert set(heaped) <= set(self.arrived), "a member that never arrived"
         assert not self._too_many_stale(), "too many stale keys"
-        assert self.heap_tally == Counter(r.priority for r in heaped.values()), "tally"
+        assert self.heap_counts == Counter(r.priority for r in heaped.values()), "tally"
         assert set(heaped) <= set(self.heap), "a member without a place in the heap"
         assert len(self.heap) == len(set(self.heap)), "a key twice in the heap"
         assert all(r.key == key for key, r in heaped.items()), "key of a member"

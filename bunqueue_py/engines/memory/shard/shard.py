@@ -17,7 +17,7 @@ from bunqueue_py.errors import ForkedManagerError, ManagerClosedError
 from bunqueue_py.model.figures import Totals
 
 if TYPE_CHECKING:
-    from bunqueue_py.engines.memory.shard.counters import Tally
+    from bunqueue_py.engines.memory.shard.counters import MinuteCounters
     from bunqueue_py.engines.runtime.waiters import Waiter
 
 
@@ -42,20 +42,20 @@ class Shard:
         "completions",
         "confirm_ms",
         "deadlines",
-        "deleted_tallies",
+        "deleted_counters",
         "deleted_totals",
         "dirty",
         "finished",
         "finished_bytes",
         "first_event_seq",
-        "gate",
+        "status",
         "guard_until_ms",
         "index",
         "lock",
         "oldest_completed",
         "queues",
         "times",
-        "unsaved_tallies",
+        "unsaved_counters",
         "watched",
     )
 
@@ -64,7 +64,7 @@ class Shard:
         #: how long a run that is suspected to be stalled still has for a heartbeat
         self.confirm_ms = confirm_ms
         self.lock = make_lock(f"shard {index}", SHARD + index)
-        self.gate = OPEN
+        self.status = OPEN
         self.queues: dict[str, QueueState] = {}
         self.deadlines = Deadlines()
         self.completions = 0
@@ -80,9 +80,9 @@ class Shard:
         self.finished_bytes = 0
         self.oldest_completed = OldestCompleted()
         #: queues whose tallies have changed and are not marked for storage yet
-        self.unsaved_tallies: dict[QueueState, None] = {}
+        self.unsaved_counters: dict[QueueState, None] = {}
         #: the tallies of deleted queues by name; the oldest ones are deleted if there are too many
-        self.deleted_tallies: dict[str, Tally] = {}
+        self.deleted_counters: dict[str, MinuteCounters] = {}
         #: the sum of the totals of all deleted queues
         self.deleted_totals = Totals()
         self.watched: dict[str, list[Watcher]] = {}
@@ -99,19 +99,19 @@ class Shard:
 
     def refuse(self) -> None:
         """Raises the error of a closed or forked manager; does nothing if it is neither."""
-        if self.gate == FORKED:
+        if self.status == FORKED:
             raise ForkedManagerError(
                 "this manager was opened before the process forked; open a new QueueManager in "
                 "the child"
             )
-        if self.gate == INERT:
+        if self.status == INERT:
             raise ForkedManagerError(
                 'this process runs the handlers of a worker with executor="process", and the '
                 "manager that the module opens here is only a placeholder for the one in the "
                 "parent. In a handler, return the result and let the parent add jobs; at the top "
                 'of a module, put what uses the manager under `if __name__ == "__main__":`'
             )
-        if self.gate == CLOSED:
+        if self.status == CLOSED:
             raise ManagerClosedError("this manager is closed; open a new QueueManager")
 
 

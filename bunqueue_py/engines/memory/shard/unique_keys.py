@@ -7,7 +7,7 @@ from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING
 
 from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord
-from bunqueue_py.model.options import EXTEND, LOST, REPLACE, KeyTerms, is_held
+from bunqueue_py.model.options import EXTEND, LOST, REPLACE, DedupPolicy, is_held
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -22,8 +22,8 @@ HeldEntry = tuple[int, int, JobRecord]
 class UniqueKeys:
     """Maps each key to the job that owns it.
 
-    A record has its key in `unique_key`, and in `key_terms` how long it owns it. Whether that has
-    expired is checked when it matters. A key with hold="live" is free when its job ends. A key
+    A record has its key in `unique_key`, and in `dedup_policy` how long it owns it. Whether that
+    has expired is checked when it matters. A key with hold="live" is free when its job ends. A key
     with hold="ttl" stays taken after that. Then the job may be deleted and only `owners` knows the
     key, so a rebuild keeps these entries.
 
@@ -49,7 +49,7 @@ class UniqueKeys:
     def owner(self, key: str, now: int) -> JobRecord | None:
         """Returns the job that owns the key. It may be finished or deleted if hold is "ttl"."""
         record = self.owners.get(key)
-        return record if record is not None and terms_apply(record, now) else None
+        return record if record is not None and policy_applies(record, now) else None
 
     def find_duplicate(self, newcomer: JobRecord, now: int) -> JobRecord | None:
         """Returns the job of which `newcomer` is a duplicate; `None` if it may be added.
@@ -57,17 +57,17 @@ class UniqueKeys:
         Extends the ttl of that job if the newcomer has mode="extend".
         """
         owner = self.duplicate_of(newcomer, now)
-        terms = newcomer.key_terms
-        if owner is not None and isinstance(terms, KeyTerms) and terms.mode == EXTEND:
-            _extend_terms(owner, terms.ttl_ms, now)
+        terms = newcomer.dedup_policy
+        if owner is not None and isinstance(terms, DedupPolicy) and terms.mode == EXTEND:
+            _extend_policy(owner, terms.ttl_ms, now)
         return owner
 
     def duplicate_of(self, newcomer: JobRecord, now: int) -> JobRecord | None:
         """Returns what `find_duplicate` would, and changes nothing."""
-        owner, terms = self.owner(key_of(newcomer), now), newcomer.key_terms
+        owner, terms = self.owner(key_of(newcomer), now), newcomer.dedup_policy
         if owner is None or owner.state > ACTIVE:
             return owner
-        return None if isinstance(terms, KeyTerms) and terms.mode == REPLACE else owner
+        return None if isinstance(terms, DedupPolicy) and terms.mode == REPLACE else owner
 
     def take(self, record: JobRecord, now: int) -> JobRecord | None:
         """Gives the record its key, after `find_duplicate` has allowed it, and starts its ttl.
@@ -78,17 +78,17 @@ class UniqueKeys:
         prior = self.owners.get(key_of(record))
         if prior is not None:
             self._report_freed(prior)
-        begin_terms(record, now)
+        begin_policy(record, now)
         self.owners[key_of(record)] = record
-        if is_held(record.key_terms):
+        if is_held(record.dedup_policy):
             self._hold(record, now)
-        if prior is None or prior is record or not terms_apply(prior, now):
+        if prior is None or prior is record or not policy_applies(prior, now):
             return None
         if prior.state < ACTIVE:
             # it keeps its terms: if an exception prevents its removal, the rebuild finds two jobs
             # that want the key, and removes it
             return prior
-        _end_terms(prior)
+        _end_policy(prior)
         return None
 
     def restore_held(self, record: JobRecord) -> None:
@@ -100,7 +100,7 @@ class UniqueKeys:
     def free(self, record: JobRecord) -> None:
         """Frees the key of a finished job, unless it is held or belongs to another job."""
         key = key_of(record)
-        if not is_held(record.key_terms) and self.owners.get(key) is record:
+        if not is_held(record.dedup_policy) and self.owners.get(key) is record:
             del self.owners[key]
 
     def release(self, key: str, now: int) -> bool:
@@ -108,10 +108,10 @@ class UniqueKeys:
         owner = self.owners.get(key)
         if owner is None:
             return False
-        taken = terms_apply(owner, now)
+        taken = policy_applies(owner, now)
         self._report_freed(owner)
         # this comes first, so that a rebuild after an exception does not give the key back
-        _end_terms(owner)
+        _end_policy(owner)
         del self.owners[key]
         return taken
 
@@ -137,14 +137,16 @@ class UniqueKeys:
         owners = {
             key: record
             for key, record in self.owners.items()
-            if record.state > ACTIVE and is_held(record.key_terms) and terms_apply(record, now)
+            if record.state > ACTIVE
+            and is_held(record.dedup_policy)
+            and policy_applies(record, now)
         }
         replaced = []
         for record in records:
-            key, terms = record.unique_key, record.key_terms
-            if record.state > ACTIVE or key is None or not terms_apply(record, now):
+            key, terms = record.unique_key, record.dedup_policy
+            if record.state > ACTIVE or key is None or not policy_applies(record, now):
                 continue
-            if isinstance(terms, KeyTerms) and terms.until_ms is None:
+            if isinstance(terms, DedupPolicy) and terms.until_ms is None:
                 # it was interrupted between its admission and the start of its ttl
                 terms.begin(now)
             prior = owners.get(key)
@@ -154,7 +156,7 @@ class UniqueKeys:
             if prior.state < ACTIVE:
                 replaced.append(prior)
             else:
-                _end_terms(prior)
+                _end_policy(prior)
         for key, record in self.owners.items():
             if owners.get(key) is not record:
                 self._report_freed(record)
@@ -187,7 +189,7 @@ class UniqueKeys:
         _, number, record = self.held[0]
         key = key_of(record)
         if self.owners.get(key) is record:
-            if terms_apply(record, now):
+            if policy_applies(record, now):
                 heappush(self.held, (_until(record), number, record))
             else:
                 self._report_freed(record)
@@ -197,7 +199,7 @@ class UniqueKeys:
     def _sweep(self) -> None:
         held: list[HeldEntry] = []
         for record in self.owners.values():
-            if is_held(record.key_terms):
+            if is_held(record.dedup_policy):
                 held.append((_until(record), len(held), record))
         heapify(held)
         self.numbers = len(held)
@@ -208,8 +210,8 @@ class UniqueKeys:
         waiting_to_go = {id(record) for _, _, record in self.held}
         for key, record in self.owners.items():
             assert record.unique_key == key, "a key under another name"
-            terms = record.key_terms
-            if isinstance(terms, KeyTerms):
+            terms = record.dedup_policy
+            if isinstance(terms, DedupPolicy):
                 assert terms.until_ms != LOST, "an owner that lost its key"
                 assert (terms.until_ms is None) == (terms.ttl_ms is None), "a ttl that never began"
             if is_held(terms):
@@ -224,7 +226,7 @@ class UniqueKeys:
         """Asserts that every live record with valid terms owns its key."""
         for record in records:
             key = record.unique_key
-            if record.state <= ACTIVE and key is not None and terms_apply(record, now):
+            if record.state <= ACTIVE and key is not None and policy_applies(record, now):
                 assert self.owners.get(key) is record, "a live job without its key"
 
 
@@ -234,9 +236,9 @@ def key_of(record: JobRecord) -> str:
     return record.unique_key
 
 
-def terms_apply(record: JobRecord, now: int) -> bool:
+def policy_applies(record: JobRecord, now: int) -> bool:
     """Whether the record still owns its key: it has neither expired nor gone to another job."""
-    terms = record.key_terms
+    terms = record.dedup_policy
     if terms is None:
         return True
     if isinstance(terms, int):
@@ -244,31 +246,31 @@ def terms_apply(record: JobRecord, now: int) -> bool:
     return terms.until_ms is None or terms.until_ms > now
 
 
-def begin_terms(record: JobRecord, now: int) -> None:
+def begin_policy(record: JobRecord, now: int) -> None:
     """Starts the ttl of the record's key, if it has one."""
-    terms = record.key_terms
-    if isinstance(terms, KeyTerms):
+    terms = record.dedup_policy
+    if isinstance(terms, DedupPolicy):
         terms.begin(now)
     elif terms is not None and now != record.created_ms:
-        record.key_terms = KeyTerms(terms, until_ms=now + terms)
+        record.dedup_policy = DedupPolicy(terms, until_ms=now + terms)
 
 
-def _end_terms(record: JobRecord) -> None:
+def _end_policy(record: JobRecord) -> None:
     """Ends the record's terms, because it has lost its key."""
-    terms = record.key_terms
-    if isinstance(terms, KeyTerms):
+    terms = record.dedup_policy
+    if isinstance(terms, DedupPolicy):
         terms.until_ms = LOST
     else:
-        record.key_terms = KeyTerms(terms, until_ms=LOST)
+        record.dedup_policy = DedupPolicy(terms, until_ms=LOST)
 
 
-def _extend_terms(record: JobRecord, ttl_ms: int | None, now: int) -> None:
+def _extend_policy(record: JobRecord, ttl_ms: int | None, now: int) -> None:
     """Restarts the ttl now, with `ttl_ms` or else its own length. Never makes it end earlier."""
-    terms = record.key_terms
+    terms = record.dedup_policy
     if terms is None:
         return
     if isinstance(terms, int):
-        terms = record.key_terms = KeyTerms(terms, until_ms=record.created_ms + terms)
+        terms = record.dedup_policy = DedupPolicy(terms, until_ms=record.created_ms + terms)
     if ttl_ms is None:
         ttl_ms = terms.ttl_ms
     if ttl_ms is not None and terms.until_ms is not None:
@@ -277,8 +279,8 @@ def _extend_terms(record: JobRecord, ttl_ms: int | None, now: int) -> None:
 
 def _until(record: JobRecord) -> int:
     """When the record's held key expires. Every held key has a ttl."""
-    terms = record.key_terms
-    assert isinstance(terms, KeyTerms)
+    terms = record.dedup_policy
+    assert isinstance(terms, DedupPolicy)
     assert terms.until_ms is not None
     return terms.until_ms
 

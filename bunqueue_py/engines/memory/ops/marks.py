@@ -1,10 +1,6 @@
-"""What goes with a change: events for listeners, marks for the file if there is one, and notices to
-handlers. Called under the shard's lock.
-"""
+"""Marks changes for the file, if there is one. Called under the shard's lock."""
 
 from __future__ import annotations
-
-from typing import Any
 
 from bunqueue_py.engines.memory.registries.results import LINES
 from bunqueue_py.engines.memory.registries.schedules import Schedule
@@ -19,11 +15,9 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState, group_body,
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
-from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import COMPLETED, Delivery, JobRecord
+from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.logs import LOG_KIND, LogLine
-from bunqueue_py.model.options import KeyTerms
+from bunqueue_py.model.options import DedupPolicy
 from bunqueue_py.model.rows import INLINE_BYTES, stored_row
 from bunqueue_py.model.schedule import (
     HISTORY_KIND,
@@ -34,50 +28,6 @@ from bunqueue_py.model.schedule import (
     progress_body,
     schedule_name,
 )
-from bunqueue_py.types import FailureReason
-
-
-def emit(
-    state: State,
-    queue: QueueState,
-    kind: str,
-    job_id: str | None,
-    now: int,
-    carried: dict[str, Any] | None = None,
-) -> None:
-    """Publishes an event to all listeners for its type, with the queue's next sequence number. Does
-    nothing if there is none. To save the call, callers test `state.events.any` first."""
-    publish = state.events.publishers.get(kind)
-    if publish is not None:
-        publish(queue, job_id, now, carried)
-
-
-_REASONS = {
-    FailureReason.CANCELLED: CANCELLED,
-    FailureReason.TIMEOUT: TIMEOUT,
-    FailureReason.STALLED: STALLED,
-}
-
-
-def cancel_reason(failure: Failure) -> str:
-    """The reason that the `Cancellation` of a failed run gives."""
-    return _REASONS.get(failure.reason, LOCK_LOST)
-
-
-def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
-    """The run has ended, but not because its handler returned: tells its `Cancellation` and its
-    worker."""
-    if delivery is None:
-        return
-    cancellation = getattr(delivery, "cancellation", None)
-    if cancellation is not None:
-        cancellation.set(LOCK_LOST if reason == STALLED else reason)
-    owner = delivery.owner
-    if owner.__class__ is DeliveryOwner:
-        after = owner.on_end(delivery.record.id, delivery.token, reason)
-        if after is not None:
-            shard.after.append(after)
-
 
 # -- marks of jobs and queues ----------------------------------------------------------------------
 
@@ -133,16 +83,16 @@ def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = Tr
 def mark_held_key(queue: QueueState, record: JobRecord) -> None:
     """Marks the key that a deleted record still holds, if it does. `UniqueKeys` marks the end of
     that."""
-    dirty, terms, key = queue.shard.dirty, record.key_terms, record.unique_key
-    if dirty is None or key is None or not isinstance(terms, KeyTerms) or not terms.held:
+    dirty, terms, key = queue.shard.dirty, record.dedup_policy, record.unique_key
+    if dirty is None or key is None or not isinstance(terms, DedupPolicy) or not terms.held:
         return
     if queue.unique_keys.owners.get(key) is record:
-        dirty.mark_rest(
+        dirty.mark_metadata(
             HELD_KEY_KIND, held_key_name(queue.name, key), held_key_body(record.id, terms)
         )
 
 
-def held_key_body(job_id: str, terms: KeyTerms) -> list[object]:
+def held_key_body(job_id: str, terms: DedupPolicy) -> list[object]:
     """The key of a deleted job in a form that JSON can hold."""
     return [job_id, terms.ttl_ms, terms.mode, terms.until_ms]
 
@@ -151,7 +101,7 @@ def mark_queue(queue: QueueState) -> None:
     """Marks the queue's settings, except for those of its groups."""
     dirty = queue.shard.dirty
     if dirty is not None:
-        dirty.mark_rest(QUEUE_KIND, queue.name, settings_body(queue))
+        dirty.mark_metadata(QUEUE_KIND, queue.name, settings_body(queue))
 
 
 def mark_group(queue: QueueState, group: Group) -> None:
@@ -160,7 +110,7 @@ def mark_group(queue: QueueState, group: Group) -> None:
     if dirty is not None:
         body = group_body(group)
         if body is not None or group.stored:
-            dirty.mark_rest(GROUP_KIND, group_name(queue.name, group.name), body)
+            dirty.mark_metadata(GROUP_KIND, group_name(queue.name, group.name), body)
         group.stored = body is not None
 
 
@@ -184,13 +134,13 @@ def delete_log_lines(shard: Shard, job_id: str, first: int, end: int) -> None:
     """Deletes the rows of the log's lines from `first` to before `end`."""
     if shard.dirty is not None:
         for number in range(first, end):
-            shard.dirty.mark_rest(LOG_KIND, _row_name(job_id, number), None)
+            shard.dirty.mark_metadata(LOG_KIND, _row_name(job_id, number), None)
 
 
 def mark_log_line(shard: Shard, job_id: str, line: LogLine) -> None:
     """Marks a new line of the job's log."""
     if shard.dirty is not None:
-        shard.dirty.mark_rest(LOG_KIND, _row_name(job_id, line.number), list(line))
+        shard.dirty.mark_metadata(LOG_KIND, _row_name(job_id, line.number), list(line))
 
 
 def mark_logs(state: State, shard: Shard) -> None:
@@ -242,7 +192,7 @@ def mark_schedule(state: State, queue: QueueState, schedule: Schedule) -> None:
     dirty = queue.shard.dirty
     if dirty is not None:
         name = schedule_name(queue.name, schedule.id)
-        dirty.mark_rest(SCHEDULE_KIND, name, definition_body(schedule.definition))
+        dirty.mark_metadata(SCHEDULE_KIND, name, definition_body(schedule.definition))
         mark_progress(state, queue, schedule)
         mark_history(schedule)
 
@@ -252,7 +202,7 @@ def mark_progress(state: State, queue: QueueState, schedule: Schedule) -> None:
     dirty = queue.shard.dirty
     if dirty is not None:
         name = schedule_name(queue.name, schedule.id)
-        dirty.mark_rest(
+        dirty.mark_metadata(
             PROGRESS_KIND, name, progress_body(schedule.progress, state.now(), state.wall())
         )
 
@@ -262,7 +212,7 @@ def mark_history(schedule: Schedule) -> None:
     dirty = schedule.queue.shard.dirty
     if dirty is not None and schedule.history:
         name = schedule_name(schedule.queue.name, schedule.id)
-        dirty.mark_rest(HISTORY_KIND, name, schedule.history.copy())
+        dirty.mark_metadata(HISTORY_KIND, name, schedule.history.copy())
 
 
 def mark_schedule_gone(queue: QueueState, schedule: Schedule) -> None:
@@ -270,7 +220,7 @@ def mark_schedule_gone(queue: QueueState, schedule: Schedule) -> None:
     dirty = queue.shard.dirty
     if dirty is not None:
         for kind in SCHEDULE_KINDS:
-            dirty.mark_rest(kind, schedule_name(queue.name, schedule.id), None)
+            dirty.mark_metadata(kind, schedule_name(queue.name, schedule.id), None)
 
 
 def rebuild_schedules(state: State, queue: QueueState) -> None:

@@ -1,0 +1,54 @@
+"""Reports a change to listeners and to running handlers. Called under the shard's lock."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job import Delivery
+from bunqueue_py.types import FailureReason
+
+_REASONS = {
+    FailureReason.CANCELLED: CANCELLED,
+    FailureReason.TIMEOUT: TIMEOUT,
+    FailureReason.STALLED: STALLED,
+}
+
+
+def emit(
+    state: State,
+    queue: QueueState,
+    kind: str,
+    job_id: str | None,
+    now: int,
+    carried: dict[str, Any] | None = None,
+) -> None:
+    """Publishes an event to all listeners for its type, with the queue's next sequence number. Does
+    nothing if there is none. To save the call, callers test `state.events.any` first."""
+    publish = state.events.publishers.get(kind)
+    if publish is not None:
+        publish(queue, job_id, now, carried)
+
+
+def cancel_reason(failure: Failure) -> str:
+    """The reason that the `Cancellation` of a failed run gives."""
+    return _REASONS.get(failure.reason, LOCK_LOST)
+
+
+def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
+    """The run has ended, but not because its handler returned: tells its `Cancellation` and its
+    worker."""
+    if delivery is None:
+        return
+    cancellation = getattr(delivery, "cancellation", None)
+    if cancellation is not None:
+        cancellation.set(LOCK_LOST if reason == STALLED else reason)
+    owner = delivery.owner
+    if owner.__class__ is DeliveryOwner:
+        after = owner.on_end(delivery.record.id, delivery.token, reason)
+        if after is not None:
+            shard.after.append(after)

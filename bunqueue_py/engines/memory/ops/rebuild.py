@@ -1,0 +1,344 @@
+"""Rebuilds the indexes of a shard from its records: after an interrupted call, and at a restart."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from operator import attrgetter
+
+from bunqueue_py.engines.memory.ops.dependents import mark_edges, note_effect
+from bunqueue_py.engines.memory.ops.finish import delete_record, notify_watchers
+from bunqueue_py.engines.memory.ops.marks import (
+    mark,
+    mark_deleted,
+    mark_group,
+    mark_held_key,
+    mark_logs,
+    mark_queue,
+    mark_rewritten,
+    rebuild_schedules,
+)
+from bunqueue_py.engines.memory.registries.dependencies import REVIEW_ALL, Effect
+from bunqueue_py.engines.memory.shard.deadlines import (
+    LEASE,
+    RETENTION,
+    TIMEOUT,
+    TTL,
+    Deadlines,
+    watch_for_stall,
+)
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
+from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key, seq_of
+from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, OldestCompleted, Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING, JobRecord, links_of
+from bunqueue_py.model.links import Links
+from bunqueue_py.model.options import Keep
+
+_log = logging.getLogger("bunqueue_py.recover")
+
+_REBUILT = "an exception interrupted a call; shard %d was rebuilt from its records"
+
+
+def rebuild(state: State, shard: Shard) -> None:
+    """Makes all indexes and counters of the shard again from its records, whose state is always
+    right. Wakes all waiters, so that no wake-up is lost, and marks everything for the file."""
+    shard.status = BROKEN
+    # after the release, because a logging handler is code of the application
+    shard.after.append(lambda: _log.debug(_REBUILT, shard.index))
+    rebuild_indexes(state, shard)
+    for queue in shard.queues.values():
+        rebuild_schedules(state, queue)
+    if state.dependencies.dependents:
+        note_effect(state, shard, Effect(REVIEW_ALL, "", ""))
+    if shard.dirty is not None:
+        mark_logs(state, shard)
+        for queue in shard.queues.values():
+            mark_queue(queue)
+            for group in () if queue.groups is None else queue.groups.by_name.values():
+                group.stored = True  # maybe: the verb may have been interrupted before its mark
+                mark_group(queue, group)
+            for record in queue.records():
+                mark_rewritten(state, queue, record)
+                links = links_of(record)
+                if links is not None:
+                    mark_edges(queue, record, links)
+            for record in queue.unique_keys.deleted_owners():
+                mark_held_key(queue, record)
+    shard.status = OPEN
+
+
+STRAY_SHARE = 8
+"""The fast lane is used only if at most 1 job in 8 is out of order. The others go to the heap,
+which is slower."""
+
+
+class RestoredQueue:
+    """The records of one queue, as read from a storage.
+
+    `line` has ready jobs for the fast lane, in order; their `key` is final. `run_at_ms` and
+    `entered_ms` are those of the last one. `others` has, in the order of the storage, all jobs that
+    are not in the line, and those in it that need more work. `seq` is the greatest number of a
+    pending job. `mixed`: these numbers did not always grow. `strays` counts jobs that belong to the
+    lane but were out of order.
+    """
+
+    __slots__ = ("entered_ms", "line", "mixed", "others", "queue", "run_at_ms", "seq", "strays")
+
+    def __init__(self, queue: QueueState) -> None:
+        self.queue = queue
+        self.line: deque[JobRecord] = deque()
+        self.others: list[JobRecord] = []
+        self.seq = self.run_at_ms = self.entered_ms = self.strays = 0
+        self.mixed = False
+
+    def dissolve(self) -> None:
+        """Empties the line. `rebuild_indexes` then finds a place for each record."""
+        self.others = [record for record in self.others if record.key >= LIMIT]
+        for record in self.line:
+            record.key = departed_key(record.key)
+        self.others += self.line
+        self.others.sort(key=_key)
+        self.line = deque()
+
+
+def rebuild_indexes(
+    state: State, shard: Shard, found: dict[str, RestoredQueue] | None = None
+) -> None:
+    """Makes the indexes and counters of the shard from its records. The caller has set the gate.
+    `found` has the records by queue if they come from a storage. Pending ones then keep their
+    numbers, which are on disk."""
+    records: dict[str, list[JobRecord]] = {name: [] for name in shard.queues}
+    if found is None:
+        for record in list(state.index.values()):
+            if record.queue.shard is shard:
+                records[record.queue.name].append(record)
+    shard.deadlines = Deadlines()
+    shard.finished = shard.finished_bytes = 0
+    now = state.now()
+    for name, queue in shard.queues.items():
+        part = None if found is None else found.get(name) or RestoredQueue(queue)
+        added = queue.admitted + queue.admitted_shift
+        _rebuild_queue(state, queue, records[name] if part is None else part.others, now, part)
+        queue.admitted_shift = added - queue.admitted
+    shard.oldest_completed = OldestCompleted()
+    for queue in shard.queues.values():
+        shard.oldest_completed.push(queue)
+    due = shard.deadlines.next_ms()
+    if due is not None:
+        state.alarm.set(max(due, now))
+    # the interrupted verb may have been about to do so
+    state.alarm.ring()
+    _notify_past_watchers(state, shard)
+
+
+def _rebuild_queue(
+    state: State,
+    queue: QueueState,
+    records: list[JobRecord],
+    now: int,
+    found: RestoredQueue | None = None,
+) -> None:
+    queue.clear()
+    # deleted jobs that were not taken out of the index yet
+    for record in [r for r in records if r.state > FAILED]:
+        mark_deleted(queue, record, sizes_known=False)
+        state.index.pop(record.id, None)
+    records = [r for r in records if r.state <= FAILED]
+    pending: list[JobRecord] = []
+    others: list[JobRecord] = []
+    for record in records:
+        if record.state == BLOCKED and found is None:
+            _recount_links(record, now)
+        (pending if record.state == PENDING else others).append(record)
+        if record.state != ACTIVE:
+            record.delivery = None
+    deadlines = queue.shard.deadlines
+    queue.departed = 0
+    if found is not None and found.line:
+        queue.ready.lane.records = found.line
+        strays = [record for record in pending if record.key >= LIMIT]
+        queue.admitted = len(found.line) + len(strays) + len(others)
+        _place_pending(queue, strays, now, numbered=True, lane=False)
+    else:
+        queue.admitted = len(records)
+        _place_pending(queue, pending, now, numbered=found is not None)
+    for record in pending:
+        if record.options.ttl_ms is not None and record.started_ms is None:
+            deadlines.push(ttl_due(record), TTL, record)
+        if record.custom_id is not None:
+            _rebuild_custom_id(queue, record)
+    for record in sorted(others, key=_entered):
+        if record.state == BLOCKED:
+            _rebuild_blocked(state, queue, record)
+        elif record.state == ACTIVE:
+            queue.active[record.id] = record
+            if record.extras is not None and record.extras.group is not None:
+                queue.need_groups().of(record).active += 1
+            delivery = record.delivery
+            assert delivery is not None
+            if delivery.expires_ms is not None:
+                delivery.deadline_ms = delivery.expires_ms
+                deadlines.push(delivery.expires_ms, LEASE, delivery)
+            else:
+                delivery.deadline_ms = None
+                watch_for_stall(deadlines, delivery, queue.stalls)
+            if delivery.timeout_ms is not None:
+                deadlines.push(delivery.timeout_ms, TIMEOUT, delivery)
+        elif record.state == COMPLETED:
+            queue.completed.add(record)
+            queue.shard.finished += 1
+            queue.shard.finished_bytes += finished_size(record)
+        elif record.state == FAILED:
+            queue.dead.add(record, deadlines)
+        if record.custom_id is not None:
+            _rebuild_custom_id(queue, record)
+    for record in [r for r in others if r.state in (COMPLETED, FAILED)]:
+        options = record.options
+        keep = options.remove_on_complete if record.state == COMPLETED else options.remove_on_fail
+        if keep is True:
+            delete_record(state, queue, record, remember=True)
+        elif isinstance(keep, Keep):
+            if keep.age_ms is not None:
+                queue.shard.deadlines.push(record.entered_ms + keep.age_ms, RETENTION, record)
+            if keep.count is not None:
+                queue.counted[record.id] = record
+    if queue.groups is not None:
+        queue.groups.update_all(now)
+    for record in queue.dead.excess():
+        delete_record(state, queue, record, remember=True)
+    # last, when the replaced jobs are where `delete_record` looks for them; in order of admission
+    for record in queue.unique_keys.rebuild(records, now):
+        delete_record(state, queue, record, remember=False)
+        notify_watchers(queue, record.id, "removed", None)
+    queue.waiters.wake(len(queue.waiters))
+    queue.wake_if_idle()
+
+
+def _place_pending(
+    queue: QueueState,
+    records: list[JobRecord],
+    now: int,
+    *,
+    numbered: bool,
+    lane: bool = True,
+) -> None:
+    """Places delayed jobs in the order of admission, and ready ones in the order of becoming ready,
+    as listings show them. A job in the fast lane is listed by its number, so all its orders must
+    agree. With `lane=False` the lane is in use already, and jobs of priority 0 go to the heap.
+    `numbered`: the keys of the records are nothing but their numbers."""
+    due_ms, ready_ms, number, anew = 0, 0, -1, False
+    apart: list[tuple[int, int, JobRecord]] = []
+    for record in sorted(records, key=_key if numbered else _admission):
+        seq = seq_of(record) if numbered else None
+        if seq is not None:
+            # a number came twice: from here on all get new ones, or their order on disk would
+            # differ
+            anew = anew or seq <= number
+            number = seq
+        if seq is None or anew:
+            queue.seq += 1
+            seq = queue.seq
+        extras = record.extras
+        if (extras is None or not extras.by_wall_clock) and record.run_at_ms <= now:
+            if record.entered_ms < record.run_at_ms:
+                # it was delayed and has become due
+                record.entered_ms = record.run_at_ms
+            if (
+                record.run_at_ms < due_ms
+                or record.entered_ms < ready_ms
+                or record.options.lifo
+                or not (lane or record.priority)
+                or (extras is not None and extras.group is not None)
+            ):
+                apart.append((record.entered_ms, seq, record))
+                continue
+            due_ms, ready_ms = record.run_at_ms, record.entered_ms
+        queue.place(record, now, seq, in_order=True)
+        if anew:
+            mark(queue, record)
+    for _, seq, record in sorted(apart, key=_by_moment):
+        queue.place(record, now, seq)
+        if anew:
+            mark(queue, record)
+
+
+def _recount_links(record: JobRecord, now: int) -> None:
+    """The verb may have been interrupted after the job's last dependency ended, and before the job
+    got ready."""
+    links = links_of(record)
+    if links is not None:
+        links.recount()
+        if not links.unmet:
+            record.unblock(now)
+
+
+def _rebuild_blocked(state: State, queue: QueueState, record: JobRecord) -> None:
+    """Puts a blocked record back in its old place. Its dependencies are checked by `review_all`."""
+    seq = seq_of(record)
+    if seq is None:
+        queue.block(record)
+    else:
+        record.key = departed_key(seq)
+        queue.blocked[record.id] = record
+    if record.options.ttl_ms is not None and record.started_ms is None:
+        queue.shard.deadlines.push(ttl_due(record), TTL, record)
+    links = record.need_extras().links
+    if links is None:
+        # only a file that was changed by hand has such a job; `review_all` makes it ready
+        links = record.need_extras().links = Links()
+    links.recount()
+    state.dependencies.register(record.id, links.edges)
+
+
+_key = attrgetter("key")
+
+_entered = attrgetter("entered_ms")
+
+
+def _by_moment(entry: tuple[int, int, JobRecord]) -> tuple[int, int]:
+    return entry[:2]
+
+
+def _rebuild_custom_id(queue: QueueState, record: JobRecord) -> None:
+    assert record.custom_id is not None
+    holder = queue.custom_ids.get(record.custom_id)
+    if holder is None or holder.state > ACTIVE:
+        queue.custom_ids[record.custom_id] = record
+
+
+def _admission(record: JobRecord) -> int:
+    seq = seq_of(record)
+    return 0 if seq is None else seq
+
+
+def ttl_due(record: JobRecord) -> int:
+    """When the job's ttl runs out. It starts with the admission, or with the last retry of a
+    finished job."""
+    assert record.options.ttl_ms is not None
+    since = record.created_ms
+    if record.extras is not None and record.extras.last_retry_ms is not None:
+        since = record.extras.last_retry_ms
+    return since + record.options.ttl_ms
+
+
+def _notify_past_watchers(state: State, shard: Shard) -> None:
+    """Tells callers that wait for jobs which ended while the verb was interrupted."""
+    for job_id in list(shard.watched):
+        record = state.index.get(job_id)
+        if record is not None and record.state <= ACTIVE:
+            continue
+        for watcher in shard.watched.pop(job_id):
+            if record is not None and record.state == FAILED:
+                assert record.extras is not None
+                watcher.resolve(shard, "failed", record.extras.failure)
+            elif record is not None and record.state == COMPLETED:
+                watcher.resolve(shard, "completed", state.results.get(job_id))
+            else:
+                tombstone = state.tombstones.get(job_id)
+                if tombstone is None:
+                    watcher.resolve(shard, "removed", None)
+                elif tombstone.failure is not None:
+                    watcher.resolve(shard, "failed", tombstone.failure)
+                else:
+                    watcher.resolve(shard, "completed", state.results.get(job_id))
