@@ -73,12 +73,8 @@ from bunqueue_py.serializers import (
     too_large_error,
 )
 from bunqueue_py.types import Duration, JobState
-from bunqueue_py.workers.options import (
-    check_no_generator,
-    checked_handler,
-    coroutine_error,
-    results_of,
-)
+from bunqueue_py.workers.options import check_no_generator, checked_handler
+from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection
@@ -249,44 +245,39 @@ def _valid_unicode(text: str) -> str:
     return text.encode("utf-8", "backslashreplace").decode()
 
 
-# -- how runs end ----------------------------------------------------------------------------------
+# -- outcomes
+# ----------------------------------------------------------------------------------------
 
 
-class End(NamedTuple):
-    """How a run ended: with an encoded result, or with an error. `work_done`: the handler has
-    returned, but its result cannot be stored, so the job must not run again."""
-
-    data: bytes | None
-    error: BaseException | None = None
-    work_done: bool = False
-
-
-def pack_ends(ends: Sequence[End], serializer: Serializer) -> tuple[list[Any], bytes]:
-    """Packs the ends of runs into the values and the blob of a message."""
+def pack_outcomes(
+    outcomes: Sequence[RunOutcome], serializer: Serializer
+) -> tuple[list[Any], bytes]:
+    """Packs the outcomes of runs into the values and the blob of a message."""
     values: list[Any] = []
     blobs = []
-    for end in ends:
-        if end.error is None:
-            blob = end.data or NO_BLOB
-            values.append([end.data is not None, len(blob)])
+    for outcome in outcomes:
+        if isinstance(outcome, RunError):
+            packed, blob = pack_error(outcome.error, serializer)
+            values.append([outcome.work_done, len(blob), packed])
         else:
-            packed, blob = pack_error(end.error, serializer)
-            values.append([end.work_done, len(blob), packed])
+            blob = outcome or NO_BLOB
+            values.append([outcome is not None, len(blob)])
         blobs.append(blob)
     return values, NO_BLOB.join(blobs)
 
 
-def unpack_ends(values: Sequence[Any], blob: bytes, serializer: Serializer) -> list[End]:
-    """Unpacks the ends of `pack_ends`."""
-    ends, at = [], 0
+def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) -> list[RunOutcome]:
+    """Unpacks the outcomes of `pack_outcomes`."""
+    outcomes: list[RunOutcome] = []
+    offset = 0
     for flag, size, *error in values:
-        part = blob[at : at + size]
-        at += size
+        part = blob[offset : offset + size]
+        offset += size
         if error:
-            ends.append(End(None, unpack_error(error[0], part, serializer), flag))
+            outcomes.append(RunError(unpack_error(error[0], part, serializer), work_done=flag))
         else:
-            ends.append(End(part if flag else None))
-    return ends
+            outcomes.append(part if flag else None)
+    return outcomes
 
 
 # -- serializers -----------------------------------------------------------------------------------
@@ -333,16 +324,6 @@ def unpack_serializer(packed: list[Any]) -> Serializer:
     for path in details:
         serializer.register(import_object(path))
     return serializer
-
-
-def encode_within(serializer: Serializer, value: Any, bound: int) -> bytes:
-    """Encodes data or a result, if it is not larger than `max_data_bytes`."""
-    data = bounded_dumps(serializer, bound)(value)
-    if data.__class__ is not bytes:
-        raise SerializationError("the serializer returned no bytes")
-    if len(data) > bound:
-        raise too_large_error("the result", len(data), bound)
-    return data
 
 
 # -- the process ---------------------------------------------------------------------------------
@@ -511,15 +492,15 @@ class HandlerProcess:
         context.run(CURRENT_JOB.set, jobs[0])
         try:
             result = context.run(self._result, argument)
-            ends = self._ends(result, len(jobs))
+            outcomes = self._outcomes(result, len(jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the process
-            ends = [End(None, error)]
+            outcomes = [RunError(error)]
         for job in jobs:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
                 self._send_progress(run)
-        values, blob = pack_ends(ends, self._serializer)
-        self.send("ends", [resident_mib(), *values], blob)
+        values, blob = pack_outcomes(outcomes, self._serializer)
+        self.send("outcomes", [resident_mib(), *values], blob)
 
     def _result(self, argument: Any) -> Any:
         with ExitForkedChild():
@@ -530,27 +511,22 @@ class HandlerProcess:
             result = self._loop.run_until_complete(_awaited(result))
         return result
 
-    def _ends(self, result: Any, jobs: int) -> list[End]:
-        """How each run of a batch ended. A single `End` may stand for all of them."""
+    def _outcomes(self, result: Any, size: int) -> list[RunOutcome]:
+        """The outcome of each run. An error that a whole batch shares is listed only once."""
         if not self._takes_batches:
-            return [self._end(result)]
-        try:
-            results = results_of(result, jobs)
-        except ValidationError as error:
-            # the work is done: running it again would repeat its side effects
-            return [End(None, error, work_done=True)]
-        return [
-            End(None, value) if issubclass(type(value), BaseException) else self._end(value)
-            for value in results
-        ]
+            return [outcome_of(result, self.encode)]
+        outcomes = outcomes_of_batch(result, size, self.encode)
+        first = outcomes[0]
+        return [first] if isinstance(first, RunError) and first is outcomes[-1] else outcomes
 
-    def _end(self, result: Any) -> End:
-        if result is None:
-            return End(None)
-        try:
-            return End(encode_within(self._serializer, result, self._max_bytes))
-        except BaseException as error:  # a serializer may raise anything
-            return End(None, coroutine_error(result) or error, work_done=True)
+    def encode(self, value: Any) -> bytes:
+        """Encodes data or a result. Raises an error if it is larger than `max_data_bytes`."""
+        data = bounded_dumps(self._serializer, self._max_bytes)(value)
+        if data.__class__ is not bytes:
+            raise SerializationError("the serializer returned no bytes")
+        if len(data) > self._max_bytes:
+            raise too_large_error("the result", len(data), self._max_bytes)
+        return data
 
 
 async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
@@ -615,7 +591,7 @@ class ChildManager:
 
     def update_data(self, job: Job, data: Any) -> bool:
         """See `QueueManager.update_data`."""
-        blob = encode_within(self._process._serializer, data, self._process._max_bytes)
+        blob = self._process.encode(data)
         return bool(self._process.ask("update_data", [job.token], blob))
 
     def children_values(

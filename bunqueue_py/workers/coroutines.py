@@ -20,7 +20,6 @@ from bunqueue_py.errors import (
     ManagerClosedError,
     RateLimited,
     StorageError,
-    ValidationError,
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING
@@ -34,7 +33,8 @@ from bunqueue_py.workers.executor import (
     Finished,
     next_pause,
 )
-from bunqueue_py.workers.options import BatchSettings, coroutine_error, results_of
+from bunqueue_py.workers.options import BatchSettings
+from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
 
 GRACE_MS = 250
 """How long a cancelled task may take to end."""
@@ -513,36 +513,24 @@ class AsyncExecutor(Executor):
             await self._fail(call, job, error)
 
     async def _returned(self, call: HandlerCall, result: Any) -> None:
+        encode = self._engine.encode
         if self._batch is None:
-            await self._complete(call, call.jobs[0], result)
+            await self._finish(call, call.jobs[0], outcome_of(result, encode))
             return
-        try:
-            results = results_of(result, len(call.jobs))
-        except ValidationError as error:
-            for job in call.left.copy().values():
-                await self._fail(call, job, error, work_done=True)
-            return
-        for job, value in zip(call.jobs, results, strict=True):
-            if issubclass(type(value), BaseException):
-                await self._fail(call, job, value)
-            else:
-                await self._complete(call, job, value)
+        outcomes = outcomes_of_batch(result, len(call.jobs), encode)
+        for job, outcome in zip(call.jobs, outcomes, strict=True):
+            await self._finish(call, job, outcome)
 
-    async def _complete(self, call: HandlerCall, job: Job, result: Any) -> None:
-        token = str(job.token)
-        data = None
-        if result is not None:
-            try:
-                data = self._engine.encode(result)
-            except BaseException as error:  # a serializer may raise anything
-                await self._fail(call, job, coroutine_error(result) or error, work_done=True)
-                return
-        if not self._take_over(call, token):
+    async def _finish(self, call: HandlerCall, job: Job, outcome: RunOutcome) -> None:
+        if isinstance(outcome, RunError):
+            await self._fail(call, job, outcome.error, work_done=outcome.work_done)
+            return
+        if not self._take_over(call, str(job.token)):
             return
         if self._end_may_block(job):
-            await self._off_loop(lambda: self._ack([(job, data)]))
+            await self._off_loop(lambda: self._ack([(job, outcome)]))
             return
-        self._held.append((job, data))
+        self._held.append((job, outcome))
         if len(self._held) == 1:
             assert self._loop is not None
             self._loop.call_soon(self._flush)

@@ -12,7 +12,6 @@ from inspect import (
     Signature,
     getattr_static,
     isasyncgenfunction,
-    iscoroutine,
     iscoroutinefunction,
     isgeneratorfunction,
     isroutine,
@@ -49,22 +48,6 @@ def checked_batch(given: object) -> BatchSettings | None:
         raise ValidationError(f"batch must be a BatchOptions, not {shown(given)}")
     checked_int(given.size, "batch: size", 2, MAX_BATCH_SIZE)
     return BatchSettings(given.size, to_ms(given.max_wait, "batch: max_wait"))
-
-
-def results_of(returned: Any, size: int) -> Sequence[Any]:
-    """Checks what a handler of batches has returned, and returns one result for each job. A result
-    that is an exception fails its job. Raises `ValidationError`."""
-    if returned is None:
-        return [None] * size
-    if not isinstance(returned, (list, tuple)) or len(returned) != size:
-        # without the results, which may be secret: the error is logged
-        kind = type(returned).__name__
-        found = f"a {kind} of {len(returned)}" if isinstance(returned, (list, tuple)) else kind
-        raise ValidationError(
-            f"a batch handler must return None or a list with one result for each of its {size} "
-            f"jobs (an exception fails that job), not {found}"
-        )
-    return returned
 
 
 Handler = Callable[[Any], Any]
@@ -231,17 +214,6 @@ def _is_generator_function(fn: Any) -> bool:
 
 def _is_coroutine_function(fn: Any) -> bool:
     return is_function(iscoroutinefunction, fn)
-
-
-def coroutine_error(result: Any) -> TypeError | None:
-    """Returns an error if the result is a coroutine, which a plain handler should have awaited."""
-    if not iscoroutine(result):
-        return None
-    result.close()
-    return TypeError(
-        "the handler returned a coroutine and did not run it: make the handler a coroutine "
-        "function itself (async def)"
-    )
 
 
 # -- the other arguments ---------------------------------------------------------------------------

@@ -26,7 +26,6 @@ from bunqueue_py.model.import_path import import_path, is_out_of_reach
 from bunqueue_py.types import FailureReason, Recycle
 from bunqueue_py.workers.child import (
     NO_BLOB,
-    End,
     Message,
     ProcessSettings,
     has_room,
@@ -35,10 +34,11 @@ from bunqueue_py.workers.child import (
     receive,
     run_process,
     send,
-    unpack_ends,
+    unpack_outcomes,
 )
-from bunqueue_py.workers.executor import ExecutorSetup, Finished, Slot
+from bunqueue_py.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.workers.options import Handler
+from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.threads import PrefetchTuner, ThreadBatchExecutor, ThreadExecutor
 
 KILL_S = 5.0
@@ -64,7 +64,7 @@ class ChildProcess:
         self.runs = 0
         #: to be replaced before the next run
         self.needs_recycling = False
-        #: `End.work_done` of its last run
+        #: `RunError.work_done` of its last run
         self.work_done = False
         # not a daemon: multiprocessing forbids those to start processes, which handlers may do
         self._process = context.Process(
@@ -436,20 +436,20 @@ class ProcessExecutor(ThreadExecutor):
             if "active" in self.wanted_events:
                 self._emit("active", job)
             try:
-                (end,) = self._calls[slot]((job,))
+                (data,) = self._calls[slot]((job,))
             except ChildDied as death:
                 slot.current = None
                 self._child_died(slot, child, [job], death)
             except BaseException as error:  # raised by the handler
                 self._handler_failed(job, error, work_done=child.work_done)
             else:
-                self._completed(slot, job, end)
+                self._completed(slot, job, data)
         finally:
             self._kill_at.pop(slot, None)
             slot.current = None
 
-    def _run_in_child(self, slot: Slot, jobs: Sequence[Job]) -> list[End]:
-        """Has the slot's process run the jobs, and returns how each run ended. Raises the error of
+    def _run_in_child(self, slot: Slot, jobs: Sequence[Job]) -> list[RunOutcome]:
+        """Has the slot's process run the jobs, and returns their outcomes. Raises the error of
         the handler, or `ChildDied`."""
         child = self._children[slot]
         if not child.send("jobs", *pack_jobs(jobs, self._trace_context())):
@@ -458,7 +458,7 @@ class ProcessExecutor(ThreadExecutor):
         if self.stopping:
             for job in jobs:
                 child.notify("cancel", [job.token, CLOSING])
-        message = self._await_ends(child, {str(job.token): job for job in jobs})
+        message = self._await_outcomes(child, {str(job.token): job for job in jobs})
         # from now on `_told` must not kill the process for these runs
         slot.current = None
         self._kill_at.pop(slot, None)
@@ -468,13 +468,15 @@ class ProcessExecutor(ThreadExecutor):
         child.needs_recycling = (recycle.jobs is not None and child.runs >= recycle.jobs) or (
             recycle.memory_mib is not None and mib is not None and mib > recycle.memory_mib
         )
-        ends = unpack_ends(values, message.blob, self._engine.serializer)
-        child.work_done = ends[0].work_done
-        if ends[0].error is not None and (len(ends) < len(jobs) or len(jobs) == 1):
-            raise ends[0].error
-        return ends
+        outcomes = unpack_outcomes(values, message.blob, self._engine.serializer)
+        if len(outcomes) == 1 and isinstance(outcomes[0], RunError):
+            # raised, so that tracing sees it as an error of the handler
+            child.work_done = outcomes[0].work_done
+            raise outcomes[0].error
+        child.work_done = False
+        return outcomes
 
-    def _await_ends(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
+    def _await_outcomes(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
         """Waits for the message that the runs have ended, and answers requests meanwhile. Raises
         `ChildDied`."""
         while True:
@@ -482,7 +484,7 @@ class ProcessExecutor(ThreadExecutor):
                 message = child.receive()
             except EOFError:
                 raise ChildDied from None
-            if message.kind == "ends":
+            if message.kind == "outcomes":
                 return message
             token, *values = message.values
             # requests without a token do not depend on a run
@@ -491,11 +493,11 @@ class ProcessExecutor(ThreadExecutor):
             if answer is not None:
                 child.send("reply", *answer)
 
-    def _completed(self, slot: Slot, job: Job, end: End) -> None:
+    def _completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
         if job._options.durable:
-            self._flush(slot, (job, end.data))
+            self._flush(slot, (job, data))
             return
-        slot.held.append((job, end.data))
+        slot.held.append((job, data))
         if not slot.queued or job._id in self._watched:
             self._flush(slot)
 
@@ -632,28 +634,21 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
         child = self._children[slot]
         slot.current = jobs[0]
         self._emit_active(jobs)
-        done: list[Finished] = []
+        outcomes: list[RunOutcome]
         try:
-            ends = self._calls[slot](list(jobs))
+            outcomes = self._calls[slot](list(jobs))
         except ChildDied as death:
             slot.current = None
             unfinished = self._unfinished[slot]
             left = [job for job in jobs if unfinished.pop(str(job.token), None) is not None]
             self._child_died(slot, child, left, death)
+            return
         except BaseException as error:  # raised by the handler
-            for job in jobs:
-                self._end_one(slot, job, error, work_done=child.work_done)
-        else:
-            for job, end in zip(jobs, ends, strict=True):
-                if end.error is not None:
-                    self._end_one(slot, job, end.error, work_done=end.work_done)
-                elif self._unfinished[slot].pop(str(job.token), None) is not None:
-                    done.append((job, end.data))
+            outcomes = [RunError(error, child.work_done)] * len(jobs)
         finally:
             self._kill_at.pop(slot, None)
             slot.current = None
-        slot.held.extend(done)
-        self._flush(slot)
+        self._finish_batch(slot, jobs, outcomes)
 
     def _give_all_back(self, slot: Slot) -> None:
         unfinished = self._unfinished[slot]

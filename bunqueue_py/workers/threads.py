@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
 from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
 from bunqueue_py.engines.interface import Engine
@@ -19,7 +18,6 @@ from bunqueue_py.errors import (
     ManagerClosedError,
     RateLimited,
     StorageError,
-    ValidationError,
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
@@ -34,7 +32,8 @@ from bunqueue_py.workers.executor import (
     Slot,
     next_pause,
 )
-from bunqueue_py.workers.options import BatchSettings, Handler, coroutine_error, results_of
+from bunqueue_py.workers.options import BatchSettings, Handler
+from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
 
 LET_OTHERS_RUN_MS = 1
 AUTO_PREFETCH = 256
@@ -471,16 +470,10 @@ class ThreadExecutor(Executor):
         except BaseException as error:  # also SystemExit: it fails the job, not the worker
             self._handler_failed(job, error)
         else:
-            data = None
-            if result is not None:
-                try:
-                    data = self._engine.encode(result)
-                except BaseException as error:  # a serializer may raise anything
-                    # the handler has done its work, so the job must not run again
-                    self._handler_failed(job, coroutine_error(result) or error, work_done=True)
-                    slot.current = None
-                    return
-            if job._row[OPTIONS].durable:
+            data = None if result is None else outcome_of(result, self._engine.encode)
+            if data is not None and isinstance(data, RunError):
+                self._handler_failed(job, data.error, work_done=data.work_done)
+            elif job._row[OPTIONS].durable:
                 # not added to `held`, since the heartbeat thread must not wait for a disk
                 self._flush(slot, (job, data))
             elif self._for_idle or self._left:
@@ -707,43 +700,30 @@ class ThreadBatchExecutor(ThreadExecutor):
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
         slot.current = jobs[0]
         self._emit_active(jobs)
+        outcomes: list[RunOutcome]
         try:
-            results = self._results(slot, jobs)
+            results = slot.call(self._handler, list(jobs))
+        except BaseException as error:  # also SystemExit: it fails the jobs, not the worker
+            outcomes = [RunError(error)] * len(jobs)
+        else:
+            outcomes = outcomes_of_batch(results, len(jobs), self._engine.encode)
         finally:
             slot.current = None
-        done: list[Finished] = []
-        for job, result in zip(jobs, results, strict=True):
-            if issubclass(type(result), BaseException):
-                self._end_one(slot, job, result)
+        self._finish_batch(slot, jobs, outcomes)
+
+    def _finish_batch(self, slot: Slot, jobs: Sequence[Job], outcomes: list[RunOutcome]) -> None:
+        """Reports the outcomes, except for runs that something else has ended already."""
+        unfinished = self._unfinished[slot]
+        completed: list[Finished] = []
+        for job, outcome in zip(jobs, outcomes, strict=True):
+            if unfinished.pop(str(job.token), None) is None:
                 continue
-            try:
-                data = None if result is None else self._engine.encode(result)
-            except BaseException as error:  # a serializer may raise anything
-                self._end_one(slot, job, error, work_done=True)
-                continue
-            if self._unfinished[slot].pop(str(job.token), None) is not None:
-                done.append((job, data))
-        slot.held.extend(done)
+            if isinstance(outcome, RunError):
+                self._handler_failed(job, outcome.error, work_done=outcome.work_done)
+            else:
+                completed.append((job, outcome))
+        slot.held.extend(completed)
         self._flush(slot)
-
-    def _results(self, slot: Slot, jobs: Sequence[Job]) -> Sequence[Any]:
-        try:
-            returned = slot.call(self._handler, list(jobs))
-        except BaseException as error:  # also SystemExit: it fails the jobs, not the worker
-            return [error] * len(jobs)
-        try:
-            return results_of(returned, len(jobs))
-        except ValidationError as error:
-            # the handler has done its work, so the jobs must not run again
-            for job in jobs:
-                self._end_one(slot, job, error, work_done=True)
-            return [error] * len(jobs)
-
-    def _end_one(
-        self, slot: Slot, job: Job, error: BaseException, *, work_done: bool = False
-    ) -> None:
-        if self._unfinished[slot].pop(str(job.token), None) is not None:
-            self._handler_failed(job, error, work_done=work_done)
 
     def _job_of(self, token: str) -> Job | None:
         for unfinished in self._unfinished.values():

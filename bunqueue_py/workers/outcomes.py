@@ -1,0 +1,62 @@
+"""Turns what a handler has returned into the outcome of its run. All executors use this."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from inspect import iscoroutine
+from typing import Any, NamedTuple
+
+from bunqueue_py.errors import ValidationError
+
+
+class RunError(NamedTuple):
+    """The outcome of a run that has failed. `work_done`: the handler has returned, but its result
+    cannot be stored. The job is then not retried, since that would repeat its side effects."""
+
+    error: BaseException
+    work_done: bool = False
+
+
+RunOutcome = bytes | RunError | None
+"""The encoded result, an error, or `None` if the handler has returned `None`."""
+
+
+def outcome_of(result: Any, encode: Callable[[Any], bytes]) -> RunOutcome:
+    """Returns the outcome of a run whose handler has returned `result`."""
+    if result is None:
+        return None
+    try:
+        return encode(result)
+    except BaseException as error:  # a serializer may raise anything
+        return RunError(_coroutine_error(result) or error, work_done=True)
+
+
+def outcomes_of_batch(results: Any, size: int, encode: Callable[[Any], bytes]) -> list[RunOutcome]:
+    """Returns one outcome for each job of a batch. A result that is an exception fails its job. If
+    `results` has the wrong type or length, all jobs share one `RunError`."""
+    if results is None:
+        return [None] * size
+    if not isinstance(results, (list, tuple)) or len(results) != size:
+        # the error is logged, so it must not contain the results, which may be secret
+        kind = type(results).__name__
+        actual = f"a {kind} of {len(results)}" if isinstance(results, (list, tuple)) else kind
+        error = ValidationError(
+            f"a batch handler must return None or a list with one result for each of its {size} "
+            f"jobs (an exception fails that job), not {actual}"
+        )
+        return [RunError(error, work_done=True)] * size
+    return [
+        RunError(result) if issubclass(type(result), BaseException) else outcome_of(result, encode)
+        for result in results
+    ]
+
+
+def _coroutine_error(result: Any) -> TypeError | None:
+    """Returns an error if the result is a coroutine, which the handler should have awaited."""
+    if not iscoroutine(result):
+        return None
+    result.close()
+    return TypeError(
+        "the handler returned a coroutine and did not run it: make the handler a coroutine "
+        "function itself (async def)"
+    )
