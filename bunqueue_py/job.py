@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple
+from typing import Any, Generic, NamedTuple, Protocol
 
 from typing_extensions import Self, TypeVar
 
@@ -19,11 +19,51 @@ from bunqueue_py.model.job import AttemptRow, plain_timeline
 from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
 from bunqueue_py.types import Attempt, Duration, JobState, LogPage, TimelineEntry
 
-if TYPE_CHECKING:
-    from bunqueue_py.client.base_manager import BaseManager
-
-
 R = TypeVar("R", default=Any, covariant=True)
+
+
+class CancellationSource(Protocol):
+    """The part of an engine that a `Job` uses."""
+
+    def cancellation(self, job_id: str, token: str | None, /) -> Cancellation: ...
+
+
+class RunManager(Protocol):
+    """The part of `JobManager` that is also available in a worker process."""
+
+    decode: Callable[[bytes], Any]
+
+    @property
+    def backend(self) -> CancellationSource: ...
+    @property
+    def now(self) -> datetime: ...
+    def update_progress(self, job: Job, percent: float, message: str | None, /) -> None: ...
+    def add_log(self, job: Job, text: str, level: str, /) -> None: ...
+    def extend_lock(self, job: Job, duration: Duration, /) -> bool: ...
+    def update_data(self, job: Job, data: Any, /) -> bool: ...
+    def children_values(self, job_id: str, offset: int, limit: int | None, /) -> dict[str, Any]: ...
+    def failed_children(self, job_id: str, /) -> dict[str, str]: ...
+    def ignored_failures(self, job_id: str, /) -> dict[str, str]: ...
+    def unprocessed_children(self, job_id: str, /) -> list[str]: ...
+
+
+class JobManager(RunManager, Protocol):
+    """Everything that a `Job` needs of its manager. `BaseManager` documents the methods."""
+
+    def get_job(self, job_id: str, /) -> Job | None: ...
+    def get_result(self, job_id: str, /) -> Any: ...
+    def wait_for(self, job_id: str, timeout: Duration | None, /) -> Any: ...
+    async def wait_for_async(self, job_id: str, /) -> Any: ...
+    def job_logs(self, job_id: str, offset: int, limit: int, /) -> LogPage: ...
+    def remove(self, job_id: str, /) -> bool: ...
+    def retry(self, job_id: str, /) -> bool: ...
+    def promote(self, job_id: str, /) -> bool: ...
+    def discard(self, job_id: str, /) -> bool: ...
+    def change_priority(self, job_id: str, priority: int, lifo: bool | None, /) -> bool: ...
+    def change_delay(self, job_id: str, delay: Duration, /) -> bool: ...
+    def add_child(self, job: Job, node: FlowNode, /) -> Job: ...
+    def remove_dependency(self, job_id: str, other: Job | str, /) -> bool: ...
+    def remove_unprocessed_children(self, job_id: str, /) -> list[str]: ...
 
 
 class Job(JobSnapshot, Generic[R]):
@@ -39,7 +79,7 @@ class Job(JobSnapshot, Generic[R]):
     """
 
     __slots__ = ()
-    _manager: BaseManager
+    _manager: JobManager
 
     def __repr__(self) -> str:
         return f"<Job {self._id} {self._name!r} of {self._queue!r}: {self._state}>"
@@ -548,7 +588,7 @@ class UncommittedJob(Job[R]):
     @classmethod
     def written(
         cls,
-        manager: BaseManager,
+        manager: JobManager,
         row: JobRow,
         find_id: Callable[[str], str | None],
         *,
@@ -557,7 +597,7 @@ class UncommittedJob(Job[R]):
         """The job of a row that was written just now. `find_id` returns the id that the job has in
         the queue, or `None` before it is there."""
         job = cls.of(manager, row, JobState.WAITING)
-        job._manager = _AfterCommit(job, manager, find_id)  # type: ignore[assignment]
+        job._manager = _AfterCommit(job, manager, find_id)
         if not in_flow and (job._custom_id is not None or job._terms is not None):
             job._duplicate = None
         return job
@@ -603,7 +643,7 @@ class _AfterCommit:
     """
 
     def __init__(
-        self, job: UncommittedJob[Any], manager: BaseManager, find_id: Callable[[str], str | None]
+        self, job: UncommittedJob[Any], manager: JobManager, find_id: Callable[[str], str | None]
     ) -> None:
         self.find_id = find_id
         self._job, self.manager, self.decode = job, manager, manager.decode

@@ -18,7 +18,7 @@ from bunqueue_py.client.queue_operations import QueueOperations, identify, name_
 from bunqueue_py.client.schedulers import ManagerSchedulers
 from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
 from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
-from bunqueue_py.job import Ack, Job, SearchResult
+from bunqueue_py.job import Ack, Job, JobManager, SearchResult
 from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
 from bunqueue_py.model.failure import bounded, describe, type_of_error
 from bunqueue_py.model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
@@ -719,6 +719,10 @@ class BaseManager(QueueOperations):
     def remove_unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.remove_unprocessed_children`."""
         return self._engine.remove_unprocessed_children(identify(job, None)[0])
+
+
+if TYPE_CHECKING:
+    _implements: type[JobManager] = BaseManager  # makes mypy compare the two
 
 
 def _checked_group(group: GroupChoice) -> GroupChoice:

@@ -23,7 +23,7 @@ from contextvars import Context
 from datetime import datetime
 from inspect import iscoroutine
 from queue import SimpleQueue
-from typing import Any, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 
 from bunqueue_py import errors
 from bunqueue_py._util import windows
@@ -50,7 +50,7 @@ from bunqueue_py.errors import (
     ValidationError,
     WaitForChildren,
 )
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
 from bunqueue_py.model.checks import checked_log_line
 from bunqueue_py.model.codec import row_from_parts, row_parts
@@ -82,6 +82,18 @@ else:
     from multiprocessing.connection import Connection
 
 NO_BLOB = b""
+
+Notification = Literal["update_progress", "add_log"]
+"""The calls of `RunManager` that a worker process sends to its parent without awaiting a reply."""
+Request = Literal[
+    "extend_lock",
+    "update_data",
+    "children_values",
+    "failed_children",
+    "ignored_failures",
+    "unprocessed_children",
+]
+"""The calls of `RunManager` that the parent replies to."""
 
 
 class Message(NamedTuple):
@@ -138,7 +150,7 @@ def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]
     return values, datas[0] if len(datas) == 1 else NO_BLOB.join(datas)
 
 
-def unpack_jobs(manager: Any, message: Message) -> list[Job]:
+def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
     """Unpacks the jobs of `pack_jobs`. Their methods will call `manager`."""
     jobs, at = [], 0
     for size, token, trace, parts in message.values:
@@ -416,7 +428,12 @@ class HandlerProcess:
         while (message := self._jobs.get()).kind == "jobs":
             self._run(message)
 
-    def send(self, kind: str, values: list[Any], blob: bytes = NO_BLOB) -> None:
+    def send(
+        self,
+        kind: Literal["ready", "outcomes"] | Notification | Request,
+        values: list[Any],
+        blob: bytes = NO_BLOB,
+    ) -> None:
         """Sends a message to the parent. Ends this process if the parent has ended."""
         try:
             with self._lock:
@@ -424,7 +441,7 @@ class HandlerProcess:
         except OSError:
             os._exit(1)
 
-    def ask(self, request: str, values: list[Any], blob: bytes = NO_BLOB) -> Any:
+    def ask(self, request: Request, values: list[Any], blob: bytes = NO_BLOB) -> Any:
         """Has the parent make a call, and returns its result or raises its error."""
         if os.getpid() != self._pid:
             # in a process that the handler has forked: this process would get the answer
@@ -442,6 +459,11 @@ class HandlerProcess:
         name, text = answer
         raise getattr(errors, name, BunqueueError)(text)
 
+    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
+        """See `Engine.cancellation`."""
+        run = self.runs.get(str(token))
+        return Cancellation(self.clock, LOCK_LOST) if run is None else run.cancellation
+
     def update_progress(self, run: ChildRun, percent: float, message: str | None) -> None:
         """Sends the progress to the parent, now or later; see `PROGRESS_MS`."""
         now = self.clock.timeline_ms()
@@ -453,7 +475,7 @@ class HandlerProcess:
     def _send_progress(self, run: ChildRun) -> None:
         progress, run.progress = run.progress, None
         if progress is not None:
-            self.send("progress", [run.token, *progress])
+            self.send("update_progress", [run.token, *progress])
 
     def _watch(self) -> None:
         """Ends this process when the parent has ended. The end of the pipe does not always tell:
@@ -537,27 +559,19 @@ async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
 
 
 class ChildManager:
-    """The manager behind the jobs in a worker's process. It has the parent make those calls that
-    concern the current run; all others raise `BunqueueError`."""
+    """The manager of the jobs in a worker process. It implements `RunManager` by forwarding the
+    calls to the parent. All other calls of `JobManager` raise `BunqueueError`."""
 
     def __init__(self, process: HandlerProcess) -> None:
-        self._process = process
-        self.decode = process._serializer.loads
-        self.backend = self
+        self._process = self.backend = process
+        self.decode: Callable[[bytes], Any] = process._serializer.loads
 
     @property
     def now(self) -> datetime:
         """The current time."""
         return ms_to_datetime(self._process.clock.timeline_ms())
 
-    def cancellation(self, job_id: str, token: str | None) -> Cancellation:
-        """See `Engine.cancellation`."""
-        run = self._process.runs.get(str(token))
-        return Cancellation(self._process.clock, LOCK_LOST) if run is None else run.cancellation
-
-    def update_progress(
-        self, job: Job, percent: float, message: str | None = None, *, token: str | None = None
-    ) -> None:
+    def update_progress(self, job: Job, percent: float, message: str | None) -> None:
         """See `QueueManager.update_progress`. Does not wait for the parent, so a lost lock is only
         reported if this process knows of it."""
         if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
@@ -567,14 +581,12 @@ class ChildManager:
         run = self._locked_run(job, "its progress was not kept")
         self._process.update_progress(run, percent, message)
 
-    def add_log(
-        self, job: Job, text: str, level: str = "info", *, token: str | None = None
-    ) -> None:
+    def add_log(self, job: Job, text: str, level: str) -> None:
         """See `QueueManager.add_log`. Does not wait for the parent, so a lost lock is only reported
         if this process knows of it."""
         line = checked_log_line(text, level)
         run = self._locked_run(job, "its log was not kept")
-        self._process.send("log", [run.token, *line])
+        self._process.send("add_log", [run.token, *line])
 
     def _locked_run(self, job: Job, consequence: str) -> ChildRun:
         run = self._process.runs.get(str(job.token))
@@ -584,7 +596,7 @@ class ChildManager:
             )
         return run
 
-    def extend_lock(self, job: Job, duration: Duration, *, token: str | None = None) -> bool:
+    def extend_lock(self, job: Job, duration: Duration) -> bool:
         """See `QueueManager.extend_lock`."""
         duration_ms = to_ms(duration, "duration", zero=False)
         return bool(self._process.ask("extend_lock", [job.token, duration_ms]))
@@ -594,32 +606,29 @@ class ChildManager:
         blob = self._process.encode(data)
         return bool(self._process.ask("update_data", [job.token], blob))
 
-    def children_values(
-        self, job_id: str, offset: int = 0, limit: int | None = None
-    ) -> dict[str, Any]:
+    def children_values(self, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
         """See `Job.children_values`."""
-        return self._ask_of("children_values", job_id, offset, limit)  # type: ignore[no-any-return]
+        return dict(self._process.ask("children_values", [None, job_id, offset, limit]))
 
     def failed_children(self, job_id: str) -> dict[str, str]:
         """See `Job.failed_children`."""
-        return self._ask_of("failed_children", job_id)  # type: ignore[no-any-return]
+        return dict(self._process.ask("failed_children", [None, job_id]))
 
     def ignored_failures(self, job_id: str) -> dict[str, str]:
         """See `Job.ignored_failures`."""
-        return self._ask_of("ignored_failures", job_id)  # type: ignore[no-any-return]
+        return dict(self._process.ask("ignored_failures", [None, job_id]))
 
     def unprocessed_children(self, job_id: str) -> list[str]:
         """See `Job.unprocessed_children`."""
-        return self._ask_of("unprocessed_children", job_id)  # type: ignore[no-any-return]
+        return list(self._process.ask("unprocessed_children", [None, job_id]))
 
-    def _ask_of(self, method: str, job_id: str, *values: Any) -> Any:
-        return self._process.ask("children", [None, method, job_id, *values])
+    if not TYPE_CHECKING:  # otherwise mypy would accept any missing method
 
-    def __getattr__(self, name: str) -> NoReturn:
-        raise BunqueueError(
-            f"{name}() is unavailable in a worker process: only the parent process can access the "
-            "queue. Return what is needed as the result, or run this handler on threads"
-        )
+        def __getattr__(self, name: str) -> NoReturn:
+            raise BunqueueError(
+                f"{name}() is unavailable in a worker process: only the parent process can access "
+                "the queue. Return what is needed as the result, or run this handler on threads"
+            )
 
 
 def resident_mib() -> int | None:

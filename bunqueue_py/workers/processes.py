@@ -13,13 +13,16 @@ import sys
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, cast, get_args
+
+from typing_extensions import assert_never
 
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.sync import CHILD_NAME, CONNECTION, make_lock
 from bunqueue_py.client.default_manager import declared_files
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
@@ -27,7 +30,9 @@ from bunqueue_py.types import FailureReason, Recycle
 from bunqueue_py.workers.child import (
     NO_BLOB,
     Message,
+    Notification,
     ProcessSettings,
+    Request,
     has_room,
     pack_jobs,
     pack_serializer,
@@ -169,80 +174,56 @@ class ChildProcess:
                 return
 
 
-Answer = tuple[list[Any], bytes]
-"""The values and the blob of a reply: `[True, result]`, or `[False, class name, text]` of an error.
-Results that the application has created are in the blob."""
+Reply = tuple[list[Any], bytes]
+"""The values and the blob of a reply. The values are `[True, result]`, `[True]` if the result is
+encoded in the blob, or `[False, class name, text]` for an error."""
 
 
-def _update_progress(job: Job, values: Sequence[Any], blob: bytes) -> None:
-    percent, text = values
+def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Reply | None:
+    """Makes a call of `RunManager` for a worker process that runs `jobs`, which are keyed by token.
+    Returns the reply, or `None` for a notification."""
+    kind = cast("Notification | Request", message.kind)
+    token, *arguments = message.values
+    # calls without a token do not depend on a run
+    job = next(iter(jobs.values())) if token is None else jobs.get(token)
     try:
-        job.update_progress(percent, text)
-    except BunqueueError:
-        pass  # the run is over; the process gets or got a message about that
-
-
-def _add_log(job: Job, values: Sequence[Any], blob: bytes) -> None:
-    text, level = values
-    try:
-        job.log(text, level)
-    except BunqueueError:
-        pass  # as above
-
-
-def _extend_lock(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
-    engine = job._manager.backend
-    return _answer_of(lambda: [True, engine.renew(job.id, job.token, values[0])])
-
-
-def _update_data(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
-    return _answer_of(lambda: [True, job.update_data(job._manager.decode(blob))])
-
-
-def _read_children(job: Job, values: Sequence[Any], blob: bytes) -> Answer:
-    name, job_id, *bounds = values
-    manager = job._manager
-    method = {
-        "children_values": manager.children_values,
-        "failed_children": manager.failed_children,
-        "ignored_failures": manager.ignored_failures,
-        "unprocessed_children": manager.unprocessed_children,
-    }[name]
-    try:
-        return [True], manager.backend.encode(method(job_id, *bounds))
+        if job is None:
+            raise LockError("this run has ended, and its lock with it")
+        return _call_manager(engine, job, kind, arguments, message.blob)
     except BunqueueError as error:
-        return _error_values(error), NO_BLOB
+        if kind in get_args(Notification):
+            return None  # the run has ended, which the process learns from another message
+        return [False, type(error).__name__, str(error)], NO_BLOB
 
 
-def _answer_of(call: Callable[[], list[Any]]) -> Answer:
-    try:
-        return call(), NO_BLOB
-    except BunqueueError as error:
-        return _error_values(error), NO_BLOB
-
-
-def _error_values(error: BunqueueError) -> list[Any]:
-    return [False, type(error).__name__, str(error)]
-
-
-REQUESTS: Mapping[str, Callable[[Job, Sequence[Any], bytes], Answer | None]] = {
-    "progress": _update_progress,
-    "log": _add_log,
-    "extend_lock": _extend_lock,
-    "update_data": _update_data,
-    "children": _read_children,
-}
-"""What the parent does for each kind of request. Returns `None` if the process expects no reply."""
-
-
-def answer_request(kind: str, job: Job | None, values: Sequence[Any], blob: bytes) -> Answer | None:
-    """Handles a request of a process. `job`: the job whose run has sent it; `None` if that run has
-    ended. Returns `None` if the process expects no reply."""
-    if job is not None:
-        return REQUESTS[kind](job, values, blob)
-    if kind in ("progress", "log"):
-        return None
-    return _error_values(LockError("this run has ended, and its lock with it")), NO_BLOB
+def _call_manager(
+    engine: Engine, job: Job, kind: Notification | Request, arguments: list[Any], blob: bytes
+) -> Reply | None:
+    manager: RunManager = job._manager
+    match kind:
+        case "update_progress":
+            percent, text = arguments
+            manager.update_progress(job, percent, text)
+            return None
+        case "add_log":
+            text, level = arguments
+            manager.add_log(job, text, level)
+            return None
+        case "extend_lock":
+            return [True, engine.renew(job.id, job.token, arguments[0])], NO_BLOB
+        case "update_data":
+            return [True, manager.update_data(job, manager.decode(blob))], NO_BLOB
+        case "children_values":
+            job_id, offset, limit = arguments
+            return [True], engine.encode(manager.children_values(job_id, offset, limit))
+        case "failed_children":
+            return [True], engine.encode(manager.failed_children(arguments[0]))
+        case "ignored_failures":
+            return [True], engine.encode(manager.ignored_failures(arguments[0]))
+        case "unprocessed_children":
+            return [True], engine.encode(manager.unprocessed_children(arguments[0]))
+        case _:
+            assert_never(kind)
 
 
 CANCEL_GRACE_MS = 5_000
@@ -486,12 +467,9 @@ class ProcessExecutor(ThreadExecutor):
                 raise ChildDied from None
             if message.kind == "outcomes":
                 return message
-            token, *values = message.values
-            # requests without a token do not depend on a run
-            job = next(iter(jobs.values())) if token is None else jobs.get(token)
-            answer = answer_request(message.kind, job, values, message.blob)
-            if answer is not None:
-                child.send("reply", *answer)
+            reply = handle_call(self._engine, jobs, message)
+            if reply is not None:
+                child.send("reply", *reply)
 
     def _completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
         if job._options.durable:

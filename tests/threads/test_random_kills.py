@@ -66,7 +66,7 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
     pids: set[int] = set()
 
     def children(worker: Worker) -> list[Any]:
-        return list(worker._crew._children.values())  # type: ignore[union-attr]
+        return list(worker._executor._children.values())  # type: ignore[union-attr]
 
     def torment(worker: Worker) -> None:
         while not over.wait(dice.uniform(0, 0.4)):
