@@ -248,8 +248,9 @@ class SteppedExecutor(ThreadExecutor):
     @property
     def is_busy(self) -> bool:
         """Whether it holds any job."""
-        for slot in self.slots:  # noqa: SIM110 - called often; a generator takes three times as long
-            if slot.current is not None or slot.queued or slot.held:
+        # not any(): this is called often, and a generator takes three times as long
+        for slot in self.slots:
+            if slot.current is not None or slot.prefetched or slot.unacked:
                 return True
         return False
 
@@ -288,7 +289,7 @@ class SteppedExecutor(ThreadExecutor):
                 pass
             except BaseException:
                 slot.current = None
-                self._pass_turn(slot)
+                self._release_claim_lock(slot)
                 raise
             if simulation.runs > before:
                 break
@@ -303,7 +304,7 @@ class SteppedExecutor(ThreadExecutor):
     def send_outcomes(self) -> bool:
         """Acks the prefetched jobs that have run, as the next heartbeat would. Returns whether
         there were any."""
-        holding = [slot for slot in self.slots if slot.held]
+        holding = [slot for slot in self.slots if slot.unacked]
         for slot in holding:
             self._flush(slot)
         return bool(holding)
@@ -313,8 +314,8 @@ class SteppedExecutor(ThreadExecutor):
         self.lost = self.status.lost = self.stopping = True
         self.simulation.orphans.update((job.id, job.attempts_made) for job in self.unfinished)
         for slot in self.slots:
-            slot.queued.clear()
-            slot.held.clear()
+            slot.prefetched.clear()
+            slot.unacked.clear()
 
     def _free(self) -> Slot | None:
         for slot in self.slots:

@@ -1,7 +1,7 @@
-"""A process of a worker: the messages between it and its parent, and what it does.
+"""A worker process, and the messages between it and its parent.
 
 The main thread of the process runs the handler, while another thread reads messages. The process
-ends when its parent has ended. `process_crew.py` is the parent's side.
+ends when its parent has ended. `processes.py` is the parent's side.
 
 A message has a kind, some values as JSON, and a blob of bytes, such as the data of a job. Nothing
 but the serializer decodes the blob.
@@ -115,11 +115,11 @@ def receive(pipe: Connection) -> Message:
     return Message(kind, values, data[end + 1 :])
 
 
-def await_end(pid: int) -> None:
+def wait_for_exit(pid: int) -> None:
     """Waits until that process has ended. Returns at once if the system has no such call."""
     pidfd_open = getattr(os, "pidfd_open", None)
     if sys.platform != "linux" or pidfd_open is None:
-        return  # the end of the pipe is noticed instead
+        return  # EOF on the pipe is noticed instead
     poll = select.poll()
     try:
         poll.register(pidfd_open(pid), select.POLLIN)
@@ -128,7 +128,7 @@ def await_end(pid: int) -> None:
     poll.poll()
 
 
-def has_room(pipe: Connection) -> bool:
+def is_writable(pipe: Connection) -> bool:
     """Whether a short message can be sent without waiting for the other process to read."""
     if sys.platform == "win32" or not hasattr(select, "poll"):
         return True
@@ -143,23 +143,23 @@ def has_room(pipe: Connection) -> bool:
 def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]:
     """Packs jobs into the values and the blob of a message. `trace`: the trace context in which
     they run."""
-    datas = [job._row[DATA] or NO_BLOB for job in jobs]
+    payloads = [job._row[DATA] or NO_BLOB for job in jobs]
     values = []
-    for job, data in zip(jobs, datas, strict=True):
+    for job, data in zip(jobs, payloads, strict=True):
         values.append([len(data), job.token, trace, row_parts(job._row)])
-    return values, datas[0] if len(datas) == 1 else NO_BLOB.join(datas)
+    return values, payloads[0] if len(payloads) == 1 else NO_BLOB.join(payloads)
 
 
 def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
-    """Unpacks the jobs of `pack_jobs`. Their methods will call `manager`."""
-    jobs, at = [], 0
+    """Unpacks the jobs of `pack_jobs`. The methods of the jobs will call `manager`."""
+    jobs, offset = [], 0
     for size, token, trace, parts in message.values:
-        row = row_from_parts(parts, message.blob[at : at + size])
+        row = row_from_parts(parts, message.blob[offset : offset + size])
         extras = row[EXTRAS]
         if extras is not None or trace is not None:
             extras = (extras or ExtrasRow())._replace(trace=trace)
         jobs.append(Job.of(manager, (*row[:EXTRAS], extras, *row[DATA:]), JobState.ACTIVE, token))
-        at += size
+        offset += size
     return jobs
 
 
@@ -194,7 +194,7 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any],
     if not isinstance(serializer, JsonSerializer):
         try:
             blob = serializer.dumps(error)
-        except BaseException:  # the class names, text and traceback have to do
+        except BaseException:  # fall back to the class names, text and traceback
             blob = NO_BLOB
     return [
         _valid_unicode(text),
@@ -233,7 +233,7 @@ def _decoded_error(blob: bytes, serializer: Serializer) -> BaseException | None:
         return None
     try:
         error = serializer.loads(blob)
-    except Exception:  # its class may raise anything
+    except Exception:  # the exception's class may raise anything
         return None
     return error if issubclass(type(error), BaseException) else None
 
@@ -296,16 +296,16 @@ def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) 
 
 
 def pack_serializer(serializer: Serializer) -> list[Any]:
-    """Describes a serializer, so that a process can create the same one. Raises `ValidationError`
-    if it cannot."""
+    """Describes a serializer, so that a worker process can create the same one. Raises
+    `ValidationError` if that is impossible."""
     if type(serializer) is JsonSerializer:
         paths = serializer.registered()
-        lost = [path.partition(":")[2] for path in paths if is_out_of_reach(path)]
-        if lost:
+        unreachable = [path.partition(":")[2] for path in paths if is_out_of_reach(path)]
+        if unreachable:
             raise ValidationError(
                 'executor="process": a worker process imports the classes that are registered '
-                f"with the serializer, and cannot do so with {', '.join(lost)}: put it into a "
-                "module"
+                f"with the serializer, and cannot do so with {', '.join(unreachable)}: put it "
+                "into a module"
             )
         return ["json", paths]
     if type(serializer) is PickleSerializer:
@@ -330,15 +330,15 @@ def unpack_serializer(packed: list[Any]) -> Serializer:
     if kind == "pickle":
         return PickleSerializer(allow_unsafe=True)
     if kind == "class":
-        made: Serializer = import_object(details)()
-        return made
+        instance: Serializer = import_object(details)()
+        return instance
     serializer = JsonSerializer()
     for path in details:
         serializer.register(import_object(path))
     return serializer
 
 
-# -- the process ---------------------------------------------------------------------------------
+# -- the process -----------------------------------------------------------------------------------
 
 PROGRESS_MS = 100
 """Progress is sent to the parent at most this often. The last value is always sent."""
@@ -357,7 +357,7 @@ class ProcessSettings(NamedTuple):
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
-    """The main function of a worker's process."""
+    """The main function of a worker process."""
     # Ctrl-C in a terminal reaches all its processes. The parent decides when this one ends
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     if sys.platform == "win32":
@@ -396,7 +396,7 @@ class ChildRun:
 
 
 class HandlerProcess:
-    """This process: runs the handler and sends messages to the parent."""
+    """The worker process, seen from inside: runs the handler and sends messages to the parent."""
 
     def __init__(
         self,
@@ -412,7 +412,7 @@ class HandlerProcess:
         self._max_bytes = settings.max_bytes
         self._takes_batches = settings.takes_batches
         self._lock = make_lock("pipe to the parent", CONNECTION)
-        self._asking = make_lock("questions to the parent", MANAGER)
+        self._request_lock = make_lock("requests to the parent", MANAGER)
         self._jobs: SimpleQueue[Message] = SimpleQueue()
         self._replies: SimpleQueue[Message] = SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -423,7 +423,7 @@ class HandlerProcess:
     def serve(self) -> None:
         """Runs jobs until the parent ends this process."""
         spawn("child-reader", self._read)
-        spawn("child-watch", self._watch)
+        spawn("child-watch", self._watch_parent)
         self.send("ready", [])
         while (message := self._jobs.get()).kind == "jobs":
             self._run(message)
@@ -441,22 +441,22 @@ class HandlerProcess:
         except OSError:
             os._exit(1)
 
-    def ask(self, request: Request, values: list[Any], blob: bytes = NO_BLOB) -> Any:
-        """Has the parent make a call, and returns its result or raises its error."""
+    def request(self, kind: Request, values: list[Any], blob: bytes = NO_BLOB) -> Any:
+        """Sends a request to the parent, and returns its result or raises its error."""
         if os.getpid() != self._pid:
-            # in a process that the handler has forked: this process would get the answer
+            # the handler has forked this process, and the reply would go to the original one
             raise ForkedManagerError(
-                f"{request} is unavailable in a process that the handler has forked: call it in "
+                f"{kind} is unavailable in a process that the handler has forked: call it in "
                 "the handler itself"
             )
-        # one at a time, so that each thread of a handler gets its own answer
-        with self._asking:
-            self.send(request, values, blob)
+        # one at a time, so that each thread of a handler gets its own reply
+        with self._request_lock:
+            self.send(kind, values, blob)
             reply = self._replies.get()
-        ok, *answer = reply.values
+        ok, *payload = reply.values
         if ok:
-            return self._serializer.loads(reply.blob) if reply.blob else answer[0]
-        name, text = answer
+            return self._serializer.loads(reply.blob) if reply.blob else payload[0]
+        name, text = payload
         raise getattr(errors, name, BunqueueError)(text)
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
@@ -477,12 +477,12 @@ class HandlerProcess:
         if progress is not None:
             self.send("update_progress", [run.token, *progress])
 
-    def _watch(self) -> None:
-        """Ends this process when the parent has ended. The end of the pipe does not always tell:
-        another process that the parent has forked may still have it open."""
+    def _watch_parent(self) -> None:
+        """Ends this process when the parent has ended. EOF on the pipe is not enough: another
+        process that the parent has forked may still have the pipe open."""
         parent = multiprocessing.parent_process()
         if parent is not None and parent.pid is not None:
-            await_end(parent.pid)
+            wait_for_exit(parent.pid)
             if not parent.is_alive():
                 os._exit(0)
 
@@ -552,8 +552,8 @@ class HandlerProcess:
 
 
 async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
-    # around the coroutine only: a forked child must not go on with the event loop, whose selector
-    # it shares with its parent
+    # around the coroutine only: a forked child must not continue with the event loop, whose
+    # selector it shares with its parent
     with ExitForkedChild():
         return await handler
 
@@ -599,28 +599,28 @@ class ChildManager:
     def extend_lock(self, job: Job, duration: Duration) -> bool:
         """See `QueueManager.extend_lock`."""
         duration_ms = to_ms(duration, "duration", zero=False)
-        return bool(self._process.ask("extend_lock", [job.token, duration_ms]))
+        return bool(self._process.request("extend_lock", [job.token, duration_ms]))
 
     def update_data(self, job: Job, data: Any) -> bool:
         """See `QueueManager.update_data`."""
         blob = self._process.encode(data)
-        return bool(self._process.ask("update_data", [job.token], blob))
+        return bool(self._process.request("update_data", [job.token], blob))
 
     def children_values(self, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
         """See `Job.children_values`."""
-        return dict(self._process.ask("children_values", [None, job_id, offset, limit]))
+        return dict(self._process.request("children_values", [None, job_id, offset, limit]))
 
     def failed_children(self, job_id: str) -> dict[str, str]:
         """See `Job.failed_children`."""
-        return dict(self._process.ask("failed_children", [None, job_id]))
+        return dict(self._process.request("failed_children", [None, job_id]))
 
     def ignored_failures(self, job_id: str) -> dict[str, str]:
         """See `Job.ignored_failures`."""
-        return dict(self._process.ask("ignored_failures", [None, job_id]))
+        return dict(self._process.request("ignored_failures", [None, job_id]))
 
     def unprocessed_children(self, job_id: str) -> list[str]:
         """See `Job.unprocessed_children`."""
-        return list(self._process.ask("unprocessed_children", [None, job_id]))
+        return list(self._process.request("unprocessed_children", [None, job_id]))
 
     if not TYPE_CHECKING:  # otherwise mypy would accept any missing method
 
@@ -632,7 +632,7 @@ class ChildManager:
 
 
 def resident_mib() -> int | None:
-    """The memory of this process in MiB; `None` if the system does not tell."""
+    """The memory of this process in MiB; `None` if the system does not report it."""
     if sys.platform == "win32":
         size = windows.working_set_bytes()
         return None if size is None else size >> 20
@@ -642,5 +642,5 @@ def resident_mib() -> int | None:
     except (OSError, ValueError):
         import resource
 
-        # the peak. The unit is bytes on macOS, the only system here: others have /proc
+        # the peak size. Only macOS lacks /proc and gets here, and its unit is bytes
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 20

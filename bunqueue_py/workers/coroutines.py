@@ -1,6 +1,5 @@
-"""Runs coroutine handlers of a worker as tasks of one event loop: the worker's own, on a thread, or
-the caller's.
-"""
+"""Runs coroutine handlers of a worker as tasks of one event loop: the worker's own loop, on a
+thread, or the caller's loop."""
 
 from __future__ import annotations
 
@@ -47,16 +46,16 @@ CHECK_S = 0.25
 class HandlerCall:
     """One call of the handler, for one job or a batch.
 
-    `left`: the jobs whose runs have not ended, by token. `reason`: why the task was cancelled.
-    `begun`: whether the task has taken its first step. `returned`: whether the handler has ended,
-    though its outcome may not be reported yet.
+    `unfinished`: the jobs whose runs have not ended, by token. `reason`: why the task was
+    cancelled. `begun`: whether the task has taken its first step. `returned`: whether the handler
+    has ended, though its outcome may not be reported yet.
     """
 
-    __slots__ = ("begun", "jobs", "left", "reason", "returned", "task")
+    __slots__ = ("begun", "jobs", "reason", "returned", "task", "unfinished")
 
     def __init__(self, jobs: Sequence[Job]) -> None:
         self.jobs = jobs
-        self.left: dict[str, Job] = {str(job.token): job for job in jobs}
+        self.unfinished: dict[str, Job] = {str(job.token): job for job in jobs}
         self.reason: str | None = None
         self.task: asyncio.Task[None] | None = None
         self.begun = self.returned = False
@@ -65,8 +64,8 @@ class HandlerCall:
 class AsyncExecutor(Executor):
     """Runs the jobs of one worker on an event loop.
 
-    `beat`, `stop`, `wind_up`, `pause` and `resume` are called on any thread, everything else on the
-    loop. Calls that may wait for a disk are made on other threads.
+    `beat`, `stop`, `shut_down`, `pause` and `resume` are called on any thread, everything else on
+    the loop. Calls that may wait for a disk are made on other threads.
     """
 
     def __init__(
@@ -77,7 +76,7 @@ class AsyncExecutor(Executor):
         self._handler = handler
         self._batch = setup.options.batch
         self._loop: asyncio.AbstractEventLoop | None = None
-        #: the engine that it claims jobs from, and the handle that ends a waiting claim
+        #: the engine to claim jobs from, and the handle that ends a waiting claim
         self._source: tuple[Engine, WaitHandle]
         #: set when a call has ended, and at a pause or stop
         self._changed: asyncio.Event
@@ -85,53 +84,58 @@ class AsyncExecutor(Executor):
         self._calls: dict[str, HandlerCall] = {}
         #: how many calls of the handler are running
         self._running = 0
-        self._open: set[HandlerCall] = set()
-        #: completed jobs, to be acked together at the end of this turn of the loop
-        self._held: list[Finished] = []
-        #: the ids of unfinished jobs that went back to the queue when the worker closed
-        self._given_back: list[str] = []
+        self._running_calls: set[HandlerCall] = set()
+        #: completed jobs, to be acked together at the end of this iteration of the loop
+        self._unacked: list[Finished] = []
+        #: the ids of unfinished jobs that were requeued when the worker closed
+        self._requeued: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
         self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
         self._paused = False
         self.status = AsyncExecutorStatus(
-            *(setup.name, options.concurrency, options.lease_ms, options.beat_ms),
-            *(self._count_jobs, self._running_jobs, self._is_alive),
+            setup.name,
+            options.concurrency,
+            options.lease_ms,
+            options.beat_ms,
+            self._count_jobs,
+            self._running_jobs,
+            self._is_alive,
         )
         self.status.window = self._window
-        #: when the heartbeat has called the loop, until that answers
-        self._asked_ms: int | None = None
+        #: when the heartbeat pinged the loop; `None` once the loop has answered
+        self._pinged_ms: int | None = None
         self._ident: int | None = None
         self._thread: threading.Thread | None = None
         self._context: Context = Context()
         self._server: asyncio.Task[None] | None = None
-        self._winding: asyncio.Task[Any] | None = None
-        self._over = threading.Event()
+        self._shutdown_task: asyncio.Task[Any] | None = None
+        self._done = threading.Event()
         #: for plain functions among the handlers
         self._threads = threads
 
     def switch_engine(self, engine: Engine) -> None:
-        """See `Executor.use`."""
+        """See `Executor.switch_engine`."""
         super().switch_engine(engine)
-        self._call_soon(self._leave_engine)
+        self._call_soon(self._leave_old_engine)
 
-    def _leave_engine(self) -> None:
+    def _leave_old_engine(self) -> None:
         engine, handle = self._source
         if engine is not self._engine:
             with contextlib.suppress(BunqueueError):  # the old engine may be closed
                 engine.cancel_wait(self._queue, handle)
             self._changed.set()
 
-    # -- life --------------------------------------------------------------------------------
+    # -- lifecycle -----------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Starts it on its own event loop, on a new thread."""
+        """Starts the executor on its own event loop, on a new thread."""
         ready = threading.Event()
         self._thread = spawn(f"{self._name}-loop", lambda: self._run_loop(ready))
         # other methods need `self._loop`
         ready.wait()
 
-    def start_here(self) -> None:
-        """Starts it on the running event loop, with the caller's context variables."""
+    def start_on_running_loop(self) -> None:
+        """Starts the executor on the running event loop, with the caller's context variables."""
         self._context = copy_context()
         self._begin(asyncio.get_running_loop())
 
@@ -146,7 +150,7 @@ class AsyncExecutor(Executor):
         loop = new_event_loop()
         try:
             try:
-                loop.run_until_complete(self._begin_here())
+                loop.run_until_complete(self._begin_on_loop())
             finally:
                 ready.set()
             server = self._server
@@ -162,9 +166,9 @@ class AsyncExecutor(Executor):
             self._report(error)
         finally:
             loop.close()
-            self._give_up()
+            self._abort()
 
-    async def _begin_here(self) -> None:
+    async def _begin_on_loop(self) -> None:
         self._begin(asyncio.get_running_loop())
 
     def pause(self) -> None:
@@ -179,7 +183,7 @@ class AsyncExecutor(Executor):
 
     @property
     def is_paused(self) -> bool:
-        """Whether it is paused."""
+        """Whether the executor is paused."""
         return self._paused
 
     def stop(self) -> None:
@@ -190,62 +194,62 @@ class AsyncExecutor(Executor):
         if first:
             self._announce_closing(self._open_jobs())
 
-    def wind_up(self, deadline: int | None) -> tuple[list[str], bool]:
+    def shut_down(self, deadline: int | None) -> tuple[list[str], bool]:
         """Called after `stop`. Waits for the handlers until the deadline (timeline ms), then
-        cancels them and gives back their jobs. Returns the ids of these jobs, and whether all
+        cancels them and requeues their jobs. Returns the ids of these jobs, and whether all
         handlers have returned in time.
 
-        If this is called on the event loop, it cannot wait. It returns at once, and the same
-        happens in the background.
+        If this is called on the event loop, it cannot wait. It returns at once, and the shutdown
+        continues in the background.
         """
         if self._loop is None:
             return [], True
         if self.runs_caller:
-            self._call_soon(lambda: self._wind_up_in_background(deadline))
-            return [], all(call.returned for call in self._open.copy())
+            self._call_soon(lambda: self._shut_down_in_background(deadline))
+            return [], all(call.returned for call in self._running_calls.copy())
         if self._loop_is_stuck:
-            self._give_up()
-            return self._given_back, not self._given_back
+            self._abort()
+            return self._requeued, not self._requeued
         if self._wait(deadline):
             self._close_threads(GRACE_MS / 1000)
-            return self._given_back, not self._given_back
+            return self._requeued, not self._requeued
         self._call_soon(self._cancel_all)
         now = self._engine.clock.timeline_ms
         if not self._wait(now() + GRACE_MS):
-            self._give_up()
-        return self._given_back, False
+            self._abort()
+        return self._requeued, False
 
-    def _wind_up_in_background(self, deadline: int | None) -> None:
+    def _shut_down_in_background(self, deadline: int | None) -> None:
         assert self._loop is not None
-        if not self._over.is_set():
-            self._winding = self._loop.create_task(self.wind_up_here(deadline))
+        if not self._done.is_set():
+            self._shutdown_task = self._loop.create_task(self.shut_down_async(deadline))
 
     def _wait(self, deadline: int | None) -> bool:
         now = self._engine.clock.timeline_ms
         seconds = None if deadline is None else max(0, deadline - now()) / 1000
         if self._thread is not None:
             return join_thread(self._thread, seconds)
-        while not self._over.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
+        while not self._done.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
             # a closed loop does not report its end
             if self._loop_is_stuck:
-                self._give_up()
+                self._abort()
             if seconds is not None:
                 seconds -= CHECK_S
                 if seconds <= 0:
-                    return self._over.is_set()
+                    return self._done.is_set()
         return True
 
     @property
     def _loop_is_stuck(self) -> bool:
         """Whether the application's loop is closed, or cannot run while this thread waits."""
         loop = self._loop
-        if loop is None or self._thread is not None or self._over.is_set():
+        if loop is None or self._thread is not None or self._done.is_set():
             return False
-        unfinished = self._ident == threading.get_ident()
-        return loop.is_closed() or (unfinished and not loop.is_running())
+        on_loop_thread = self._ident == threading.get_ident()
+        return loop.is_closed() or (on_loop_thread and not loop.is_running())
 
-    async def wind_up_here(self, deadline: int | None) -> tuple[list[str], bool]:
-        """`wind_up` as a coroutine on the same loop."""
+    async def shut_down_async(self, deadline: int | None) -> tuple[list[str], bool]:
+        """`shut_down` as a coroutine on the same loop."""
         server = self._server
         if server is None:
             return [], True
@@ -256,21 +260,22 @@ class AsyncExecutor(Executor):
             if done:
                 return [], True
         finally:
-            # also if the caller is cancelled
+            # even if the caller is cancelled
             if not server.done():
                 self._cancel_all()
                 done, _ = await asyncio.wait([server], timeout=GRACE_MS / 1000)
                 if not done:
-                    self._give_up()
-        return self._given_back, False
+                    self._abort()
+        return self._requeued, False
 
     @property
     def runs_caller(self) -> bool:
-        """Whether this is called on its event loop, or by a handler on one of its threads."""
+        """Whether this is called on the executor's event loop, or by a handler on one of its
+        threads."""
         if self._threads is not None and self._threads.runs_caller:
-            return not self._over.is_set()
+            return not self._done.is_set()
         try:
-            return asyncio.get_running_loop() is self._loop and not self._over.is_set()
+            return asyncio.get_running_loop() is self._loop and not self._done.is_set()
         except RuntimeError:  # no loop runs on this thread
             return False
 
@@ -284,26 +289,26 @@ class AsyncExecutor(Executor):
         for call in set(self._calls.copy().values()):
             self._cancel(call, CLOSING)
 
-    def _give_up(self) -> None:
-        """Gives back all unfinished jobs and ends. Called if the loop does not run any more, or a
-        handler does not end."""
+    def _abort(self) -> None:
+        """Requeues all unfinished jobs and ends the executor. Called if the loop does not run any
+        more, or a handler does not end."""
         self.stopping = True
         for call in set(self._calls.copy().values()):
             call.reason = call.reason or CLOSING
-            for token, job in call.left.copy().items():
+            for token, job in call.unfinished.copy().items():
                 self._release(call, job, token)
         with fail_fast():
             self._resend_at_close()
         self._close_threads()
-        if not self._over.is_set():
-            self._over.set()
+        if not self._done.is_set():
+            self._done.set()
             self._ended()
 
     def _close_threads(self, timeout: float = 0) -> None:
         if self._threads is not None:
             self._threads.close(timeout)
 
-    # -- on the event loop -------------------------------------------------------------------
+    # -- on the event loop ---------------------------------------------------------------------
 
     async def _serve(self) -> None:
         pause_ms, collected = 0, False
@@ -319,16 +324,16 @@ class AsyncExecutor(Executor):
                         continue
                     self._cancel_all()
                     break
-                except Exception as error:  # the worker goes on after a pause
+                except Exception as error:  # the worker continues after a back-off
                     self._report(error)
                     pause_ms = next_pause(pause_ms)
-                    await self._rest(pause_ms / 1000)
-            while self._running or self._held:
+                    await self._sleep(pause_ms / 1000)
+            while self._running or self._unacked:
                 await self._until_changed()
             if self._unsent and self._is_open:
                 await self._off_loop(self._resend_at_close)
         except asyncio.CancelledError:
-            # the whole loop is being shut down: the jobs of its tasks go back to the queue
+            # the whole loop is being shut down: the jobs of its tasks are requeued
             self.stopping = True
             self._cancel_all()
             while self._running:
@@ -342,18 +347,18 @@ class AsyncExecutor(Executor):
             if not collected:
                 self._flush()
                 if self._running or self._unsent:
-                    self._give_up()
+                    self._abort()
                 self._close_threads()
-                self._over.set()
+                self._done.set()
                 self._ended()
 
-    async def _rest(self, seconds: float) -> None:
+    async def _sleep(self, seconds: float) -> None:
         assert self._loop is not None
-        alarm = self._loop.call_later(seconds, self._changed.set)
+        timer = self._loop.call_later(seconds, self._changed.set)
         try:
             await self._until_changed()
         finally:
-            alarm.cancel()
+            timer.cancel()
 
     async def _until_changed(self) -> None:
         self._changed.clear()
@@ -361,20 +366,20 @@ class AsyncExecutor(Executor):
 
     async def _round(self) -> None:
         """Claims as many jobs as can run now, and starts them."""
-        room = self._options.concurrency - self._running
-        if self._paused or room <= 0:
+        capacity = self._options.concurrency - self._running
+        if self._paused or capacity <= 0:
             await self._until_changed()
             return
         window = self._window
         if window is not None:
             now = self._engine.clock.timeline_ms()
             if window.room(now) <= 0:
-                await self._rest(max(1, window.next_ms() - now) / 1000)
+                await self._sleep(max(1, window.next_ms() - now) / 1000)
                 return
-            room = min(room, window.room(now))
+            capacity = min(capacity, window.room(now))
         batch = self._batch
         if batch is None:
-            jobs = await self._claim(min(room, MAX_CLAIM))
+            jobs = await self._claim(min(capacity, MAX_CLAIM))
             calls = [HandlerCall([job]) for job in jobs]
         else:
             jobs = await self._gather(batch)
@@ -408,9 +413,9 @@ class AsyncExecutor(Executor):
         if not first:
             return []
         waiting = HandlerCall(first)
-        for token in waiting.left:
+        for token in waiting.unfinished:
             self._calls[token] = waiting
-        self._expect_beat(now())
+        self._schedule_beat(now())
         until = now() + batch.max_wait_ms
         jobs = list(first)
         try:
@@ -418,39 +423,39 @@ class AsyncExecutor(Executor):
                 more = await self._claim(size - len(jobs), until - now())
                 for job in more:
                     token = str(job.token)
-                    waiting.left[token] = job
+                    waiting.unfinished[token] = job
                     self._calls[token] = waiting
                 jobs += more
                 if self._paused:
                     break
         except ManagerClosedError:
-            pass  # the jobs run all the same; their outcomes will be refused
-        except StorageError as error:  # the jobs that it has claimed must still run
+            pass  # the jobs run anyway; their outcomes will be refused
+        except StorageError as error:  # the jobs claimed so far must still run
             self._report(error)
         except GeneratorExit:
             raise  # as in `_serve`
         except BaseException:
-            for token in list(waiting.left):
+            for token in list(waiting.unfinished):
                 self._calls.pop(token, None)
             self._engine.release_unstarted([(job.id, job.token) for job in jobs])
             raise
-        return [job for job in jobs if str(job.token) in waiting.left]
+        return [job for job in jobs if str(job.token) in waiting.unfinished]
 
     def _launch(self, call: HandlerCall) -> None:
         assert self._loop is not None
-        for token in call.left:
+        for token in call.unfinished:
             self._calls[token] = call
         self._running += 1
-        self._open.add(call)
-        self._expect_beat(self._engine.clock.timeline_ms())
+        self._running_calls.add(call)
+        self._schedule_beat(self._engine.clock.timeline_ms())
         self._emit_active(call.jobs)
         if self.stopping:
-            self._announce_closing(list(call.left.values()))
+            self._announce_closing(list(call.unfinished.values()))
         context = self._context.copy()
         context.run(CURRENT_JOB.set, call.jobs[0])
         call.task = context.run(self._loop.create_task, self._run(call))
 
-    # -- calls of the handler ----------------------------------------------------------------
+    # -- calls of the handler ------------------------------------------------------------------
 
     async def _run(self, call: HandlerCall) -> None:
         assert self._loop is not None
@@ -474,42 +479,42 @@ class AsyncExecutor(Executor):
             if not collected:
                 await self._returned(call, result)
         finally:
-            # A task that is garbage-collected with its loop may do nothing here: that can happen at
-            # any moment, on any thread, also while a lock is held. Its jobs go back to the queue
-            # when the heartbeat or a close finds the loop closed.
+            # A task that is garbage-collected with its loop must do nothing here: that can happen
+            # at any time, on any thread, even while a lock is held. Its jobs are requeued when the
+            # heartbeat or a close finds the loop closed.
             if not collected:
-                for token in list(call.left):
-                    self._take_over(call, token)
+                for token in list(call.unfinished):
+                    self._take_unfinished(call, token)
                 self._running -= 1
-                self._open.discard(call)
+                self._running_calls.discard(call)
                 self._changed.set()
 
     def _check_begun(self, calls: Sequence[HandlerCall]) -> None:
-        """Gives back the jobs of tasks that were cancelled before their first step: no line of
+        """Requeues the jobs of tasks that were cancelled before their first step: no line of
         their coroutine has run."""
         for call in calls:
             if not call.begun:
-                for token, job in call.left.copy().items():
+                for token, job in call.unfinished.copy().items():
                     self._release(call, job, token)
                 self._running -= 1
-                self._open.discard(call)
+                self._running_calls.discard(call)
                 self._changed.set()
 
     async def _raised(self, call: HandlerCall, error: BaseException) -> None:
         loop_ends = False
         if issubclass(type(error), asyncio.CancelledError) and call.reason is None:
             # the worker did not cancel it: either the handler has raised this itself, or the whole
-            # loop is being shut down, which shows one turn later
+            # loop is being shut down, which shows one iteration later
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(0)
             loop_ends = self.stopping
         if loop_ends or (
             call.reason == CLOSING and issubclass(type(error), asyncio.CancelledError)
         ):
-            for token, job in call.left.copy().items():
+            for token, job in call.unfinished.copy().items():
                 self._release(call, job, token)
             return
-        for job in call.left.copy().values():
+        for job in call.unfinished.copy().values():
             await self._fail(call, job, error)
 
     async def _returned(self, call: HandlerCall, result: Any) -> None:
@@ -525,20 +530,20 @@ class AsyncExecutor(Executor):
         if isinstance(outcome, RunError):
             await self._fail(call, job, outcome.error, work_done=outcome.work_done)
             return
-        if not self._take_over(call, str(job.token)):
+        if not self._take_unfinished(call, str(job.token)):
             return
         if self._end_may_block(job):
             await self._off_loop(lambda: self._ack([(job, outcome)]))
             return
-        self._held.append((job, outcome))
-        if len(self._held) == 1:
+        self._unacked.append((job, outcome))
+        if len(self._unacked) == 1:
             assert self._loop is not None
             self._loop.call_soon(self._flush)
 
     async def _fail(
         self, call: HandlerCall, job: Job, error: BaseException, *, work_done: bool = False
     ) -> None:
-        if not self._take_over(call, str(job.token)):
+        if not self._take_unfinished(call, str(job.token)):
             return
         if issubclass(type(error), RateLimited):
             self._flush()
@@ -548,7 +553,7 @@ class AsyncExecutor(Executor):
                 self._end_failed(job, error, work_done=work_done)
             except ManagerClosedError:
                 pass
-            except BaseException as problem:  # the worker goes on
+            except BaseException as problem:  # the worker continues
                 self._report(problem)
 
         if self._end_may_block(job):
@@ -559,40 +564,40 @@ class AsyncExecutor(Executor):
     def _end_may_block(self, job: Job) -> bool:
         return self._engine.may_block and (job._options.durable or self._engine.is_remote)
 
-    def _take_over(self, call: HandlerCall, token: str) -> bool:
-        """Returns whether the caller must report how the job with that token ended: True exactly
-        once for each token."""
+    def _take_unfinished(self, call: HandlerCall, token: str) -> bool:
+        """Returns whether the caller must report the outcome of the run with that token: True
+        exactly once for each token."""
         self._calls.pop(token, None)
-        return call.left.pop(token, None) is not None
+        return call.unfinished.pop(token, None) is not None
 
     @fail_fast()
     def _release(self, call: HandlerCall, job: Job, token: str) -> None:
-        if self._take_over(call, token):
-            # first, for a close on another thread
-            self._given_back.append(job.id)
+        if self._take_unfinished(call, token):
+            # before the release, so that a close on another thread sees it
+            self._requeued.append(job.id)
             try:
                 if self._engine.release(job.id, token, 0):
                     return
             except ManagerClosedError:
-                return  # the manager gives back all active jobs when it closes
+                return  # the manager requeues all active jobs when it closes
             except BunqueueError as error:
                 self._report(error)
-            self._given_back.remove(job.id)
+            self._requeued.remove(job.id)
 
     async def _off_loop(self, fn: Callable[[], None]) -> None:
-        # also if the task is cancelled, the outcome of its job is reported
+        # the outcome of the job is reported even if the task is cancelled
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.shield(self._engine.off_loop(fn))
 
     def _flush(self) -> None:
-        held, self._held = self._held, []
-        if held:
-            self._ack(held)
+        batch, self._unacked = self._unacked, []
+        if batch:
+            self._ack(batch)
             self._changed.set()
 
     def _ack(self, batch: list[Finished]) -> None:
         try:
-            self._deliver(
+            self._send_or_keep(
                 [job for job, _ in batch], lambda: self._after_ack(batch, *self._send_acks(batch))
             )
         except ManagerClosedError:
@@ -605,7 +610,7 @@ class AsyncExecutor(Executor):
             call.reason = reason
             call.task.cancel()
 
-    # -- runs that others end, such as `Worker.cancel` ---------------------------------------
+    # -- runs that are ended from outside, as by `Worker.cancel` -------------------------------
 
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         call = self._calls.get(token)
@@ -619,13 +624,13 @@ class AsyncExecutor(Executor):
         while self._interrupts:
             token, reason = self._interrupts.popleft()
             call = self._calls.get(token)
-            # the call of a batch goes on while other jobs of it are left
-            if call is not None and self._take_over(call, token) and not call.left:
+            # a batch handler continues while other jobs of the batch are unfinished
+            if call is not None and self._take_unfinished(call, token) and not call.unfinished:
                 self._cancel(call, reason)
 
     def _job_of(self, token: str) -> Job | None:
         call = self._calls.get(token)
-        return None if call is None else call.left.get(token)
+        return None if call is None else call.unfinished.get(token)
 
     def _call_soon(self, fn: Callable[[], None]) -> None:
         loop = self._loop
@@ -633,24 +638,24 @@ class AsyncExecutor(Executor):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(fn)
 
-    # -- figures and heartbeats --------------------------------------------------------------
+    # -- metrics and heartbeats ----------------------------------------------------------------
 
     def _count_jobs(self) -> int:
         return len(self._calls.copy())
 
     def _running_jobs(self) -> list[Sequence[Job]]:
-        return [call.jobs for call in self._open.copy()]
+        return [call.jobs for call in self._running_calls.copy()]
 
     def _is_alive(self) -> bool:
-        return not self._over.is_set() and (self._loop is None or not self._loop.is_closed())
+        return not self._done.is_set() and (self._loop is None or not self._loop.is_closed())
 
     def _open_jobs(self) -> list[Job]:
         """The jobs whose runs have not ended."""
         calls = self._calls.copy().items()
-        return [job for token, call in calls if (job := call.left.get(token)) is not None]
+        return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
-        held = self._open_jobs() + [job for job, _ in tuple(self._held)]
+        held = self._open_jobs() + [job for job, _ in tuple(self._unacked)]
         return [(job.id, job.token) for job in held]
 
     def beat(self) -> tuple[int, int | None]:
@@ -659,7 +664,7 @@ class AsyncExecutor(Executor):
         loop = self._loop
         if loop is not None and loop.is_closed():
             if self._held_jobs() or self._unsent:
-                self._give_up()
+                self._abort()
             return 0, None
         renewed, due = super().beat()
         if renewed:
@@ -668,18 +673,18 @@ class AsyncExecutor(Executor):
 
     def _check_loop(self, now: int) -> None:
         """Warns if the event loop has run nothing since the last heartbeat."""
-        if self._asked_ms is not None:
+        if self._pinged_ms is not None:
             self._throttle.warning(
                 f"worker {self._name!r}: a handler has blocked its event loop for "
-                f"{(now - self._asked_ms) / 1000:g} s; the other handlers are waiting. Await the "
+                f"{(now - self._pinged_ms) / 1000:g} s; the other handlers are waiting. Await the "
                 "blocking operation, or run it with asyncio.to_thread()"
             )
             return
-        self._asked_ms = now
-        self._call_soon(self._answer_check)
+        self._pinged_ms = now
+        self._call_soon(self._answer_ping)
 
-    def _answer_check(self) -> None:
-        self._asked_ms = None
+    def _answer_ping(self) -> None:
+        self._pinged_ms = None
 
 
 def _is_current(task: asyncio.Task[None] | None) -> bool:

@@ -1,6 +1,5 @@
-"""A executor runs the handlers of one worker. This is what all kinds of executors have in common:
-the status that the manager sees, events, runs that fail, and heartbeats.
-"""
+"""An executor runs the handlers of one worker. This module has what all executors share: the status
+that the manager sees, events, the handling of failed runs, and heartbeats."""
 
 from __future__ import annotations
 
@@ -47,14 +46,14 @@ if TYPE_CHECKING:
     import asyncio
 
 FIRST_PAUSE_MS, LAST_PAUSE_MS = 100, 30_000
-"""The wait after an error of the worker itself; it doubles with each further one."""
-NO_THREADS_MS = 1_000
-"""When a job runs again that has failed because Python starts no more threads."""
+"""The back-off after an error of the worker itself. It doubles with each further error."""
+SHUTDOWN_DELAY_MS = 1_000
+"""The delay of a job that is requeued because the interpreter is shutting down."""
 RESEND_MS = 500
-"""How soon an outcome is sent again that has not reached the storage."""
+"""The interval between retries of an outcome that has not reached the storage."""
 
 _EVENTS = {STALLED: "stalled", CANCELLED: "cancelled"}
-"""The worker's events for runs that were ended by something else."""
+"""The worker's event for each reason for which the engine may end a run."""
 
 Finished = tuple[Job, "bytes | None"]
 """A job whose handler has returned, and its encoded result."""
@@ -63,9 +62,9 @@ Finished = tuple[Job, "bytes | None"]
 class Slot:
     """One thread of a worker.
 
-    `current` is the job that it runs. `queued` are claimed jobs that it has not started. `held` are
-    completed jobs that are not acked yet. The heartbeat thread also takes jobs from these two
-    deques. Each pop is atomic, so every job is taken exactly once.
+    `current` is the running job, `prefetched` has the claimed jobs that have not started, and
+    `unacked` has the completed jobs that are not acked yet. The heartbeat thread also takes jobs
+    from these two deques. Each pop is atomic, so every job is taken exactly once.
     """
 
     __slots__ = (
@@ -73,29 +72,29 @@ class Slot:
         "begun",
         "context",
         "current",
-        "has_turn",
-        "held",
+        "has_claim_lock",
+        "unacked",
         "reported",
-        "queued",
+        "prefetched",
         "source",
         "thread",
     )
 
     def __init__(self, engine: Engine) -> None:
-        #: the engine that it claims jobs from, and the handle that ends a waiting claim
+        #: the engine to claim jobs from, and the handle that ends a waiting claim
         self.source: tuple[Engine, WaitHandle] = engine, engine.wait_handle()
-        self.queued: deque[Job] = deque()
-        self.held: deque[tuple[Job, bytes | None]] = deque()
+        self.prefetched: deque[Job] = deque()
+        self.unacked: deque[tuple[Job, bytes | None]] = deque()
         self.current: Job | None = None
-        #: the last of several claimed jobs that it has started; set by its own thread only
+        #: the prefetched job that started last; set only by the slot's thread
         self.begun: Job | None = None
         #: the last job that was checked for `Engine.mark_begun`; set by the heartbeat thread only
         self.reported: Job | None = None
-        #: when it claimed its jobs
+        #: when the slot claimed its jobs
         self.began_ms = 0
-        self.has_turn = False
+        self.has_claim_lock = False
         self.thread: threading.Thread | None = None
-        #: the context variables of its handlers
+        #: the context variables of the handler
         self.context = Context()
 
     def call(self, handler: Callable[[Any], Any], argument: Any) -> Any:
@@ -112,8 +111,8 @@ MAX_SILENCE_MS = 10_000
 
 
 class ExecutorStatus:
-    """The figures of one worker; see `WorkerStatus`. Other threads read them
-    without a lock, so they may be of slightly different times."""
+    """The metrics of one worker; see `WorkerStatus`. Other threads read them without a lock, so
+    they may be slightly inconsistent."""
 
     def __init__(self, name: str, slots: Sequence[Slot], lease_ms: int, beat_ms: int) -> None:
         self.name = name
@@ -125,10 +124,10 @@ class ExecutorStatus:
         self.next_beat_ms = 0
         self.processed = 0
         self.failed = 0
-        #: returns how many jobs it holds, for executors whose slots do not show that
-        self.held: Callable[[], int] | None = None
+        #: returns the number of active jobs, for executors whose slots do not list them all
+        self.count_active: Callable[[], int] | None = None
         self.paused = False
-        #: the event loop that its handlers run on; `None` for threads and processes
+        #: the event loop that the handlers run on; `None` for threads and processes
         self.loop: asyncio.AbstractEventLoop | None = None
         #: set by the testing kit to simulate that the worker has died
         self.lost = False
@@ -141,14 +140,14 @@ class ExecutorStatus:
 
     @property
     def active(self) -> int:
-        if self.held is not None:
-            return self.held()
-        held = 0
+        if self.count_active is not None:
+            return self.count_active()
+        count = 0
         for slot in self._slots:
-            held += len(slot.queued)
+            count += len(slot.prefetched)
             if slot.current is not None:
-                held += 1
-        return held
+                count += 1
+        return count
 
     @property
     def busy(self) -> int:
@@ -166,18 +165,17 @@ class ExecutorStatus:
 
     @property
     def last_seen_ms(self) -> int:
-        # the time of the last heartbeat. If they are rarer than every 10 s: 10 s before the next
-        # one
+        # the time of the last heartbeat, but at most `MAX_SILENCE_MS` before the next one
         return self.next_beat_ms - self._beat_ms
 
     def running(self) -> list[RunningHandler]:
-        found = []
+        handlers = []
         for slot in self._slots:
             job = slot.current
             if job is not None:
                 # only the first of several claimed jobs has a start time
-                found.append(self._handler_of(job, job._started_ms or slot.began_ms))
-        return found
+                handlers.append(self._handler_of(job, job._started_ms or slot.began_ms))
+        return handlers
 
     def _handler_of(self, job: Job, started_ms: int | None) -> RunningHandler:
         timeout_ms = job._options.timeout_ms
@@ -193,8 +191,8 @@ class ExecutorStatus:
 class AsyncExecutorStatus(ExecutorStatus):
     """The status of an `AsyncExecutor`, which has no slots.
 
-    `held` returns the number of jobs whose runs have not ended, `running_jobs` the jobs of each
-    call of the handler, and `is_alive` whether the event loop may still run.
+    `count_active` returns the number of jobs whose runs have not ended, `running_jobs` the jobs of
+    each call of the handler, and `is_alive` whether the event loop may still run.
     """
 
     def __init__(
@@ -203,13 +201,13 @@ class AsyncExecutorStatus(ExecutorStatus):
         concurrency: int,
         lease_ms: int,
         beat_ms: int,
-        held: Callable[[], int],
+        count_active: Callable[[], int],
         running_jobs: Callable[[], Sequence[Sequence[Job]]],
         is_alive: Callable[[], bool],
     ) -> None:
         super().__init__(name, (), lease_ms, beat_ms)
         self._concurrency = concurrency
-        self.held = held
+        self.count_active = count_active
         self._running_jobs = running_jobs
         self._is_alive = is_alive
 
@@ -263,7 +261,7 @@ class Executor:
         self._emit = setup.emit
         self._report = setup.report
         self._ended = setup.ended
-        #: the owner of its deliveries
+        #: the lock owner of the jobs that this executor claims
         self._holder = DeliveryOwner(setup.name)
         self._holder.on_end = self._run_ended
         self._holder.on_progress = None
@@ -272,18 +270,18 @@ class Executor:
         #: the events that have listeners
         self.wanted_events: frozenset[str] = frozenset()
         self.stopping = False
-        #: calls that end runs and have not reached the storage, each with its jobs; see `_deliver`
+        #: outcomes that have not reached the storage: the call to retry, and its jobs
         self._unsent: dict[Callable[[], object], Sequence[Job]] = {}
 
     def switch_engine(self, engine: Engine) -> None:
-        """Takes jobs from another engine from now on. Current runs report their outcomes to it;
-        jobs that have not started go back to the old one."""
+        """Takes jobs from another engine from now on. Current runs report their outcomes to the new
+        engine; jobs that have not started are released to the old engine."""
         self._engine = engine
 
     @property
     def _is_open(self) -> bool:
-        """Whether its engine is open. After a `ManagerClosedError`, this tells whether the error
-        came from an engine that it no longer uses."""
+        """Whether the current engine is open. If it is, a `ManagerClosedError` came from an engine
+        that has been replaced."""
         try:
             self._engine.check_open()
         except ManagerClosedError:
@@ -291,7 +289,7 @@ class Executor:
         return True
 
     def set_wanted_events(self, events: frozenset[str]) -> None:
-        """Called when other events have listeners than before."""
+        """Called when the set of events that have listeners changes."""
         self.wanted_events = events
         self._holder.on_progress = self._progress_reported if "progress" in events else None
 
@@ -316,7 +314,7 @@ class Executor:
         """The running job with that token. Called under the shard's lock."""
         raise NotImplementedError
 
-    # -- the start and end of runs -----------------------------------------------------------
+    # -- the start and end of runs -------------------------------------------------------------
 
     def _count_starts(self, jobs: Sequence[Job]) -> None:
         """Counts claimed jobs in the worker's own rate limit."""
@@ -357,10 +355,10 @@ class Executor:
                 if outcome.applied:
                     self._emit("completed", job, data)
 
-    def _deliver(self, jobs: Sequence[Job], send: Callable[[], object]) -> None:
+    def _send_or_keep(self, jobs: Sequence[Job], send: Callable[[], object]) -> None:
         """Calls `send`, which ends the runs of those jobs. If the storage is unavailable, the jobs
-        keep their locks and `beat` calls it again. A second call does no harm, since the token of a
-        run that has ended is refused."""
+        keep their locks and `beat` calls `send` again. A second call does no harm, since the token
+        of a run that has ended is refused."""
         try:
             send()
         except LockError:  # a crash of the database's server has lost the claim
@@ -372,14 +370,15 @@ class Executor:
             self._report(error)
 
     def _resend(self) -> None:
-        """Sends the outcomes that `_deliver` has kept. Raises if the storage is still unavailable.
-        Each stays in `_unsent` during its call, so that a worker that closes meanwhile sees it."""
+        """Sends the outcomes that `_send_or_keep` has kept. Raises if the storage is still
+        unavailable. Each outcome stays in `_unsent` while it is sent, so that a concurrent close
+        sees it."""
         for send in self._unsent.copy():
             try:
                 with suppress(LockError):
                     send()
             except StorageError as error:
-                # to the end, so that one that is always refused does not hold up the others
+                # move it to the end, so that an outcome that always fails does not block others
                 if (jobs := self._unsent.pop(send, None)) and not error.accepted:
                     self._unsent[send] = jobs
                 raise
@@ -389,7 +388,7 @@ class Executor:
             self._unsent.pop(send, None)
 
     def _resend_at_close(self) -> None:
-        """The last try of a worker that closes. Reports the outcomes that are lost."""
+        """Sends the unsent outcomes one last time, and reports those that are lost."""
         try:
             self._resend()
         except BunqueueError as error:
@@ -408,13 +407,14 @@ class Executor:
     def _requeue(self, jobs: Sequence[Job]) -> None:
         """Requeues started jobs. That does not count as an attempt."""
         for job in jobs:
-            self._deliver([job], partial(self._release_run, job))
+            self._send_or_keep([job], partial(self._release_run, job))
 
     def _release_run(self, job: Job, delay_ms: int = 0) -> None:
         self._send(lambda engine: engine.release(job.id, job.token, delay_ms))
 
     def _send(self, call: Callable[[Engine], object]) -> None:
-        """Makes a call on the current engine. A call that is accepted for later counts as done."""
+        """Makes a call on the current engine. A `StorageError` with `accepted` counts as
+        success."""
         try:
             call(self._engine)
         except StorageError as problem:
@@ -433,14 +433,14 @@ class Executor:
         """Ends a run with an error. `work_done`: the handler has returned, but its result cannot be
         stored, so the job must not run again. `cause`: the reason, if it is not an error of the
         handler. May wait for the disk if the job is durable."""
-        self._deliver([job], partial(self._send_failure, job, error, work_done, cause))
+        self._send_or_keep([job], partial(self._send_failure, job, error, work_done, cause))
 
     def _send_failure(
         self, job: Job, error: BaseException, work_done: bool, cause: FailureReason | None
     ) -> None:
-        if not work_done and self._postpones(job, error):
+        if not work_done and self._postpone(job, error):
             return
-        unrecoverable = work_done or not self._retries(error)
+        unrecoverable = work_done or not self._is_retryable(error)
         try:
             outcome, will_retry = self._engine.fail(
                 job.id,
@@ -455,7 +455,8 @@ class Executor:
         except StorageError as problem:
             if not problem.accepted:
                 raise
-            # it is not on disk yet, or waits for the owner of a shared file
+            # the failure is accepted, but is not on disk yet or waits for the owner of a shared
+            # file
             is_final = unrecoverable or undecodable_of(error) == job.id
             outcome = APPLIED
             will_retry = not is_final and job.attempts_made + 1 < job._options.attempts
@@ -464,8 +465,8 @@ class Executor:
             self.status.count(0, 1)
             self._emit("failed", job, error, will_retry)
 
-    def _postpones(self, job: Job, error: BaseException) -> bool:
-        """Has the job run later, if that is what the error asks for. Returns whether it did."""
+    def _postpone(self, job: Job, error: BaseException) -> bool:
+        """Postpones the job if the error asks for that. Returns whether it was postponed."""
         # not isinstance(), which may call user code: `__class__` can be a property
         cls = type(error)
         # missing in a subclass that does not call our `__init__`
@@ -484,14 +485,14 @@ class Executor:
             self._release_run(job)
         elif issubclass(cls, WaitForChildren):
             self._send(lambda engine: engine.wait_for_children(job._id, job.token))
-        elif _lacks_threads(error):
+        elif _is_interpreter_shutdown(error):
             self._report(error)
-            self._release_run(job, NO_THREADS_MS)
+            self._release_run(job, SHUTDOWN_DELAY_MS)
         else:
             return False
         return True
 
-    def _retries(self, error: BaseException) -> bool:
+    def _is_retryable(self, error: BaseException) -> bool:
         options = self._options
         if issubclass(type(error), UnrecoverableError):
             return False
@@ -499,14 +500,14 @@ class Executor:
             return False
         return options.retry_on is None or _is_instance_of(error, options.retry_on)
 
-    # -- heartbeats --------------------------------------------------------------------------
+    # -- heartbeats ----------------------------------------------------------------------------
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
         """Id and token of each job whose lock must be renewed."""
         raise NotImplementedError
 
-    def _expect_beat(self, now: int) -> None:
-        """Called after a claim. Has the heartbeat thread call `beat` in time."""
+    def _schedule_beat(self, now: int) -> None:
+        """Called after a claim. Schedules the next call of `beat` on the heartbeat thread."""
         if self.status.next_beat_ms <= now:
             self.status.next_beat_ms = now + self._options.beat_ms
         self._engine.beat_at(self.status.next_beat_ms)
@@ -518,7 +519,8 @@ class Executor:
         return self._renew(held) if held or self._unsent else (0, None)
 
     def _renew(self, held: Sequence[tuple[str, str | None]]) -> tuple[int, int]:
-        """Renews the locks if that is due, then sends the outcomes that `_deliver` has kept."""
+        """Renews the locks if that is due, then sends the outcomes that `_send_or_keep` has
+        kept."""
         now, renewed = self._engine.clock.timeline_ms(), 0
         if now >= self.status.next_beat_ms:
             unsent = [(job.id, job.token) for jobs in self._unsent.copy().values() for job in jobs]
@@ -531,13 +533,13 @@ class Executor:
 
 
 def next_pause(pause_ms: int) -> int:
-    """The wait after one more error in a row. `pause_ms`: the previous wait."""
+    """The back-off after another consecutive error. `pause_ms` is the previous back-off."""
     return min(max(FIRST_PAUSE_MS, pause_ms * 2), LAST_PAUSE_MS)
 
 
-def _lacks_threads(error: BaseException) -> bool:
+def _is_interpreter_shutdown(error: BaseException) -> bool:
     """Whether the run has failed because the main thread has ended. Python then shuts down all
-    thread pools, although other threads go on. The job can run when the program is started
+    thread pools, although other threads continue. The job can run when the program is started
     again."""
     cls = type(error)
     if not issubclass(cls, RuntimeError) or cls.__module__ != "builtins":

@@ -1,6 +1,5 @@
-"""Checks the arguments of `Worker`. One function is made of the handler, which may be a mapping
-from job names to functions.
-"""
+"""Checks the arguments of `Worker`, and turns the handler, which may be a mapping from job names to
+functions, into one function."""
 
 from __future__ import annotations
 
@@ -41,13 +40,13 @@ class BatchSettings(NamedTuple):
     max_wait_ms: int
 
 
-def checked_batch(given: object) -> BatchSettings | None:
-    if given is None:
+def checked_batch(batch: object) -> BatchSettings | None:
+    if batch is None:
         return None
-    if not isinstance(given, BatchOptions):
-        raise ValidationError(f"batch must be a BatchOptions, not {shown(given)}")
-    checked_int(given.size, "batch: size", 2, MAX_BATCH_SIZE)
-    return BatchSettings(given.size, to_ms(given.max_wait, "batch: max_wait"))
+    if not isinstance(batch, BatchOptions):
+        raise ValidationError(f"batch must be a BatchOptions, not {shown(batch)}")
+    checked_int(batch.size, "batch: size", 2, MAX_BATCH_SIZE)
+    return BatchSettings(batch.size, to_ms(batch.max_wait, "batch: max_wait"))
 
 
 Handler = Callable[[Any], Any]
@@ -92,7 +91,7 @@ def checked_handler(handler: Any) -> CheckedHandler:
 
 
 class HandlersByName:
-    """Calls the handler for the job's name, or that for `"*"`."""
+    """Calls the handler for the job's name, or else the handler for `"*"`."""
 
     def __init__(self, functions: dict[str, Handler]) -> None:
         self._functions = functions
@@ -110,7 +109,7 @@ class HandlersByName:
 
     @property
     def are_mixed(self) -> bool:
-        """Whether some are plain functions and others coroutine functions."""
+        """Whether some handlers are plain functions and others coroutine functions."""
         return len(set(map(_is_coroutine_function, self._functions.values()))) > 1
 
     def on_threads(self, threads: ThreadPool) -> HandlersByName:
@@ -151,22 +150,22 @@ def _checked_function(fn: Any) -> Handler:
     if not callable(fn):
         raise ValidationError(f"handler must be a function or a mapping of them, not {shown(fn)}")
     try:
-        takes = _certain_signature(fn)
+        parameters = _reliable_signature(fn)
     except Exception:  # many builtins have no signature, and a proxy may raise anything
-        takes = None
-    if takes is not None:
+        parameters = None
+    if parameters is not None:
         try:
-            takes.bind(None)
+            parameters.bind(None)
         except TypeError as error:
             raise ValidationError(
                 "handler is called with one argument, the job (with batch: the list of jobs), but "
-                f"{shown(fn)} takes {takes}: {error}. Let it take the job, and give it other "
+                f"{shown(fn)} takes {parameters}: {error}. Let it take the job, and give it other "
                 "arguments with functools.partial"
             ) from None
     return fn  # type: ignore[no-any-return]
 
 
-def _certain_signature(fn: Any) -> Signature | None:
+def _reliable_signature(fn: Any) -> Signature | None:
     """The signature of `fn`; `None` if it may be wrong."""
     inner = _called_function(fn)
     # a decorator may have copied `__signature__` from the function that it wraps
@@ -264,8 +263,8 @@ def checked_rate(limit: object) -> tuple[int, int] | None:
         return None
     if not isinstance(limit, RateLimit):
         raise ValidationError(f"rate_limit must be a RateLimit, not {shown(limit)}")
-    most = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
-    return most, to_ms(limit.per, "rate_limit: per", zero=False)
+    max_starts = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
+    return max_starts, to_ms(limit.per, "rate_limit: per", zero=False)
 
 
 def checked_beat(interval: Duration | None, lease_ms: int) -> int:
@@ -286,13 +285,13 @@ def checked_beat(interval: Duration | None, lease_ms: int) -> int:
     return beat_ms
 
 
-def checked_errors(given: object, option: str) -> Errors | None:
+def checked_errors(value: object, option: str) -> Errors | None:
     """Checks `retry_on` or `no_retry_on`, which may be one exception class or several."""
-    if given is None:
+    if value is None:
         return None
-    classes = (given,) if isinstance(given, type) else given
+    classes = (value,) if isinstance(value, type) else value
     if not isinstance(classes, Sequence) or isinstance(classes, str):
-        raise ValidationError(f"{option} must be exception classes, not {shown(given)}")
+        raise ValidationError(f"{option} must be exception classes, not {shown(value)}")
     for cls in classes:
         if not isinstance(cls, type) or not issubclass(cls, BaseException):
             raise ValidationError(f"{option} must be exception classes, not {shown(cls)}")

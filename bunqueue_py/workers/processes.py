@@ -1,5 +1,5 @@
 """The parent's side of a worker with `executor="process"`: starts the processes, sends them jobs,
-and answers their requests. `process_child.py` is the other side.
+and answers their requests. `child.py` is the other side.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from bunqueue_py.workers.child import (
     Notification,
     ProcessSettings,
     Request,
-    has_room,
+    is_writable,
     pack_jobs,
     pack_serializer,
     receive,
@@ -58,11 +58,12 @@ _JOIN_STEP_S = 0.05
 
 
 class ChildProcess:
-    """A process, as seen by the parent. `killed_for`: why it was killed; `None` if it was not."""
+    """A worker process, as seen by the parent. `killed_for`: why it was killed; `None` if it was
+    not."""
 
     def __init__(self, name: str, settings: ProcessSettings) -> None:
         context = multiprocessing.get_context("spawn")
-        self._pipe, theirs = context.Pipe()
+        self._pipe, child_end = context.Pipe()
         self._lock = make_lock("pipe to a child", CONNECTION)
         self.killed_for: str | None = None
         self.is_ready = False
@@ -71,9 +72,9 @@ class ChildProcess:
         self.needs_recycling = False
         #: `RunError.work_done` of its last run
         self.work_done = False
-        # not a daemon: multiprocessing forbids those to start processes, which handlers may do
+        # not a daemon: daemons may not start processes, but handlers must be able to
         self._process = context.Process(
-            target=run_process, args=(theirs, settings), name=name, daemon=False
+            target=run_process, args=(child_end, settings), name=name, daemon=False
         )
         try:
             self._process.start()
@@ -81,12 +82,12 @@ class ChildProcess:
             self._pipe.close()
             raise
         finally:
-            # the process has the only open copy then, so its death ends the pipe
-            theirs.close()
+            # the process then has the only open copy, so its death causes EOF on the pipe
+            child_end.close()
 
     @property
     def is_alive(self) -> bool:
-        """Whether it runs."""
+        """Whether the process is running."""
         try:
             return self._process.is_alive()
         except ValueError:  # closed
@@ -94,7 +95,7 @@ class ChildProcess:
 
     @property
     def exit_code(self) -> int | None:
-        """Its exit code; `None` if it still runs."""
+        """The exit code; `None` if the process is still running."""
         self._join(_STOP_S)
         return self._process.exitcode
 
@@ -114,7 +115,7 @@ class ChildProcess:
         if not self._lock.acquire(timeout=NOTIFY_S):
             return
         try:
-            if has_room(self._pipe):
+            if is_writable(self._pipe):
                 send(self._pipe, kind, values)
         except (OSError, ValueError):
             pass
@@ -124,7 +125,7 @@ class ChildProcess:
     def receive(self) -> Message:
         """Waits for the next message. Raises `EOFError` if the process has died."""
         try:
-            # its death does not end the pipe if it has forked a process that still runs
+            # its death causes no EOF if it has forked a process that is still running
             while not self._pipe.poll(_CHECK_S):
                 if not self.is_alive and not self._pipe.poll():
                     raise EOFError
@@ -133,8 +134,8 @@ class ChildProcess:
             raise EOFError from error
 
     def shut_pipe(self) -> None:
-        """Ends the pipe of a process that has died. Otherwise a thread could wait for the rest of a
-        message, if a process that it has forked keeps the other end open."""
+        """Shuts down the pipe of a process that has died. Otherwise a thread could wait for the
+        rest of a message, if a process that it has forked keeps the other end open."""
         if sys.platform == "win32":
             return  # nothing forks there, and the pipe is no socket
         try:
@@ -160,14 +161,14 @@ class ChildProcess:
             self._process.close()
 
     def stop(self) -> None:
-        """Has the process exit by itself, between two jobs."""
+        """Asks the process to exit, between two jobs."""
         self.send("stop", [])
         self._join(_STOP_S)
         self.close()
 
     def _join(self, seconds: float) -> None:
-        """Waits for its end. In short steps, since `Process.join` alone would also wait for
-        processes that it has forked."""
+        """Waits for the process to exit. Waits in short steps, since `Process.join` alone would
+        also wait for processes that it has forked."""
         for _ in range(round(seconds / _JOIN_STEP_S)):
             self._process.join(_JOIN_STEP_S)
             if not self._process.is_alive():
@@ -243,9 +244,9 @@ _FREEZE_SUPPORT = (
 )
 
 
-def _is_stray_copy() -> bool:
-    """Whether multiprocessing has started this frozen program as a child or a helper, and its main
-    code runs instead. Starting processes here would go on without end."""
+def _lacks_freeze_support() -> bool:
+    """Whether multiprocessing has started this frozen program as a child or a helper, but the
+    program's main code is running instead. Starting processes here would recurse forever."""
     is_started_by_multiprocessing = any(
         argument == "--multiprocessing-fork" or "from multiprocessing." in argument
         for argument in sys.argv[1:]
@@ -257,12 +258,13 @@ def _is_stray_copy() -> bool:
     )
 
 
-class _EvenPace(PrefetchTuner):
-    """A pace at which no slot keeps the turn: processes do not compete for one GIL."""
+class _ProcessPrefetchTuner(PrefetchTuner):
+    """A tuner with which no slot keeps the claim lock, since processes do not compete for one
+    GIL."""
 
     __slots__ = ()
 
-    def keeps_turn(self, took: int) -> bool:
+    def keeps_claim_lock(self, claimed: int) -> bool:
         """Never."""
         return False
 
@@ -272,14 +274,14 @@ class ChildDied(Exception):
 
 
 class ProcessExecutor(ThreadExecutor):
-    """A executor with a process for each slot. The thread of the slot sends it jobs and receives
-    their results; only the parent knows tokens and locks."""
+    """An executor with a process for each slot. The slot's thread sends jobs to the process and
+    receives their outcomes; only the parent knows tokens and locks."""
 
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
         engine, options = setup.engine, setup.options
-        if self._pace.learns:
-            self._pace = _EvenPace(None, engine.batch_ms)
+        if self._tuner.is_adaptive:
+            self._tuner = _ProcessPrefetchTuner(None, engine.batch_ms)
         self._settings = ProcessSettings(
             _handler_paths(handler),
             pack_serializer(engine.serializer),
@@ -302,7 +304,7 @@ class ProcessExecutor(ThreadExecutor):
 
     def start(self) -> None:
         """Starts a thread for each slot, which starts its process."""
-        if _is_stray_copy():
+        if _lacks_freeze_support():
             raise BunqueueError(f"this program has started a copy of itself. {_FREEZE_SUPPORT}")
         atexit.register(self._at_exit)
         super().start()
@@ -320,41 +322,41 @@ class ProcessExecutor(ThreadExecutor):
             for token in self._tokens(slot):
                 child.notify("cancel", [token, CLOSING])
 
-    def wind_up(self, deadline: int | None) -> tuple[list[str], bool]:
-        """See `ThreadExecutor.wind_up`. Kills a process before its job goes back to the queue."""
-        wound_up = super().wind_up(deadline)
-        if not wound_up[1]:
+    def shut_down(self, deadline: int | None) -> tuple[list[str], bool]:
+        """See `ThreadExecutor.shut_down`. Kills a process before its job is requeued."""
+        result = super().shut_down(deadline)
+        if not result[1]:
             self.join(self._engine.clock.timeline_ms() + round(KILL_S * 1000))
-        return wound_up
+        return result
 
     def abandon(self, slot: Slot) -> list[str]:
-        """Kills the process of a handler that did not return in time, and gives its job back."""
+        """Kills the process of a handler that did not return in time, and requeues its job."""
         child = self._children.get(slot)
         if child is not None:
             child.kill(CLOSING)
         return super().abandon(slot)
 
-    # -- a slot's thread ---------------------------------------------------------------------
+    # -- a slot's thread -----------------------------------------------------------------------
 
     def _round(self, slot: Slot) -> None:
-        if self._paused is None and not self._has_child(slot):
+        if self._paused is None and not self._ensure_child(slot):
             return
         super()._round(slot)
 
-    def _leave(self, slot: Slot) -> None:
+    def _close_slot(self, slot: Slot) -> None:
         child = self._children.pop(slot, None)
         if child is not None:
             if child.killed_for is None:
                 child.stop()
             else:
                 child.close()
-        super()._leave(slot)
+        super()._close_slot(slot)
         if self._live_threads == 0:
             atexit.unregister(self._at_exit)
 
-    def _has_child(self, slot: Slot) -> bool:
-        """Starts a process for the slot if it has none. Returns whether it has one that is
-        ready."""
+    def _ensure_child(self, slot: Slot) -> bool:
+        """Starts a process for the slot if it has none. Returns whether the slot has a process that
+        is ready."""
         child = self._children.get(slot)
         if child is not None and child.killed_for is not None:
             # killed because of a run that had just ended
@@ -399,7 +401,7 @@ class ProcessExecutor(ThreadExecutor):
             else:
                 raise BunqueueError(f"a process of worker {self._name!r} died while it started")
         # the worker is about to be closed
-        self._rest(50)
+        self._sleep(50)
         return False
 
     def _remove_child(self, slot: Slot, child: ChildProcess) -> None:
@@ -410,7 +412,7 @@ class ProcessExecutor(ThreadExecutor):
     def _run(self, slot: Slot, job: Job) -> None:
         slot.current = job
         try:
-            if not self._has_child(slot):  # the process has died between two jobs
+            if not self._ensure_child(slot):  # the process has died between two jobs
                 self._requeue([job])
                 return
             child = self._children[slot]
@@ -430,7 +432,7 @@ class ProcessExecutor(ThreadExecutor):
             slot.current = None
 
     def _run_in_child(self, slot: Slot, jobs: Sequence[Job]) -> list[RunOutcome]:
-        """Has the slot's process run the jobs, and returns their outcomes. Raises the error of
+        """Runs the jobs in the slot's process, and returns their outcomes. Raises the error of
         the handler, or `ChildDied`."""
         child = self._children[slot]
         if not child.send("jobs", *pack_jobs(jobs, self._trace_context())):
@@ -440,7 +442,7 @@ class ProcessExecutor(ThreadExecutor):
             for job in jobs:
                 child.notify("cancel", [job.token, CLOSING])
         message = self._await_outcomes(child, {str(job.token): job for job in jobs})
-        # from now on `_told` must not kill the process for these runs
+        # from now on `_interrupt` must not kill the process for these runs
         slot.current = None
         self._kill_at.pop(slot, None)
         mib, *values = message.values
@@ -458,7 +460,7 @@ class ProcessExecutor(ThreadExecutor):
         return outcomes
 
     def _await_outcomes(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
-        """Waits for the message that the runs have ended, and answers requests meanwhile. Raises
+        """Waits for the message with the outcomes, and answers requests meanwhile. Raises
         `ChildDied`."""
         while True:
             try:
@@ -475,14 +477,14 @@ class ProcessExecutor(ThreadExecutor):
         if job._options.durable:
             self._flush(slot, (job, data))
             return
-        slot.held.append((job, data))
-        if not slot.queued or job._id in self._watched:
+        slot.unacked.append((job, data))
+        if not slot.prefetched or job._id in self._watched:
             self._flush(slot)
 
     def _child_died(
         self, slot: Slot, child: ChildProcess, jobs: Sequence[Job], death: ChildDied
     ) -> None:
-        """Fails the jobs of a process that has died by itself, or gives them back if it was
+        """Fails the jobs of a process that has died by itself, or requeues them if it was
         killed."""
         code = child.exit_code
         self._remove_child(slot, child)
@@ -491,14 +493,14 @@ class ProcessExecutor(ThreadExecutor):
             # the reason may have been the previous run, or another job of the batch
             self._requeue(jobs)
             return
-        how = f"signal {-code}" if code is not None and code < 0 else f"exit code {code}"
-        text = f"the process of worker {self._name!r} died while it ran the job ({how})"
+        cause = f"signal {-code}" if code is not None and code < 0 else f"exit code {code}"
+        text = f"the process of worker {self._name!r} died while it ran the job ({cause})"
         for job in jobs:
             error = HandlerError(text)
             remote_of(error, RemoteError(text, (), ()))
             self._end_failed(job, error, cause=FailureReason.WORKER_LOST)
 
-    # -- runs that others end, such as `Worker.cancel` ---------------------------------------
+    # -- runs that are ended from outside, as by `Worker.cancel` -------------------------------
 
     def _tokens(self, slot: Slot) -> list[str]:
         """The tokens of the jobs that the slot's process runs."""
@@ -513,7 +515,7 @@ class ProcessExecutor(ThreadExecutor):
         return None
 
     def _interrupt(self, slot: Slot, token: str, reason: str) -> None:
-        """Ends the handler of a run that is over. A cancelled job does not run again, so its
+        """Stops the handler of a run that has ended. A cancelled job does not run again, so its
         handler gets time to clean up. In all other cases the process is killed at once, since the
         job may already run elsewhere."""
         child = self._children.get(slot)
@@ -530,16 +532,16 @@ class ProcessExecutor(ThreadExecutor):
         self._kill_at[slot] = until, token
         self._engine.beat_at(until)
 
-    # -- heartbeats --------------------------------------------------------------------------
+    # -- heartbeats ----------------------------------------------------------------------------
 
     def beat(self) -> tuple[int, int | None]:
         """See `ThreadExecutor.beat`. Also kills processes whose handlers did not return after a
         cancellation."""
         now = self._engine.clock.timeline_ms()
         if now >= self.status.next_beat_ms:
-            for slot, busy in list(self._children.items()):
-                if slot.current is not None and not busy.is_alive:
-                    busy.shut_pipe()
+            for slot, process in list(self._children.items()):
+                if slot.current is not None and not process.is_alive:
+                    process.shut_pipe()
         renewed, due = super().beat()
         for slot, (until, token) in list(self._kill_at.items()):
             if until > now:
@@ -564,7 +566,7 @@ class _KillAtExit:
         if executor is not None:
             try:
                 executor.stop()
-                executor.wind_up(executor._engine.clock.timeline_ms() + AT_EXIT_MS)
+                executor.shut_down(executor._engine.clock.timeline_ms() + AT_EXIT_MS)
             except ManagerClosedError:
                 pass
             for child in list(executor._children.values()):
@@ -600,14 +602,14 @@ def _function_path(fn: Any) -> str:
 class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
     """A `ProcessExecutor` whose processes run one batch at a time.
 
-    If a process is killed because of one job, the other jobs of its batch go back to the queue;
+    If a process is killed because of one job, the other jobs of its batch are requeued;
     that does not count as an attempt. A cancelled job ends with its batch.
     """
 
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
         # checked first: without a process, no job may appear to have started
-        if not self._has_child(slot):
-            self._give_all_back(slot)
+        if not self._ensure_child(slot):
+            self._requeue_unfinished(slot)
             return
         child = self._children[slot]
         slot.current = jobs[0]
@@ -618,8 +620,8 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
         except ChildDied as death:
             slot.current = None
             unfinished = self._unfinished[slot]
-            left = [job for job in jobs if unfinished.pop(str(job.token), None) is not None]
-            self._child_died(slot, child, left, death)
+            remaining = [job for job in jobs if unfinished.pop(str(job.token), None) is not None]
+            self._child_died(slot, child, remaining, death)
             return
         except BaseException as error:  # raised by the handler
             outcomes = [RunError(error, child.work_done)] * len(jobs)
@@ -628,7 +630,7 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
             slot.current = None
         self._finish_batch(slot, jobs, outcomes)
 
-    def _give_all_back(self, slot: Slot) -> None:
+    def _requeue_unfinished(self, slot: Slot) -> None:
         unfinished = self._unfinished[slot]
         for token, job in unfinished.copy().items():
             if unfinished.pop(token, None) is not None:

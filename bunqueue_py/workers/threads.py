@@ -38,45 +38,45 @@ from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outco
 LET_OTHERS_RUN_MS = 1
 AUTO_PREFETCH = 256
 """Maximum number of jobs that a thread takes at once with `prefetch="auto"`."""
-KEEP_TURN_AT = 16
+KEEP_CLAIM_LOCK_AT = 16
 """If a thread takes at least this many jobs at once, they are so short that a second thread would
 only compete for the GIL."""
 PROBE_EVERY = 64
-"""If short handlers wait for I/O, threads run side by side. Every 64th time a thread runs its jobs
-alone, to measure whether the handlers still wait."""
+"""If short handlers wait for I/O, threads run side by side. In every 64th round a thread runs its
+jobs alone, to measure whether the handlers still wait."""
 
 
 class ClaimLock:
     """Decides which slot may claim jobs. The others wait without using the CPU.
 
-    A slot passes the turn on before it runs its jobs. If jobs are very short, it keeps the turn
-    meanwhile, because a second thread would only compete for the GIL. If such a handler blocks, the
-    heartbeat thread takes the turn away from it.
+    A slot releases the lock before it runs its jobs. If jobs are very short, it keeps the lock
+    while it runs them, because a second thread would only compete for the GIL. If such a handler
+    blocks, the heartbeat thread revokes the lock.
     """
 
     __slots__ = ("_guard", "_keeper", "lock")
 
     def __init__(self) -> None:
-        #: held by the slot that has the turn
+        #: held by the slot that may claim jobs
         self.lock = threading.Lock()
-        self._guard = make_lock("turn", LEAF)
+        self._guard = make_lock("claim lock", LEAF)
         self._keeper: Slot | None = None
 
-    def take(self) -> None:
-        """Waits for the turn."""
+    def acquire(self) -> None:
+        """Waits for the lock."""
         self.lock.acquire()
 
-    def give(self) -> None:
-        """Passes the turn on."""
+    def release(self) -> None:
+        """Lets the next slot claim jobs."""
         self.lock.release()
 
     def keep(self, slot: Slot) -> None:
-        """Called when the slot runs jobs without passing the turn on."""
+        """Called when the slot runs jobs without releasing the lock."""
         with self._guard:
             self._keeper = slot
 
-    def resume(self, slot: Slot) -> bool:
-        """Ends `keep`. Returns whether the slot still has the turn."""
+    def stop_keeping(self, slot: Slot) -> bool:
+        """Ends `keep`. Returns whether the slot still has the lock."""
         with self._guard:
             kept = self._keeper is slot
             if kept:
@@ -85,39 +85,40 @@ class ClaimLock:
 
     @property
     def is_kept(self) -> bool:
-        """Whether a slot runs jobs and keeps the turn."""
+        """Whether a slot keeps the lock while it runs jobs."""
         return self._keeper is not None
 
-    def take_away(self, slot: Slot) -> None:
-        """Passes the turn on if the slot keeps it."""
-        if self._keeper is slot and self.resume(slot):
+    def revoke(self, slot: Slot) -> None:
+        """Releases the lock if the slot keeps it."""
+        if self._keeper is slot and self.stop_keeping(slot):
             self.lock.release()
 
 
 class PrefetchTuner:
-    """Decides how many jobs a slot takes at once, by how long earlier ones took. All slots share
-    one `PrefetchTuner` without a lock: the worst effect is a bad guess."""
+    """Decides how many jobs a slot claims at once, from the duration of earlier jobs. All slots
+    share one `PrefetchTuner` without a lock: the worst effect is a bad guess."""
 
-    __slots__ = ("_handlers_wait", "_rounds", "batch_ms", "jobs_at_once", "learns")
+    __slots__ = ("_handlers_wait", "_rounds", "batch_ms", "is_adaptive", "jobs_at_once")
 
     def __init__(self, fixed: int | None, batch_ms: int) -> None:
         #: how long the jobs taken at once should run
         self.batch_ms = batch_ms
-        self.learns = fixed is None
+        self.is_adaptive = fixed is None
         self.jobs_at_once = 1 if fixed is None else fixed
         self._handlers_wait = False
         self._rounds = 0
 
-    def keeps_turn(self, took: int) -> bool:
-        """Whether a slot that has taken that many jobs keeps the turn while it runs them."""
-        if not self.learns or took < self.jobs_at_once or took < KEEP_TURN_AT:
+    def keeps_claim_lock(self, claimed: int) -> bool:
+        """Whether a slot that has claimed that many jobs keeps the claim lock while it runs
+        them."""
+        if not self.is_adaptive or claimed < self.jobs_at_once or claimed < KEEP_CLAIM_LOCK_AT:
             return False
         self._rounds += 1
         return not self._handlers_wait or not self._rounds % PROBE_EVERY
 
-    def learn(self, ran: int, took_ms: float, cpu_ms: float, *, alone: bool) -> None:
-        """Notes how long a number of jobs took. `alone`: the slot kept the turn meanwhile."""
-        if not self.learns:
+    def record(self, ran: int, took_ms: float, cpu_ms: float, *, alone: bool) -> None:
+        """Records how long `ran` jobs took. `alone`: the slot kept the claim lock meanwhile."""
+        if not self.is_adaptive:
             return
         if took_ms > self.batch_ms:
             self.jobs_at_once = max(1, min(self.jobs_at_once, int(ran * self.batch_ms / took_ms)))
@@ -141,25 +142,25 @@ class ThreadExecutor(Executor):
         engine, options = setup.engine, setup.options
         self._handler = call
         fixed = 1 if options.rate is not None or options.batch is not None else options.prefetch
-        self._pace = PrefetchTuner(fixed, engine.batch_ms)
-        self._turn = ClaimLock()
-        #: the slots that wait for the turn, and the jobs that the slot before has claimed for them
+        self._tuner = PrefetchTuner(fixed, engine.batch_ms)
+        self._claim_lock = ClaimLock()
+        #: the slots that wait for the claim lock, and the jobs that were claimed for them
         self._idle: set[Slot] = set()
         self._for_idle: deque[Job] = deque()
         self._last_claimed = 0
-        #: finished jobs whose acks wait for the others of that claim; see `_flush_left`
-        self._left: deque[Finished] = deque()
-        self._left_lock = threading.Lock()
-        #: the acks that are on their way, by the id of their list
+        #: completed jobs whose acks wait for the other jobs of the same claim; see `_flush_shared`
+        self._shared_acks: deque[Finished] = deque()
+        self._shared_acks_lock = threading.Lock()
+        #: the acks that are being sent, by the id of their list
         self._acking: dict[int, list[Finished]] = {}
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
         self._lock = make_lock(f"executor {self._name}", LEAF)
         self._live_threads = 0
         self._paused: threading.Event | None = None
-        #: released when the executor stops. Waits for a time use it, so that a stop ends them
-        self._stop_bell = threading.Lock()
-        self._stop_bell.acquire()
+        #: released when the executor stops. Timed waits use it, so that a stop interrupts them
+        self._stop_signal = threading.Lock()
+        self._stop_signal.acquire()
         self.slots = [Slot(engine) for _ in range(options.concurrency)]
         self.status = ExecutorStatus(self._name, self.slots, options.lease_ms, options.beat_ms)
         self.status.window = self._window
@@ -171,27 +172,27 @@ class ThreadExecutor(Executor):
             super().switch_engine(engine)
             self._watched = engine.watched(self._queue)
             self._contended = engine.contended(self._queue)
-            self._pace.batch_ms = engine.batch_ms
+            self._tuner.batch_ms = engine.batch_ms
             self._renew_sources()
         for slot, (old, handle) in zip(self.slots, before, strict=True):
             with suppress(BunqueueError):  # the old engine may be closed
                 old.cancel_wait(self._queue, handle)
-                self._return_queued(slot, old)
+                self._requeue_prefetched(slot, old)
 
     def _renew_sources(self) -> None:
         """Gives the slots new handles from the current engine, since a cancelled handle cannot be
-        used again. Not while the worker is paused or stops, when slots may claim nothing."""
+        used again. Does nothing while the worker is paused or stopping, when slots must not
+        claim."""
         if self._paused is None and not self.stopping:
             for slot in self.slots:
                 slot.source = self._engine, self._engine.wait_handle()
 
-    # -- life --------------------------------------------------------------------------------
+    # -- life ----------------------------------------------------------------------------------
 
     def start(self) -> None:
         """Starts a thread for each slot."""
-        # the turn is taken, so that no slot runs jobs before all threads are started: these would
-        # delay the other starts
-        with self._turn.lock:
+        # hold the claim lock until all threads have started, or running jobs would delay the rest
+        with self._claim_lock.lock:
             for i, slot in enumerate(self.slots):
                 self._start_slot(i, slot)
 
@@ -206,7 +207,7 @@ class ThreadExecutor(Executor):
             raise
 
     def pause(self) -> None:
-        """Takes no more jobs until `resume`, and gives back those that have not started."""
+        """Takes no more jobs until `resume`, and requeues those that have not started."""
         with self._lock:
             if self._paused is not None:
                 return
@@ -226,17 +227,17 @@ class ThreadExecutor(Executor):
 
     @property
     def is_paused(self) -> bool:
-        """Whether it is paused."""
+        """Whether the executor is paused."""
         return self._paused is not None
 
     def stop(self) -> None:
-        """Takes no more jobs, gives back those that have not started, and notifies running
+        """Takes no more jobs, requeues those that have not started, and notifies running
         handlers."""
         with self._lock:
             first = not self.stopping
             self.stopping = True
         if first:
-            self._stop_bell.release()
+            self._stop_signal.release()
         self._interrupt_claims()
         paused = self._paused
         if paused is not None:
@@ -246,12 +247,12 @@ class ThreadExecutor(Executor):
 
     def _interrupt_claims(self) -> None:
         for slot in self.slots:
-            self._turn.take_away(slot)
+            self._claim_lock.revoke(slot)
             engine, handle = slot.source
             try:
                 engine.cancel_wait(self._queue, handle)
                 with fail_fast():
-                    self._return_queued(slot)
+                    self._requeue_prefetched(slot)
             except ManagerClosedError:
                 return
 
@@ -259,18 +260,18 @@ class ThreadExecutor(Executor):
         """The jobs whose handlers have not returned."""
         return [job for slot in self.slots if (job := slot.current) is not None]
 
-    def wind_up(self, deadline: int | None) -> tuple[list[str], bool]:
-        """Called after `stop`. Waits for the handlers until the deadline (timeline ms), and gives
-        back the jobs of the others. Returns the ids of these jobs, and whether all handlers have
-        returned in time."""
+    def shut_down(self, deadline: int | None) -> tuple[list[str], bool]:
+        """Called after `stop`. Waits for the handlers until the deadline (timeline ms), and
+        requeues the jobs of those that still run. Returns the ids of these jobs, and whether all
+        handlers have returned in time."""
         late = self.join(deadline)
-        given_back: list[str] = []
+        requeued: list[str] = []
         for slot in late:
             try:
-                given_back += self.abandon(slot)
+                requeued += self.abandon(slot)
             except BunqueueError as error:
                 self._report(error)
-        return given_back, not late
+        return requeued, not late
 
     def join(self, deadline: int | None) -> list[Slot]:
         """Waits for the threads to end, except the calling one. Returns the slots whose threads
@@ -288,7 +289,7 @@ class ThreadExecutor(Executor):
         return late
 
     def abandon(self, slot: Slot) -> list[str]:
-        """Gives back the job of a handler that did not return in time, and returns its id."""
+        """Requeues the job of a handler that did not return in time, and returns its id."""
         self._resend_at_close()
         self._flush(slot)
         job = slot.current
@@ -302,7 +303,7 @@ class ThreadExecutor(Executor):
         me = threading.current_thread()
         return any(slot.thread is me for slot in self.slots)
 
-    # -- a slot's thread ---------------------------------------------------------------------
+    # -- a slot's thread -----------------------------------------------------------------------
 
     def _serve(self, slot: Slot) -> None:
         # read by `current_job`, for `JobLogFilter`
@@ -320,24 +321,24 @@ class ThreadExecutor(Executor):
                 except ManagerClosedError:
                     if not self._is_open:
                         return
-                    self._pass_turn(slot)
-                except BaseException as error:  # the thread goes on after a pause
+                    self._release_claim_lock(slot)
+                except BaseException as error:  # the thread continues after a back-off
                     slot.current = None
-                    self._pass_turn(slot)
+                    self._release_claim_lock(slot)
                     self._report(error)
                     pause_ms = next_pause(pause_ms)
-                    self._rest(pause_ms)
+                    self._sleep(pause_ms)
         finally:
-            self._pass_turn(slot)
-            self._leave(slot)
+            self._release_claim_lock(slot)
+            self._close_slot(slot)
 
-    def _leave(self, slot: Slot) -> None:
+    def _close_slot(self, slot: Slot) -> None:
         try:
-            self._flush_left(slot)
-            self._return_queued(slot)
+            self._flush_shared(slot)
+            self._requeue_prefetched(slot)
         except BunqueueError as error:
-            self._report_lost([job for job, _ in tuple(slot.held)], error)
-            slot.held.clear()
+            self._report_lost([job for job, _ in tuple(slot.unacked)], error)
+            slot.unacked.clear()
         with self._lock:
             self._live_threads -= 1
             last = self._live_threads == 0
@@ -348,45 +349,45 @@ class ThreadExecutor(Executor):
         elif last:
             self._engine.died(self.status)
 
-    def _rest(self, pause_ms: int) -> None:
-        bell = threading.Lock()
-        bell.acquire()
+    def _sleep(self, pause_ms: int) -> None:
+        timer = threading.Lock()
+        timer.acquire()
         clock = self._engine.clock
         until = clock.timeline_ms() + pause_ms
         while not self.stopping and clock.timeline_ms() < until:
-            clock.wait(bell, min(FIRST_PAUSE_MS, until - clock.timeline_ms()))
+            clock.wait(timer, min(FIRST_PAUSE_MS, until - clock.timeline_ms()))
 
-    def _pass_turn(self, slot: Slot) -> None:
-        if slot.has_turn or self._turn.resume(slot):
-            slot.has_turn = False
-            self._turn.give()
+    def _release_claim_lock(self, slot: Slot) -> None:
+        if slot.has_claim_lock or self._claim_lock.stop_keeping(slot):
+            slot.has_claim_lock = False
+            self._claim_lock.release()
 
     def _round(self, slot: Slot) -> None:
         """Claims jobs and runs them."""
-        pace, paused = self._pace, self._paused
+        tuner, paused = self._tuner, self._paused
         if paused is not None:
-            self._pass_turn(slot)
-            self._flush_left(slot)
+            self._release_claim_lock(slot)
+            self._flush_shared(slot)
             paused.wait()
             return
-        if not slot.has_turn:
+        if not slot.has_claim_lock:
             self._idle.add(slot)
-            self._turn.take()
+            self._claim_lock.acquire()
             self._idle.discard(slot)
-            slot.has_turn = True
+            slot.has_claim_lock = True
             if self.stopping and not self._for_idle:
                 return
         if self._window is not None and not self._await_window(self._window):
             return
         jobs = [self._for_idle.popleft()] if self._for_idle else self._claim_jobs(slot)
-        alone = pace.learns and pace.keeps_turn(len(jobs))
-        slot.has_turn = False
+        alone = tuner.is_adaptive and tuner.keeps_claim_lock(len(jobs))
+        slot.has_claim_lock = False
         self._count_starts(jobs)
         if alone:
-            self._turn.keep(slot)
+            self._claim_lock.keep(slot)
         else:
-            self._turn.give()
-        if not pace.learns:
+            self._claim_lock.release()
+        if not tuner.is_adaptive:
             if jobs:
                 self._run_all(slot, jobs)
         elif jobs:
@@ -394,17 +395,17 @@ class ThreadExecutor(Executor):
             wall, cpu = effort()
             ran = self._run_all(slot, jobs)
             wall_after, cpu_after = effort()
-            pace.learn(ran, wall_after - wall, cpu_after - cpu, alone=alone)
+            tuner.record(ran, wall_after - wall, cpu_after - cpu, alone=alone)
         if alone:
-            slot.has_turn = self._turn.resume(slot)
+            slot.has_claim_lock = self._claim_lock.stop_keeping(slot)
 
     def _claim_jobs(self, slot: Slot) -> list[Job]:
-        wanted, lease_ms = self._pace.jobs_at_once, self._options.lease_ms
+        wanted, lease_ms = self._tuner.jobs_at_once, self._options.lease_ms
         if self._contended():
             self._let_others_run()
         engine, handle = slot.source
         if engine.is_remote:
-            self._flush_left(slot)
+            self._flush_shared(slot)
         if wanted > 1 or not engine.is_remote or self._window is not None:
             return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
         if len(self._idle) + 1 < self._last_claimed:
@@ -416,38 +417,38 @@ class ThreadExecutor(Executor):
         return jobs[:1]
 
     def _let_others_run(self) -> None:
-        """Sleeps a moment, so that the thread that has the queue's lock gets the GIL and goes on.
-        If this thread waited for the lock instead, the two would switch at every job."""
-        self._engine.clock.wait(self._stop_bell, LET_OTHERS_RUN_MS)
+        """Sleeps briefly, so that the thread that holds the queue's lock gets the GIL.
+        If this thread waited for the lock instead, the two threads would switch at every job."""
+        self._engine.clock.wait(self._stop_signal, LET_OTHERS_RUN_MS)
 
     def _await_window(self, window: RateWindow) -> bool:
         """Waits until the worker's own rate limit allows another start. Returns False if the worker
-        stops. Only the slot that has the turn calls this."""
+        stops. Only the slot that has the claim lock calls this."""
         clock = self._engine.clock
         while not self.stopping:
             now = clock.timeline_ms()
             if window.room(now) > 0:
                 return True
-            clock.wait(self._stop_bell, window.next_ms() - now)
+            clock.wait(self._stop_signal, window.next_ms() - now)
         return False
 
     def _run_all(self, slot: Slot, jobs: list[Job]) -> int:
-        """Runs the jobs that the slot has claimed, and returns how many that were."""
+        """Runs the jobs that the slot has claimed, and returns their number."""
         engine = self._engine
         began = slot.began_ms = engine.clock.timeline_ms()
-        self._expect_beat(began)
+        self._schedule_beat(began)
         if len(jobs) == 1:
             self._run(slot, jobs[0])
         else:
-            queued = slot.queued
-            queued.extend(jobs)
-            # by then `beat` must check the unstarted jobs and the held outcomes
+            prefetched = slot.prefetched
+            prefetched.extend(jobs)
+            # by then `beat` must check the prefetched and the unacked jobs
             engine.beat_at(began + engine.batch_ms)
             first = True
-            while queued and not self.stopping:
+            while prefetched and not self.stopping:
                 try:
-                    job = queued.popleft()
-                except IndexError:  # the heartbeat thread has given the last one back
+                    job = prefetched.popleft()
+                except IndexError:  # the heartbeat thread has requeued the last one
                     break
                 # the first was marked as started by the claim
                 if first:
@@ -457,7 +458,7 @@ class ThreadExecutor(Executor):
                 else:
                     continue
                 self._run(slot, job)
-        if slot.held:
+        if slot.unacked:
             self._flush(slot)
         return len(jobs)
 
@@ -474,15 +475,15 @@ class ThreadExecutor(Executor):
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
             elif job._row[OPTIONS].durable:
-                # not added to `held`, since the heartbeat thread must not wait for a disk
+                # not added to `unacked`, since the heartbeat thread must not wait for a disk
                 self._flush(slot, (job, data))
-            elif self._for_idle or self._left:
-                self._left.append((job, data))
+            elif self._for_idle or self._shared_acks:
+                self._shared_acks.append((job, data))
                 if not self._for_idle:
-                    self._flush_left(slot)
+                    self._flush_shared(slot)
             else:
-                slot.held.append((job, data))
-                if not slot.queued or job._id in self._watched:
+                slot.unacked.append((job, data))
+                if not slot.prefetched or job._id in self._watched:
                     if self._contended():
                         self._let_others_run()
                     self._flush(slot)
@@ -493,29 +494,29 @@ class ThreadExecutor(Executor):
         if issubclass(type(error), RateLimited):
             # the unstarted jobs must wait too
             for slot in self.slots:
-                self._return_queued(slot)
+                self._requeue_prefetched(slot)
 
-    def _flush_left(self, slot: Slot) -> None:
-        """`_flush`, with the acks that slots have left.
+    def _flush_shared(self, slot: Slot) -> None:
+        """Like `_flush`, but also sends the acks in `_shared_acks`.
 
-        While `_for_idle` has jobs, a slot leaves its ack and asks for the next job, so that short
-        jobs share one call. Some slot then finds no job, and comes here before it claims, pauses or
-        ends. The lock has it wait for acks on their way, or a worker could have more jobs than
-        slots.
+        While `_for_idle` has jobs, a slot puts its ack into `_shared_acks` and takes the next job,
+        so that short jobs share one call. The slot that finds no job calls this before it claims,
+        pauses or ends. The lock makes it wait for acks that are being sent; otherwise a worker
+        could have more active jobs than slots.
         """
-        with self._left_lock:
-            for _ in range(len(self._left)):
-                slot.held.append(self._left.popleft())
+        with self._shared_acks_lock:
+            for _ in range(len(self._shared_acks)):
+                slot.unacked.append(self._shared_acks.popleft())
             self._flush(slot)
 
     def _flush(self, slot: Slot, last: Finished | None = None) -> None:
-        """Acks the held jobs of the slot, and `last`. The thread of the slot and the heartbeat
+        """Acks the slot's completed jobs, and `last`. The thread of the slot and the heartbeat
         thread may call this at the same time."""
         batch: list[Finished] = []
-        held = slot.held
-        while held:
+        unacked = slot.unacked
+        while unacked:
             try:
-                batch.append(held.popleft())
+                batch.append(unacked.popleft())
             except IndexError:  # the other thread took the last one
                 break
         if last is not None:
@@ -527,31 +528,31 @@ class ThreadExecutor(Executor):
             outcomes, problem = self._send_acks(batch)
         except BaseException:
             # the handlers have done their work, so these jobs are acked with the next ones
-            held.extendleft(reversed(batch))
+            unacked.extendleft(reversed(batch))
             self._engine.beat_at(self.status.next_beat_ms)
             raise
         finally:
             self._acking.pop(id(batch), None)
         self._after_ack(batch, outcomes, problem)
 
-    def _return_queued(self, slot: Slot, engine: Engine | None = None) -> None:
-        """Gives back the jobs that the slot has not started. All in one call, so that no other
+    def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
+        """Requeues the jobs that the slot has not started. All in one call, so that no other
         worker gets a later job before an earlier one is back."""
-        back = []
-        while slot.queued:
+        unstarted = []
+        while slot.prefetched:
             try:
-                back.append(slot.queued.pop())
+                unstarted.append(slot.prefetched.pop())
             except IndexError:  # the slot took the last one
                 break
-        if back:
-            items = [(job.id, job.token) for job in back]
+        if unstarted:
+            items = [(job.id, job.token) for job in unstarted]
             send = (
                 partial(self._send, lambda current: current.release_unstarted(items))
                 if engine is None
                 else partial(engine.release_unstarted, items)
             )
-            # a worker that closes leaves them to their locks, rather than wait for an outage to end
-            self._deliver(() if self.stopping else back, send)
+            # a closing worker lets their locks expire, rather than wait for an outage to end
+            self._send_or_keep(() if self.stopping else unstarted, send)
 
     def _job_of(self, token: str) -> Job | None:
         for slot in self.slots:
@@ -560,7 +561,7 @@ class ThreadExecutor(Executor):
                 return job
         return None
 
-    # -- heartbeats --------------------------------------------------------------------------
+    # -- heartbeats ----------------------------------------------------------------------------
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
         held: list[tuple[str, str | None]] = []
@@ -568,21 +569,25 @@ class ThreadExecutor(Executor):
             current = slot.current
             if current is not None:
                 held.append((current.id, current.token))
-            held += [(job.id, job.token) for job in tuple(slot.queued)]
+            held += [(job.id, job.token) for job in tuple(slot.prefetched)]
         # a job that is being acked may still be its slot's current one
-        return list(dict.fromkeys(held + self._unacked()))
+        return list(dict.fromkeys(held + self._unacked_jobs()))
 
-    def _unacked(self) -> list[tuple[str, str | None]]:
-        """Id and token of each finished job. It needs its lock until its ack has been taken."""
-        parts = self._left, *(slot.held for slot in self.slots), *self._acking.copy().values()
+    def _unacked_jobs(self) -> list[tuple[str, str | None]]:
+        """Id and token of each completed job, which needs its lock until it is acked."""
+        parts = (
+            self._shared_acks,
+            *(slot.unacked for slot in self.slots),
+            *self._acking.copy().values(),
+        )
         return [(job.id, job.token) for part in parts for job, _ in tuple(part)]
 
     def beat(self) -> tuple[int, int | None]:
-        """See `Executor.beat`. Also acks jobs that are held for too long, gives back jobs that wait
-        too long for their start, and takes away a turn that is kept for too long."""
+        """See `Executor.beat`. Also sends overdue acks, requeues prefetched jobs that have waited
+        too long, and revokes a claim lock that is kept for too long."""
         now = self._engine.clock.timeline_ms()
-        busy = [s for s in self.slots if s.current is not None or s.queued or s.held]
-        if not (busy or self._left or self._acking or self._unsent):
+        busy = [s for s in self.slots if s.current is not None or s.prefetched or s.unacked]
+        if not (busy or self._shared_acks or self._acking or self._unsent):
             return 0, None
         begun = []
         try:
@@ -592,8 +597,8 @@ class ThreadExecutor(Executor):
                 self._engine.mark_begun(begun)
         finally:  # an ack that keeps failing must not cost the running jobs their locks
             renewed, due = self._renew(self._held_jobs())
-        if self._turn.is_kept or any(
-            slot.held or slot.queued or slot.begun is not slot.reported for slot in busy
+        if self._claim_lock.is_kept or any(
+            slot.unacked or slot.prefetched or slot.begun is not slot.reported for slot in busy
         ):
             due = min(now + self._engine.batch_ms, due)
         return renewed, due
@@ -601,28 +606,27 @@ class ThreadExecutor(Executor):
     def _check_slot(self, slot: Slot, now: int) -> list[tuple[str, str | None]]:
         """Does the additional work of `beat` for one slot. Returns the running job, if
         `Engine.mark_begun` must be called for it."""
-        since, late = now - slot.began_ms, []
-        if slot.held and (since >= self._engine.batch_ms or self._has_awaited_outcome(slot)):
+        elapsed, started = now - slot.began_ms, []
+        if slot.unacked and (elapsed >= self._engine.batch_ms or self._has_awaited_outcome(slot)):
             self._flush(slot)
-        if since >= self._engine.batch_ms:
-            self._turn.take_away(slot)
+        if elapsed >= self._engine.batch_ms:
+            self._claim_lock.revoke(slot)
             begun = slot.begun
             if begun is not slot.reported:
                 if begun is not None and begun is slot.current:
-                    late.append((begun.id, begun.token))
+                    started.append((begun.id, begun.token))
                 slot.reported = begun
-        if since >= self._engine.return_after_ms:
-            # while they wait here, other threads cannot run them, and priorities and pauses have no
-            # effect on them
-            self._return_queued(slot)
-        return late
+        if elapsed >= self._engine.return_after_ms:
+            # other threads cannot run prefetched jobs, and priorities and pauses do not affect them
+            self._requeue_prefetched(slot)
+        return started
 
     def _has_awaited_outcome(self, slot: Slot) -> bool:
-        return any(job.id in self._watched for job, _ in tuple(slot.held))
+        return any(job.id in self._watched for job, _ in tuple(slot.unacked))
 
 
 class ThreadBatchExecutor(ThreadExecutor):
-    """A executor whose slots run one batch at a time. All jobs of a batch are marked as started
+    """An executor whose slots run one batch at a time. All jobs of a batch are marked as started
     when they are claimed. Heartbeats renew their locks while the batch fills and while it runs."""
 
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
@@ -630,15 +634,15 @@ class ThreadBatchExecutor(ThreadExecutor):
         assert setup.options.batch is not None
         self._batch: BatchSettings = setup.options.batch
         #: by slot and token: the jobs whose runs have not ended. The thread that removes a job from
-        #: here reports how it ended
+        #: here reports its outcome
         self._unfinished: dict[Slot, dict[str, Job]] = {slot: {} for slot in self.slots}
-        self.status.held = lambda: sum(map(len, self._unfinished.values()))
+        self.status.count_active = lambda: sum(map(len, self._unfinished.values()))
 
     def _round(self, slot: Slot) -> None:
         self._flush(slot)  # acks that have failed
         paused = self._paused
         if paused is not None:
-            self._pass_turn(slot)
+            self._release_claim_lock(slot)
             paused.wait()
             return
         if self._window is not None and not self._await_window(self._window):
@@ -648,11 +652,11 @@ class ThreadBatchExecutor(ThreadExecutor):
             self._run_batch(slot, jobs)
 
     def _gather(self, slot: Slot) -> list[Job]:
-        """Claims the next batch, waiting up to `max_wait` until it is full. Slots do this in turn,
-        so that two slots do not get half a batch each."""
+        """Claims the next batch, waiting up to `max_wait` until it is full. Only one slot does this
+        at a time, so that two slots do not get half a batch each."""
         batch, unfinished = self._batch, self._unfinished[slot]
-        self._turn.take()
-        slot.has_turn = True
+        self._claim_lock.acquire()
+        slot.has_claim_lock = True
         try:
             if self.stopping:
                 return []
@@ -666,14 +670,14 @@ class ThreadBatchExecutor(ThreadExecutor):
                     break
                 try:
                     jobs += self._claim(slot, batch.size - len(jobs), until - now())
-                except StorageError as error:  # the jobs that it has claimed must still run
+                except StorageError as error:  # the jobs claimed so far must still run
                     self._report(error)
                     break
                 if self._paused is not None:
                     break
         finally:
-            slot.has_turn = False
-            self._turn.give()
+            slot.has_claim_lock = False
+            self._claim_lock.release()
         return [job for job in jobs if job.token in unfinished]
 
     def _claim(self, slot: Slot, limit: int, timeout_ms: int | None) -> list[Job]:
@@ -685,7 +689,11 @@ class ThreadBatchExecutor(ThreadExecutor):
                 return []
         engine, handle = slot.source
         jobs = engine.claim(
-            *(self._queue, limit, self._options.lease_ms, self._holder, handle),
+            self._queue,
+            limit,
+            self._options.lease_ms,
+            self._holder,
+            handle,
             timeout_ms=timeout_ms,
             begun=True,
         )
@@ -694,7 +702,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         for job in jobs:
             unfinished[str(job.token)] = job
         if jobs:
-            self._expect_beat(now())
+            self._schedule_beat(now())
         return jobs
 
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
@@ -722,7 +730,7 @@ class ThreadBatchExecutor(ThreadExecutor):
                 self._handler_failed(job, outcome.error, work_done=outcome.work_done)
             else:
                 completed.append((job, outcome))
-        slot.held.extend(completed)
+        slot.unacked.extend(completed)
         self._flush(slot)
 
     def _job_of(self, token: str) -> Job | None:
@@ -738,20 +746,20 @@ class ThreadBatchExecutor(ThreadExecutor):
         ]
 
     def abandon(self, slot: Slot) -> list[str]:
-        """Gives back the jobs of a handler that did not return in time, and returns their ids."""
+        """Requeues the jobs of a handler that did not return in time, and returns their ids."""
         self._resend_at_close()
         self._flush(slot)
-        back = []
+        requeued = []
         unfinished = self._unfinished[slot]
         for token, job in unfinished.copy().items():
             if unfinished.pop(token, None) is not None and self._engine.release(job.id, token, 0):
-                back.append(job.id)
-        return back
+                requeued.append(job.id)
+        return requeued
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
-        return [(job.id, job.token) for job in self._started_jobs()] + self._unacked()
+        return [(job.id, job.token) for job in self._started_jobs()] + self._unacked_jobs()
 
     def beat(self) -> tuple[int, int | None]:
-        """See `Executor.beat`. The other duties of `ThreadExecutor.beat` do not apply to
+        """See `Executor.beat`. The additional work of `ThreadExecutor.beat` does not apply to
         batches."""
         return Executor.beat(self)

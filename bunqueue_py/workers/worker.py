@@ -189,7 +189,7 @@ class Worker(Emitter[WorkerEvent]):
         self._ended = threading.Event()
         #: called when the worker has ended
         self._at_end: list[Callable[[], None]] = []
-        self._fatal: BaseException | None = None
+        self._fatal_error: BaseException | None = None
         self._unfinished: list[str] = []
         #: a close has reached its timeout while it waited for handlers
         self._close_timed_out = False
@@ -236,7 +236,7 @@ class Worker(Emitter[WorkerEvent]):
     def __repr__(self) -> str:
         return f"<Worker {self.name!r} of {self._queue!r}>"
 
-    # -- life --------------------------------------------------------------------------------
+    # -- lifecycle -----------------------------------------------------------------------------
 
     def start(self) -> Self:
         """Starts the worker, unless it is already running. Coroutine handlers run on the worker's
@@ -246,7 +246,7 @@ class Worker(Emitter[WorkerEvent]):
 
     def _start(self, start: Callable[[], None]) -> Self:
         if self._engine.is_inert:
-            # in a worker's process, which has imported the module that starts the worker
+            # in a worker process, which has imported the module that starts the worker
             return self
         check_process(self._engine)
         with self._lock:
@@ -268,7 +268,8 @@ class Worker(Emitter[WorkerEvent]):
             _log,
             logging.INFO,
             "%r has started and runs up to %d jobs at once",
-            *(self, self._executor.status.concurrency),
+            self,
+            self._executor.status.concurrency,
         )
         self._emit("ready")
         return self
@@ -290,7 +291,9 @@ class Worker(Emitter[WorkerEvent]):
 
         executor = self._executor
         return self._start(
-            executor.start_here if isinstance(executor, AsyncExecutor) else executor.start
+            executor.start_on_running_loop
+            if isinstance(executor, AsyncExecutor)
+            else executor.start
         )
 
     async def serve(self) -> None:
@@ -300,7 +303,7 @@ class Worker(Emitter[WorkerEvent]):
         import asyncio
 
         if self._engine.executor_class is not None and len(asyncio.all_tasks()) < 2:
-            raise BunqueueError(self._never_ends("serve()"))
+            raise BunqueueError(self._endless_wait_message("serve()"))
         self._start_on_loop()
         loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
@@ -318,8 +321,8 @@ class Worker(Emitter[WorkerEvent]):
             await self._close_on_loop()
             raise
         await self._close_on_loop()
-        if self._fatal is not None:
-            raise self._fatal
+        if self._fatal_error is not None:
+            raise self._fatal_error
 
     async def _close_on_loop(self) -> bool:
         """`close` as a coroutine."""
@@ -332,7 +335,7 @@ class Worker(Emitter[WorkerEvent]):
         deadline = None if timeout_ms is None else self._engine.clock.timeline_ms() + timeout_ms
         self._set_stopping()
         executor.stop()
-        returned = self._note_unfinished(await executor.wind_up_here(deadline))
+        returned = self._note_unfinished(await executor.shut_down_async(deadline))
         self._finish()
         if self._listeners.mailbox is not None:
             await self._engine.off_loop(lambda: self._listeners.close(LISTENERS_S))
@@ -346,7 +349,7 @@ class Worker(Emitter[WorkerEvent]):
         the handler."""
         run_until_closed([self])
 
-    def _never_ends(self, call: str) -> str:
+    def _endless_wait_message(self, call: str) -> str:
         return (
             f"{call} waits until the worker is closed, but this manager has no other thread that "
             "could close it: call start(), and then run_until_idle(), advance() or drain()"
@@ -364,9 +367,9 @@ class Worker(Emitter[WorkerEvent]):
         """Closes the worker because of an error that it cannot recover from. The close runs on
         another thread, since one of the worker's threads calls this."""
         with self._lock:
-            first = self._fatal is None and not self._stopping
-            if self._fatal is None:
-                self._fatal = error
+            first = self._fatal_error is None and not self._stopping
+            if self._fatal_error is None:
+                self._fatal_error = error
         if first:
             self._report(error)
             spawn(f"{self.name}-closer", self._close_in_background)
@@ -433,7 +436,7 @@ class Worker(Emitter[WorkerEvent]):
         if force:
             timeout_ms = 0
         if self._engine.is_forked:
-            # its threads do not exist here, and nothing would release a lock that one has held
+            # the worker's threads do not exist here, so a lock held at the fork is never released
             self._stopping = True
             return True
         now = self._engine.clock.timeline_ms
@@ -443,12 +446,12 @@ class Worker(Emitter[WorkerEvent]):
             return True
         self._executor.stop()
         with fail_fast():
-            returned = self._note_unfinished(self._executor.wind_up(deadline))
+            returned = self._note_unfinished(self._executor.shut_down(deadline))
         if returned and not self._executor.runs_caller:
-            # otherwise the last thread of the executor does it; until then heartbeats go on
+            # otherwise the executor's last thread calls `_finish`; heartbeats continue until then
             self._finish()
-            left = None if deadline is None else max(0, deadline - now()) / 1000
-            self._listeners.close(left)
+            remaining = None if deadline is None else max(0, deadline - now()) / 1000
+            self._listeners.close(remaining)
         if not self._executor.runs_caller:
             # callers that wait for the end do not wait for a handler that never returns
             self._call_at_end()
@@ -464,17 +467,17 @@ class Worker(Emitter[WorkerEvent]):
             self._stopping = True
             return self._started
 
-    def _note_unfinished(self, wound_up: tuple[list[str], bool]) -> bool:
-        unfinished, returned = wound_up
+    def _note_unfinished(self, shutdown_result: tuple[list[str], bool]) -> bool:
+        unfinished, returned = shutdown_result
         if not returned and not self._executor.runs_caller:
             self._close_timed_out = True
         self._unfinished += [job_id for job_id in unfinished if job_id not in self._unfinished]
         return returned
 
     def _finish(self) -> None:
-        """Called once no handler runs any more. Ends the heartbeats, and has the listeners' thread
-        end after the buffered events. Does not wait for that: a listener may wait for this thread.
-        """
+        """Called once no handler runs any more. Stops the heartbeats, and lets the listeners'
+        thread end after the buffered events. Does not wait for that: a listener may wait for this
+        thread."""
         with self._lock:
             if self._ended.is_set():
                 return
@@ -491,7 +494,9 @@ class Worker(Emitter[WorkerEvent]):
                 _log,
                 logging.INFO,
                 "%r is closed: %s jobs completed, %s attempts failed",
-                *(self, f"{status.processed:,}", f"{status.failed:,}"),
+                self,
+                f"{status.processed:,}",
+                f"{status.failed:,}",
             )
         self._emit("closed")
         self._engine.detach(self)
@@ -504,7 +509,7 @@ class Worker(Emitter[WorkerEvent]):
         for fn in at_end:
             fn()
 
-    # -- events ------------------------------------------------------------------------------
+    # -- events --------------------------------------------------------------------------------
 
     def _add(self, event: str, fn: Callable[..., Any], *, once: bool) -> None:
         super()._add(event, fn, once=once)
@@ -542,8 +547,7 @@ class Worker(Emitter[WorkerEvent]):
 def _make_executor(
     setup: ExecutorSetup, handler: Any, checked: CheckedHandler
 ) -> ThreadExecutor | AsyncExecutor:
-    """Returns a executor for that handler. Raises `ValidationError` for options that exclude each
-    other."""
+    """Returns an executor for that handler. Raises `ValidationError` for incompatible options."""
     engine, options = setup.engine, setup.options
     batch = options.batch
     if options.recycle is not None and options.executor != "process":
@@ -583,8 +587,8 @@ def _make_executor(
     if options.executor == "process":
         from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
 
-        kind = ProcessExecutor if batch is None else ProcessBatchExecutor
-        return kind(setup, handler, checked.call)
+        executor_class = ProcessExecutor if batch is None else ProcessBatchExecutor
+        return executor_class(setup, handler, checked.call)
     return (ThreadExecutor if batch is None else ThreadBatchExecutor)(
         setup, setup.tracing.wrap(checked.call)
     )
@@ -601,15 +605,15 @@ _ENDED, _ONE_ENDED = 0, 255
 
 def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
     """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
-    now, given_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
+    now, timeout_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
     began, returned = now(), True
     for worker in workers[1:]:  # they would take jobs while the first waits for its handlers
         if worker.is_running:
             worker._executor.stop()
     for worker in workers:
-        most_ms = worker._options.close_timeout_ms if given_ms is None else given_ms
-        left = None if most_ms is None else max(0, began + most_ms - now()) / 1000
-        returned = worker.close(left, force) and returned
+        limit_ms = worker._options.close_timeout_ms if timeout_ms is None else timeout_ms
+        remaining = None if limit_ms is None else max(0, began + limit_ms - now()) / 1000
+        returned = worker.close(remaining, force) and returned
     return returned
 
 
@@ -617,12 +621,12 @@ def run_until_closed(workers: Sequence[Worker]) -> None:
     """`Worker.run` for several workers of a manager. If one of them ends, all do."""
     engine = workers[0]._engine
     if engine.executor_class is not None:
-        raise BunqueueError(workers[0]._never_ends("run()"))
+        raise BunqueueError(workers[0]._endless_wait_message("run()"))
     if not engine.is_inert:
         _run_until_signal(workers)
     for worker in workers:
-        if worker._fatal is not None:
-            raise worker._fatal
+        if worker._fatal_error is not None:
+            raise worker._fatal_error
 
 
 def _run_until_signal(workers: Sequence[Worker]) -> None:
@@ -635,7 +639,7 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
     signals, running = 0, len(workers)
 
     def report(byte: int) -> None:
-        with contextlib.suppress(OSError):  # full, or closed since nothing is awaited any more
+        with contextlib.suppress(OSError):  # the socket is full, or closed after the wait
             writer.send(bytes((byte,)))
 
     def close() -> None:
@@ -671,8 +675,8 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
 
 @contextlib.contextmanager
 def _signals_written_to(writer: socket.socket) -> Iterator[None]:
-    """On the main thread, has Python write signals to a socket. Restores the old signal
-    handlers."""
+    """On the main thread, makes Python write signals to a socket within the block. Restores the old
+    signal handlers afterwards."""
     if not on_main_thread():
         yield
         return
@@ -680,15 +684,15 @@ def _signals_written_to(writer: socket.socket) -> Iterator[None]:
     def ignore(number: int, frame: FrameType | None) -> None:
         """Replaces the default handler, which would end the program."""
 
-    before: dict[int, Any] = {}
-    other = signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
+    old_handlers: dict[int, Any] = {}
+    old_fd = signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
     try:
         for number in SIGNALS:
             # None: a handler that was not installed by Python, and could not be restored
             if signal.getsignal(number) is not None:
-                before[number] = signal.signal(number, ignore)
+                old_handlers[number] = signal.signal(number, ignore)
         yield
     finally:
-        for installed, handler in before.items():
+        for installed, handler in old_handlers.items():
             signal.signal(installed, handler)
-        signal.set_wakeup_fd(other)
+        signal.set_wakeup_fd(old_fd)

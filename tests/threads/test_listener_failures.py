@@ -183,7 +183,7 @@ def test_a_worker_whose_pulls_fail_waits_longer_each_time_and_logs_once(
     with QueueManager() as manager:
         queue = Queue("q", manager)
         worker = Worker(queue, lambda job: "done")
-        monkeypatch.setattr(worker._executor, "_rest", waits.append)
+        monkeypatch.setattr(worker._executor, "_sleep", waits.append)
         claim = manager.backend.claim
 
         def broken(*arguments: Any) -> Any:
