@@ -90,7 +90,7 @@ class Job(JobSnapshot, Generic[R]):
     def __hash__(self) -> int:
         return hash(self._id)
 
-    # -- values ------------------------------------------------------------------------------
+    # -- values --------------------------------------------------------------------------------
 
     @property
     def id(self) -> str:
@@ -118,10 +118,10 @@ class Job(JobSnapshot, Generic[R]):
         if data is UNREAD:
             encoded = self._row[DATA]
             if encoded is None:
-                found = self._manager.get_job(self._id)
-                if found is None:
+                stored = self._manager.get_job(self._id)
+                if stored is None:
                     raise self._gone()
-                data = found.data
+                data = stored.data
             else:
                 decode = self._manager.decode
                 try:
@@ -163,7 +163,7 @@ class Job(JobSnapshot, Generic[R]):
     @property
     def entered_at(self) -> datetime:
         """When the job entered its current state."""
-        # nothing is noted at the moment when a delayed job becomes due
+        # no timestamp is recorded when a delayed job becomes due
         ready = self._state in (JobState.WAITING, JobState.PRIORITIZED)
         return ms_to_datetime(max(self._entered_ms, self._run_at_ms if ready else 0))
 
@@ -319,7 +319,7 @@ class Job(JobSnapshot, Generic[R]):
         """The current time of the manager's clock, which a test can set."""
         return self._manager.now
 
-    # -- calls -------------------------------------------------------------------------------
+    # -- calls ---------------------------------------------------------------------------------
 
     def result(self, timeout: Duration | None = None) -> R:
         """Waits until the job has completed, and returns its result.
@@ -335,10 +335,10 @@ class Job(JobSnapshot, Generic[R]):
 
     def refresh(self) -> Self:
         """Reads the job again, and updates this object. Raises `JobNotFoundError`."""
-        found = self._manager.get_job(self._id)
-        if found is None:
+        stored = self._manager.get_job(self._id)
+        if stored is None:
             raise self._gone()
-        self._row, self._state = found._row, found._state
+        self._row, self._state = stored._row, stored._state
         self._value = UNREAD
         return self
 
@@ -578,11 +578,11 @@ class JobLogFilter(logging.Filter):
 
 
 class UncommittedJob(Job[R]):
-    """A job that was added inside `manager.joining()`. It knows what it was added with. For
-    everything else it first looks whether it has come into the queue."""
+    """A job that was added inside `manager.joining()`. Its arguments can be read at once. Every
+    other call first checks that the job has been enqueued."""
 
     __slots__ = ("_duplicate",)
-    #: `None` while only the queue can tell
+    #: `None` until the job is enqueued, if it has a custom id or deduplication key
     _duplicate: bool | None
 
     @classmethod
@@ -594,8 +594,8 @@ class UncommittedJob(Job[R]):
         *,
         in_flow: bool,
     ) -> Self:
-        """The job of a row that was written just now. `find_id` returns the id that the job has in
-        the queue, or `None` before it is there."""
+        """Creates the job for a row that was just written in the transaction. `find_id` returns the
+        id that the job has in the queue, or `None` before it is enqueued."""
         job = cls.of(manager, row, JobState.WAITING)
         job._manager = _AfterCommit(job, manager, find_id)
         if not in_flow and (job._custom_id is not None or job._terms is not None):
@@ -604,14 +604,14 @@ class UncommittedJob(Job[R]):
 
     @property
     def id(self) -> str:
-        """Its id, or that of the job whose duplicate it is."""
+        """The job's id or, for a duplicate, the id of the existing job."""
         if self._duplicate is None:
             self._find_in_queue()
         return self._id
 
     @property
     def duplicate(self) -> bool:
-        """Whether the queue had a job with its custom id or key."""
+        """Whether the queue already had a job with the same custom id or deduplication key."""
         if self._duplicate is None:
             self._find_in_queue()
         return bool(self._duplicate)
@@ -621,22 +621,22 @@ class UncommittedJob(Job[R]):
         self._duplicate = value
 
     def _find_in_queue(self) -> None:
-        waiting: object = self._manager
-        if not isinstance(waiting, _AfterCommit):
+        proxy: object = self._manager
+        if not isinstance(proxy, _AfterCommit):
             return
-        found = waiting.find_id(self._row[0])
-        if found is None:
+        job_id = proxy.find_id(self._row[0])
+        if job_id is None:
             raise JobStateError(
                 f"job {self._id} was added in a transaction and is not in the queue: this call is "
                 "possible only after the commit. If the transaction has ended, it was rolled "
                 "back, or health() reports why the job cannot be enqueued",
                 job_id=self._id,
             )
-        self._id, self._duplicate, self._manager = found, found != self._row[0], waiting.manager
+        self._id, self._duplicate, self._manager = job_id, job_id != self._row[0], proxy.manager
 
 
 class _AfterCommit:
-    """Stands for the manager of an `UncommittedJob` until that is in the queue.
+    """A proxy for the manager of an `UncommittedJob`, until the job is enqueued.
 
     In `self._manager.remove(self._id)`, Python looks the method up before it reads the argument. So
     the call gets the id that the job has in the queue.

@@ -49,8 +49,8 @@ Called = TypeVar("Called", default=R)
 
 Executor = Literal["thread", "process"]
 
-IN_CODE = "code:"
-"""How the ids of the schedulers of periodic tasks begin."""
+PERIODIC_PREFIX = "code:"
+"""The prefix of the scheduler ids of periodic tasks."""
 
 
 class Parameters:
@@ -60,17 +60,21 @@ class Parameters:
         self._title = f"{fn.__name__}()"
         self._signature = inspect.signature(fn)
         named = []
-        for each in self._signature.parameters.values():
-            if each.kind in (each.VAR_POSITIONAL, each.POSITIONAL_ONLY):
+        for parameter in self._signature.parameters.values():
+            if parameter.kind in (parameter.VAR_POSITIONAL, parameter.POSITIONAL_ONLY):
                 raise TypeError(
                     f"{self._title} cannot be a task: a job stores arguments by name, and "
-                    f"{each.name!r} is {each.kind.description}. Make it a plain parameter"
+                    f"{parameter.name!r} is {parameter.kind.description}. Make it a plain parameter"
                 )
-            if each.kind is not each.VAR_KEYWORD:
-                named.append(each)
-        self._positional = [each.name for each in named if each.kind is not each.KEYWORD_ONLY]
-        self._required = {each.name for each in named if each.default is each.empty}
-        self._names = {each.name for each in named}
+            if parameter.kind is not parameter.VAR_KEYWORD:
+                named.append(parameter)
+        self._positional = [
+            parameter.name for parameter in named if parameter.kind is not parameter.KEYWORD_ONLY
+        ]
+        self._required = {
+            parameter.name for parameter in named if parameter.default is parameter.empty
+        }
+        self._names = {parameter.name for parameter in named}
         self._takes_any = len(named) < len(self._signature.parameters)
 
     def by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
@@ -220,7 +224,7 @@ class Tasks:
         self._by_queue: dict[str, dict[str, Task[..., Any]]] = {}
         self._executors: dict[str, str] = {}
         #: by queue and task: the arguments of `schedulers.upsert`
-        self._plans: dict[tuple[str, str], dict[str, Any]] = {}
+        self._schedules: dict[tuple[str, str], dict[str, Any]] = {}
 
     @property
     def manager(self) -> QueueManager:
@@ -302,7 +306,7 @@ class Tasks:
         """Like `task`, for a function that needs no arguments and runs at scheduled times; see
         `QueueSchedulers.upsert`. The schedule takes effect when workers start."""
         checked_timing(every, cron, tz)
-        plan = {
+        schedule = {
             "every": every,
             "cron": cron,
             "tz": tz,
@@ -313,9 +317,9 @@ class Tasks:
 
         def decorate(fn: Any) -> Any:
             task = self._new_task(fn, queue, name, {**options})
-            option_parts(task.spec().options)  # refuses now what a scheduler could not add
+            option_parts(task.spec().options)  # raises now if a scheduler could not add the job
             self._register(task, executor)
-            self._plans[task.queue, task.name] = plan
+            self._schedules[task.queue, task.name] = schedule
             return task
 
         return decorate
@@ -341,8 +345,8 @@ class Tasks:
                 "give one of them another name= or queue="
             )
         if executor is not None:
-            of_queue = self._executors.setdefault(task.queue, checked_executor(executor))
-            if of_queue != executor:
+            queue_executor = self._executors.setdefault(task.queue, checked_executor(executor))
+            if queue_executor != executor:
                 raise ValidationError(
                     f"the tasks of queue {task.queue!r} share one worker, which has another "
                     f"executor: give {task.name!r} a queue of its own"
@@ -373,48 +377,53 @@ class Tasks:
         for queue, kind in executors.items():
             if manager.backend.executor_class is not None:
                 kind = "thread"  # the Harness runs all handlers on the test's thread
-            own: dict[str, Any] = {**options, "executor": kind}
+            worker_options: dict[str, Any] = {**options, "executor": kind}
             if kind == "thread" and "process" in executors.values():
-                own["recycle"] = None  # it is meant for the others
+                worker_options["recycle"] = None  # it applies only to the queues that use processes
             handlers = {name: task._handler(kind) for name, task in self._by_queue[queue].items()}
-            workers.append(Worker(Queue(queue, manager), handlers, **own))
-        return TaskWorkers(workers, lambda: self._apply_plans(manager, queues))
+            workers.append(Worker(Queue(queue, manager), handlers, **worker_options))
+        return TaskWorkers(workers, lambda: self._sync_schedules(manager, queues))
 
     def _adopt_second_import(self) -> None:
-        """If this object is in `__main__`, modules that import it from there get a second one, and
-        give their tasks to that."""
-        module, _, variable = (self._address() or "").partition(":")
-        twin = getattr(sys.modules.get(module), variable, None)
-        if isinstance(twin, Tasks) and twin is not self:
-            for queue, tasks in twin._by_queue.items():
+        """If this object is in `__main__`, modules that import it get a second instance, and
+        register their tasks there. Copies those tasks to this instance."""
+        module, _, variable = (self._import_path() or "").partition(":")
+        other = getattr(sys.modules.get(module), variable, None)
+        if isinstance(other, Tasks) and other is not self:
+            for queue, tasks in other._by_queue.items():
                 self._by_queue[queue] = {**tasks, **self._by_queue.get(queue, {})}
-            self._executors.update(twin._executors)
-            self._plans.update(twin._plans)
+            self._executors.update(other._executors)
+            self._schedules.update(other._schedules)
 
-    def _apply_plans(self, manager: QueueManager, only: tuple[str, ...]) -> None:
-        """Makes the schedulers of those queues, or of all, what the code says."""
+    def _sync_schedules(self, manager: QueueManager, only: tuple[str, ...]) -> None:
+        """Updates the stored schedulers of those queues (empty: of all) to match the decorators."""
         if manager.backend.is_inert:
             return
-        queues, address = only or self._by_queue, self._address()
+        queues, path = only or self._by_queue, self._import_path()
         for old in manager.scheduler_list(with_data=False):
-            if old.id.startswith(IN_CODE):
-                # the tag tells a queue that has left this code from one of another `Tasks`
-                has_tag = address in old.job.options.get("tags", ())
+            if old.id.startswith(PERIODIC_PREFIX):
+                # the tag distinguishes our former queues from the queues of another `Tasks`
+                has_tag = path in old.job.options.get("tags", ())
                 is_ours = old.queue in queues or (has_tag and not only)
-                if is_ours and (old.queue, old.id.removeprefix(IN_CODE)) not in self._plans:
+                if (
+                    is_ours
+                    and (old.queue, old.id.removeprefix(PERIODIC_PREFIX)) not in self._schedules
+                ):
                     manager.schedulers.remove(old.queue, old.id)
                     _log.warning(
                         "scheduler %r of %r is removed: no task defines it", old.id, old.queue
                     )
-        for (queue, name), plan in self._plans.items():
+        for (queue, name), schedule in self._schedules.items():
             if queue in queues:
                 task = self._by_queue[queue][name]
-                if address is not None:
-                    task = task.using(tags=[*task._options.get("tags", ()), address])
-                manager.schedulers.upsert(queue, IN_CODE + name, job=task.spec(), **plan)
+                if path is not None:
+                    task = task.using(tags=[*task._options.get("tags", ()), path])
+                manager.schedulers.upsert(
+                    queue, PERIODIC_PREFIX + name, job=task.spec(), **schedule
+                )
 
-    def _address(self) -> str | None:
-        """`module:variable` of this object; `None` if it is no variable of its module."""
+    def _import_path(self) -> str | None:
+        """`module:variable` of this object; `None` if it is not a global of its module."""
         spec, file = self._globals.get("__spec__"), self._globals.get("__file__") or ""
         module = (inspect.getmodulename(file) or "__main__") if spec is None else spec.name
         names = [name for name, value in list(self._globals.items()) if value is self]
@@ -452,16 +461,16 @@ class TaskWorkers:
     `with` or `async with` block, by `start()` and `close()`, or by `run()`. Iterating gives each
     `Worker`."""
 
-    def __init__(self, workers: list[Worker], apply_plans: Callable[[], None]) -> None:
+    def __init__(self, workers: list[Worker], sync_schedules: Callable[[], None]) -> None:
         self._workers = workers
-        self._apply_plans = apply_plans
+        self._sync_schedules = sync_schedules
 
     def __iter__(self) -> Iterator[Worker]:
         return iter(self._workers)
 
     def start(self) -> Self:
         """Updates the schedulers of periodic tasks, and starts the workers."""
-        self._apply_plans()
+        self._sync_schedules()
         with ExitStack() as started:
             for worker in self:
                 started.enter_context(worker)
@@ -475,7 +484,7 @@ class TaskWorkers:
     def run(self) -> None:
         """Starts the workers, and blocks until SIGINT or SIGTERM, or until one of them has ended;
         see `Worker.run`."""
-        self._apply_plans()
+        self._sync_schedules()
         run_until_closed(self._workers)
 
     def __enter__(self) -> Self:
@@ -485,7 +494,7 @@ class TaskWorkers:
         self.close()
 
     async def __aenter__(self) -> Self:
-        self._apply_plans()
+        self._sync_schedules()
         async with AsyncExitStack() as started:
             for worker in self:
                 await started.enter_async_context(worker)

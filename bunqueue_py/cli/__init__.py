@@ -13,11 +13,11 @@ from typing import NoReturn
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.sync import end_on_sigterm_as_process_1
 from bunqueue_py.cli import commands, services
-from bunqueue_py.cli.output import NO, UNAVAILABLE, WRONG_USE, say
+from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_UNAVAILABLE, EXIT_USAGE, say
 from bunqueue_py.client.default_manager import DATA_PATH
 from bunqueue_py.errors import BunqueueError, SerializationError, StorageError, ValidationError
 
-INTERRUPTED = 130
+EXIT_INTERRUPTED = 130
 # not the example "user:password@" of our own messages
 _PASSWORD = re.compile(r"(://[^\s:/@]*:)(?!password@)\S+(?=@)|(password=)[^\s&]+")
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3_600, "d": 86_400}
@@ -28,34 +28,34 @@ def main(arguments: Sequence[str] | None = None) -> int:
     end_on_sigterm_as_process_1()
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
-    given = _parse(list(sys.argv[1:] if arguments is None else arguments))
-    # what a manager warns of, such as the owner's other settings, is meant for applications
+    args = _parse(list(sys.argv[1:] if arguments is None else arguments))
+    # a manager's warnings, such as about the owner's different settings, are for applications
     log = logging.getLogger("bunqueue_py.share")
     level = log.level
-    if given.command is not services.run_workers:
+    if args.command is not services.run_workers:
         log.setLevel(logging.ERROR)
     try:
-        code: int = given.command(given)
+        code: int = args.command(args)
         return code
     except KeyboardInterrupt:
-        return INTERRUPTED
+        return EXIT_INTERRUPTED
     except BunqueueError as error:
         say(f"bunqueue-py: {_without_password(str(error))}")
         if isinstance(error, (ValidationError, SerializationError)):
-            return WRONG_USE
-        return UNAVAILABLE if isinstance(error, StorageError) else NO
+            return EXIT_USAGE
+        return EXIT_UNAVAILABLE if isinstance(error, StorageError) else EXIT_NEGATIVE
     finally:
         log.setLevel(level)
 
 
 def _parse(arguments: list[str]) -> Namespace:
     defaults = {"at": None, "json": False, "serializer": None}
-    given, rest = _parser().parse_known_args(arguments, Namespace(**defaults))
-    if rest:
-        # options stand between the values, which only the command's own parser can take
-        arguments.remove(given.command_name)
-        given = given.parser.parse_intermixed_args(arguments, Namespace(**defaults))
-    return given
+    args, unknown = _parser().parse_known_args(arguments, Namespace(**defaults))
+    if unknown:
+        # options are mixed with positional arguments, which only the subparser can handle
+        arguments.remove(args.command_name)
+        args = args.parser.parse_intermixed_args(arguments, Namespace(**defaults))
+    return args
 
 
 class _Parser(ArgumentParser):
@@ -64,17 +64,17 @@ class _Parser(ArgumentParser):
 
 
 def _without_password(message: str) -> str:
-    """An address that is given in the wrong place is quoted like any other bad argument."""
+    """Hides passwords, since an error may quote an address like any other bad argument."""
     return _PASSWORD.sub(r"\1\2***", message)
 
 
 def _seconds(text: str) -> float:
-    found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([smhd]?)", text)
-    if found is None:
+    match = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([smhd]?)", text)
+    if match is None:
         raise ArgumentTypeError(
             f"{text!r} is not a duration: give seconds, or a value such as 10m, 2h or 7d"
         )
-    return float(found[1]) * _SECONDS[found[2]]
+    return float(match[1]) * _SECONDS[match[2]]
 
 
 def _number(text: str) -> int:
@@ -84,7 +84,7 @@ def _number(text: str) -> int:
 
 
 def _parser() -> ArgumentParser:
-    # without defaults, so that these may stand before or after the command
+    # without defaults, so that these options may come before or after the command
     common = _Parser(add_help=False, argument_default=SUPPRESS)
     common.add_argument(
         "--at",
@@ -106,11 +106,11 @@ def _parser() -> ArgumentParser:
     def command(
         name: str, run: Callable[[Namespace], int], text: str, has_file: bool = True
     ) -> Callable[..., object]:
-        made = choices.add_parser(
+        subparser = choices.add_parser(
             name, help=text, description=text, parents=[common] if has_file else []
         )
-        made.set_defaults(command=run, command_name=name, parser=made)
-        return made.add_argument
+        subparser.set_defaults(command=run, command_name=name, parser=subparser)
+        return subparser.add_argument
 
     def filters(option: Callable[..., object]) -> None:
         option("--name", help="only jobs of this name")

@@ -14,9 +14,10 @@ from typing import Any, NoReturn
 from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.sync import wait_for_event
+from bunqueue_py.cli.location import Location, database_at, find_location
 from bunqueue_py.cli.output import (
-    DONE,
-    NO,
+    EXIT_NEGATIVE,
+    EXIT_OK,
     Alert,
     clear_screen,
     confirm,
@@ -25,7 +26,6 @@ from bunqueue_py.cli.output import (
     print_table,
     say,
 )
-from bunqueue_py.cli.place import Place, database_at, find_place
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import (
     BunqueueError,
@@ -44,7 +44,7 @@ from bunqueue_py.model.tracebacks import as_text, has_details
 from bunqueue_py.storage.postgres import is_postgres_address
 
 WATCH_SECONDS = 2
-MAX_FOUND = 1_000_000
+MAX_MATCHES = 1_000_000
 MAX_STDIN = 64 * 1024 * 1024
 
 STATES = {
@@ -56,52 +56,52 @@ STATES = {
 # -- status ----------------------------------------------------------------------------------------
 
 
-def show_status(given: Namespace) -> int:
-    place = find_place(given)
-    if not given.watch:
-        queues = _read_queues(given, place)
-        _print_queues(given, place, queues)
-        return _check_bounds(given, queues)
+def show_status(args: Namespace) -> int:
+    location = find_location(args)
+    if not args.watch:
+        queues = _read_queues(args, location)
+        _print_queues(args, location, queues)
+        return _check_thresholds(args, queues)
     with suppress(KeyboardInterrupt):
-        while _print_queues(given, place, queues := _read_queues(given, place)):
-            _check_bounds(given, queues)
+        while _print_queues(args, location, queues := _read_queues(args, location)):
+            _check_thresholds(args, queues)
             wait_for_event(threading.Event(), WATCH_SECONDS)
-    return DONE
+    return EXIT_OK
 
 
-def _read_queues(given: Namespace, place: Place) -> list[QueueOverview]:
-    with place.reading() as manager:
+def _read_queues(args: Namespace, location: Location) -> list[QueueOverview]:
+    with location.open_for_reading() as manager:
         queues = manager.overview()
-    _require_queues(given.queues, [queue.name for queue in queues])
-    return [queue for queue in queues if not given.queues or queue.name in given.queues]
+    _require_queues(args.queues, [queue.name for queue in queues])
+    return [queue for queue in queues if not args.queues or queue.name in args.queues]
 
 
-def _print_queues(given: Namespace, place: Place, queues: list[QueueOverview]) -> bool:
+def _print_queues(args: Namespace, location: Location, queues: list[QueueOverview]) -> bool:
     """Returns whether stdout still has a reader."""
-    if given.json:
+    if args.json:
         has_reader = print_json([_queue_fields(queue) for queue in queues])
     else:
-        if given.watch:
+        if args.watch:
             clear_screen()
         head = ["queue", "waiting", "oldest", "running", "later", "dead", "last hour"]
         has_reader = print_table(head, [_queue_row(queue) for queue in queues], head[1:-1])
-    if place.not_joined is not None:
-        say(f"read from the file: {place.not_joined}")
+    if location.why_not_connected is not None:
+        say(f"read from the file: {location.why_not_connected}")
     return has_reader
 
 
-def _check_bounds(given: Namespace, queues: list[QueueOverview]) -> int:
-    code = DONE
+def _check_thresholds(args: Namespace, queues: list[QueueOverview]) -> int:
+    code = EXIT_OK
     for queue in queues:
-        # a pause is somebody's decision, and no reason to restart a container
+        # a pause is deliberate, and no reason to restart a container
         waited = 0 if queue.paused else queue.oldest_ready_age or 0
-        if given.max_wait is not None and waited > given.max_wait:
+        if args.max_wait is not None and waited > args.max_wait:
             say(f"{queue.name}: a job has waited {time_span(waited)}, more than --max-wait")
-            code = NO
-        if given.max_failed is not None and queue.counts.failed > given.max_failed:
+            code = EXIT_NEGATIVE
+        if args.max_failed is not None and queue.counts.failed > args.max_failed:
             dead = counted(queue.counts.failed, "dead letter")
             say(f"{queue.name}: {dead}, more than --max-failed")
-            code = NO
+            code = EXIT_NEGATIVE
     return code
 
 
@@ -135,31 +135,31 @@ def _queue_row(queue: QueueOverview) -> list[str]:
     ]
 
 
-def _require_queues(names: Sequence[str], known: Sequence[str]) -> None:
+def _require_queues(names: Sequence[str], existing: Sequence[str]) -> None:
     for name in names:
-        if name not in known:
-            some = ", ".join([*known[:10], *["..."] * (len(known) > 10)]) or "none"
+        if name not in existing:
+            some = ", ".join([*existing[:10], *["..."] * (len(existing) > 10)]) or "none"
             raise BunqueueError(f"there is no queue {name!r}; the queues are: {some}")
 
 
 # -- jobs and job ----------------------------------------------------------------------------------
 
 
-def show_jobs(given: Namespace) -> int:
-    with find_place(given).reading() as manager:
+def show_jobs(args: Namespace) -> int:
+    with find_location(args).open_for_reading() as manager:
         now = manager.now
-        found = manager.find_jobs(
-            given.queue,
-            STATES.get(given.state),
-            limit=given.limit,
-            look_at=max(given.look_at, given.limit),
-            **_search_terms(given),
+        search = manager.find_jobs(
+            args.queue,
+            STATES.get(args.state),
+            limit=args.limit,
+            look_at=max(args.look_at, args.limit),
+            **_search_terms(args),
         )
-        if not found.total:
-            _require_queues([given.queue], manager.queues())
-    if given.json:
-        print_json([_job_fields(job) for job in found.jobs])
-    elif found.jobs:
+        if not search.total:
+            _require_queues([args.queue], manager.queues())
+    if args.json:
+        print_json([_job_fields(job) for job in search.jobs])
+    elif search.jobs:
         rows = [
             [
                 job.id,
@@ -168,40 +168,42 @@ def show_jobs(given: Namespace) -> int:
                 _age(job, now),
                 one_line(job.error or ""),
             ]
-            for job in found.jobs
+            for job in search.jobs
         ]
         print_table(["id", "name", "state", "since", "last error"], rows, ["since"])
-    if not found.matches:
+    if not search.matches:
         say("no job was found")
-    elif given.limit < found.matches:
-        say(f"{len(found.jobs):,} of {found.matches:,} are shown; --limit shows more")
-    if found.looked_at < found.total:
-        say(f"searched the newest {found.looked_at:,} of {found.total:,}; --look-at searches more")
-    return DONE if found.matches else NO
+    elif args.limit < search.matches:
+        say(f"{len(search.jobs):,} of {search.matches:,} are shown; --limit shows more")
+    if search.looked_at < search.total:
+        say(
+            f"searched the newest {search.looked_at:,} of {search.total:,}; --look-at searches more"
+        )
+    return EXIT_OK if search.matches else EXIT_NEGATIVE
 
 
-def show_job(given: Namespace) -> int:
-    with find_place(given).reading() as manager:
-        job, now = _look_up(manager, given.job), manager.now
+def show_job(args: Namespace) -> int:
+    with find_location(args).open_for_reading() as manager:
+        job, now = _look_up(manager, args.job), manager.now
         log, values = job.logs().entries, {}
         for title, attribute in (("data", "data"), ("result", "return_value")):
             try:
                 values[title] = as_json_value(getattr(job, attribute))
             except (SerializationError, ResultExpiredError) as error:
                 say(f"its {title} cannot be shown: {error}")
-    if given.json:
+    if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
         print_json({**_job_fields(job), **more, **values})
-        return DONE
-    lines, before = [f"{job.name} of {job.queue}: {_summary(job, now)}"], None
+        return EXIT_OK
+    lines, previous = [f"{job.name} of {job.queue}: {_summary(job, now)}"], None
     for run in job.failed_attempts:
         took = "-" if run.duration is None else time_span(run.duration)
         named = with_error_type(run.error, run.error_type)
-        text = "the same" if named == before else named
+        text = "the same" if named == previous else named
         lines.append(
             f"  {run.attempt}  {_local(run.failed_at)}  {took}  {run.worker or '-'}  {text}"
         )
-        before = named
+        previous = named
     if job.error is not None and job.error not in [run.error for run in job.failed_attempts[-1:]]:
         lines.append(f"  {job.error}")
     if has_details(job.stacktrace):
@@ -215,7 +217,7 @@ def show_job(given: Namespace) -> int:
     print_lines(lines)
     if job.state == "failed":
         say(f"again with: bunqueue-py retry {job.id}")
-    return DONE
+    return EXIT_OK
 
 
 def _summary(job: Job, now: datetime) -> str:
@@ -243,12 +245,12 @@ def _age(job: Job, now: datetime) -> str:
     return time_span((now - job.entered_at).total_seconds())
 
 
-def _local(moment: datetime) -> str:
-    return f"{moment.astimezone():%Y-%m-%d %H:%M:%S}"
+def _local(timestamp: datetime) -> str:
+    return f"{timestamp.astimezone():%Y-%m-%d %H:%M:%S}"
 
 
-def _search_terms(given: Namespace) -> SearchTerms:
-    return {"name": given.name, "error": given.error, "text": given.find}
+def _search_terms(args: Namespace) -> SearchTerms:
+    return {"name": args.name, "error": args.error, "text": args.find}
 
 
 def _look_up(manager: BaseManager, text: str) -> Job:
@@ -264,28 +266,28 @@ def _look_up(manager: BaseManager, text: str) -> Job:
 # -- add -------------------------------------------------------------------------------------------
 
 
-def add_job(given: Namespace) -> int:
-    if given.timeout is not None and not given.wait:
+def add_job(args: Namespace) -> int:
+    if args.timeout is not None and not args.wait:
         raise ValidationError("--timeout needs --wait")
-    place = find_place(given)
-    data = _parse_json(_read_stdin() if given.data == "-" else given.data)
+    location = find_location(args)
+    data = _parse_json(_read_stdin() if args.data == "-" else args.data)
     names = ("delay", "priority", "attempts", "custom_id")
-    options = {name: getattr(given, name) for name in names if getattr(given, name) is not None}
-    with place.changing() as manager:
-        job = manager.push(given.queue, data, name=given.name, **options)
+    options = {name: getattr(args, name) for name in names if getattr(args, name) is not None}
+    with location.open_for_writing() as manager:
+        job = manager.push(args.queue, data, name=args.name, **options)
         if job.duplicate:
             say(f"nothing was added: job {job.id} has this custom id, and is unfinished")
-        if given.wait:
+        if args.wait:
             if not any(job.queue in worker.queues for worker in manager.workers.list()):
                 say(f"{job.queue} has no worker now; job {job.id} waits for one")
-            print_json(job.result(given.timeout))
-            return DONE
+            print_json(job.result(args.timeout))
+            return EXIT_OK
     # after the close, when the job is on disk
-    if given.json:
+    if args.json:
         print_json(_job_fields(job))
     else:
         print_lines([job.id])
-    return DONE
+    return EXIT_OK
 
 
 def _read_stdin() -> str:
@@ -293,7 +295,7 @@ def _read_stdin() -> str:
     if len(data) > MAX_STDIN:
         raise ValidationError(f"stdin is longer than {MAX_STDIN:,} bytes")
     try:
-        # PowerShell writes UTF-16, and editors put a mark before UTF-8
+        # PowerShell writes UTF-16, and some editors put a byte order mark before UTF-8
         return data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
         raise ValidationError(f"stdin is not valid text: {error}") from None
@@ -315,91 +317,92 @@ def _parse_json(text: str) -> Any:
 # -- retry and remove ------------------------------------------------------------------------------
 
 
-def retry_jobs(given: Namespace) -> int:
-    if not _is_for_all(given):
-        return _change_each(given, _named_jobs(given), Job.retry, "retried")
-    if given.one and given.spread is not None:
+def retry_jobs(args: Namespace) -> int:
+    if not _is_for_all(args):
+        return _change_each(args, _named_jobs(args), Job.retry, "retried")
+    if args.one and args.spread is not None:
         raise ValidationError("give --one or --spread, not both")
-    filters, newest_id = _select_dead_letters(given)
-    if given.one:
+    filters, newest_id = _select_dead_letters(args)
+    if args.one:
         say(f"retrying the newest job; check its outcome with: bunqueue-py job {newest_id}")
-        return _change_each(given, [newest_id], Job.retry, "retried")
-    if not (given.yes or confirm("Retry them?")):
-        return NO
-    with find_place(given).changing() as manager:
-        done = manager.dlq_retry_all(given.all, spread=given.spread or 0, **filters)
-        left = manager.dlq_causes(given.all, **filters)
-    if left:
+        return _change_each(args, [newest_id], Job.retry, "retried")
+    if not (args.yes or confirm("Retry them?")):
+        return EXIT_NEGATIVE
+    with find_location(args).open_for_writing() as manager:
+        done = manager.dlq_retry_all(args.all, spread=args.spread or 0, **filters)
+        remaining = manager.dlq_causes(args.all, **filters)
+    if remaining:
+        count = sum(cause.count for cause in remaining)
         say(
-            f"{counted(sum(cause.count for cause in left), 'dead letter')} could not be retried; "
-            f"to see why: bunqueue-py retry {left[0].newest_id}"
+            f"{counted(count, 'dead letter')} could not be retried; "
+            f"to see why: bunqueue-py retry {remaining[0].newest_id}"
         )
-    return _report(given, "retried", done)
+    return _report(args, "retried", done)
 
 
-def remove_jobs(given: Namespace) -> int:
-    if not _is_for_all(given):
-        return _change_each(given, _named_jobs(given), Job.remove, "removed")
-    if given.state is None:
+def remove_jobs(args: Namespace) -> int:
+    if not _is_for_all(args):
+        return _change_each(args, _named_jobs(args), Job.remove, "removed")
+    if args.state is None:
         raise ValidationError("--all needs --state, such as --state failed")
-    if given.state != "failed":
-        return _remove_found(given)
-    filters, _ = _select_dead_letters(given)
-    if not (given.yes or confirm("Remove them permanently?")):
-        return NO
-    with find_place(given).changing() as manager:
-        done = manager.dlq_purge(given.all, **filters)
-    return _report(given, "removed", done)
+    if args.state != "failed":
+        return _remove_matching(args)
+    filters, _ = _select_dead_letters(args)
+    if not (args.yes or confirm("Remove them permanently?")):
+        return EXIT_NEGATIVE
+    with find_location(args).open_for_writing() as manager:
+        done = manager.dlq_purge(args.all, **filters)
+    return _report(args, "removed", done)
 
 
-def _remove_found(given: Namespace) -> int:
-    states = STATES[given.state]
-    with find_place(given).reading() as manager:
-        _require_queues([given.all], manager.queues())
-        found = manager.find_jobs(
-            given.all, states, limit=MAX_FOUND, look_at=MAX_FOUND, **_search_terms(given)
+def _remove_matching(args: Namespace) -> int:
+    states = STATES[args.state]
+    with find_location(args).open_for_reading() as manager:
+        _require_queues([args.all], manager.queues())
+        search = manager.find_jobs(
+            args.all, states, limit=MAX_MATCHES, look_at=MAX_MATCHES, **_search_terms(args)
         )
-        now, age = manager.now, timedelta(seconds=given.older_than or 0)
-    ids = [job.id for job in found.jobs if not age or now - job.entered_at >= age]
-    say(f"found {counted(len(ids), f'{given.state} job')} in {given.all}")
-    if found.looked_at < found.total:
-        say(f"there may be more: one call searches the newest {MAX_FOUND:,}")
-    if not ids or not (given.yes or confirm("Remove them permanently?")):
-        return NO
-    # a job may have run while the question was open
-    return _change_each(given, ids, lambda job: job.state in states and job.remove(), "removed")
+        now, age = manager.now, timedelta(seconds=args.older_than or 0)
+    ids = [job.id for job in search.jobs if not age or now - job.entered_at >= age]
+    say(f"found {counted(len(ids), f'{args.state} job')} in {args.all}")
+    if search.looked_at < search.total:
+        say(f"there may be more: one call searches the newest {MAX_MATCHES:,}")
+    if not ids or not (args.yes or confirm("Remove them permanently?")):
+        return EXIT_NEGATIVE
+    # a job may have run while the command waited for confirmation
+    return _change_each(args, ids, lambda job: job.state in states and job.remove(), "removed")
 
 
-def _is_for_all(given: Namespace) -> bool:
-    if bool(given.jobs) == (given.all is not None):
+def _is_for_all(args: Namespace) -> bool:
+    if bool(args.jobs) == (args.all is not None):
         raise ValidationError("give either jobs or --all QUEUE")
     for option in ("name", "error", "find", "older_than", "one", "spread", "state"):
-        if given.jobs and getattr(given, option, None) not in (None, False):
+        if args.jobs and getattr(args, option, None) not in (None, False):
             raise ValidationError(f"--{option.replace('_', '-')} needs --all QUEUE")
-    return not given.jobs
+    return not args.jobs
 
 
-def _named_jobs(given: Namespace) -> list[str]:
+def _named_jobs(args: Namespace) -> list[str]:
     names = (
         filter(None, map(str.strip, _read_stdin().splitlines()))
-        if given.jobs == ["-"]
-        else given.jobs
+        if args.jobs == ["-"]
+        else args.jobs
     )
     return list(dict.fromkeys(names))
 
 
-def _select_dead_letters(given: Namespace) -> tuple[dict[str, Any], str]:
-    """Says which dead letters the options select. Returns filters that find those and no later
+def _select_dead_letters(args: Namespace) -> tuple[dict[str, Any], str]:
+    """Prints which dead letters the options select. Returns filters that find those and no later
     ones, and the id of the newest."""
-    filters: dict[str, Any] = {**_search_terms(given)}
-    with find_place(given).reading() as manager:
-        _require_queues([given.all], manager.queues())
-        age = to_ms(given.older_than or 0, "--older-than")
+    filters: dict[str, Any] = {**_search_terms(args)}
+    with find_location(args).open_for_reading() as manager:
+        _require_queues([args.all], manager.queues())
+        age = to_ms(args.older_than or 0, "--older-than")
         until = manager.now - timedelta(milliseconds=age) if age else None
-        causes = manager.dlq_causes(given.all, older_than=until, **filters)
+        causes = manager.dlq_causes(args.all, older_than=until, **filters)
     if not causes:
-        raise BunqueueError(f"no dead letter of {given.all} was found")
-    say(f"found {counted(sum(cause.count for cause in causes), 'dead letter')} in {given.all}")
+        raise BunqueueError(f"no dead letter of {args.all} was found")
+    say(f"found {counted(sum(cause.count for cause in causes), 'dead letter')} in {args.all}")
     for cause in causes[:10]:
         say(f"  {cause.count:,} {cause.name}: {one_line(cause.error)}")
     newest = max(causes, key=lambda cause: cause.newest)
@@ -407,65 +410,65 @@ def _select_dead_letters(given: Namespace) -> tuple[dict[str, Any], str]:
 
 
 def _change_each(
-    given: Namespace, names: Sequence[str], change: Callable[[Job], bool], verb: str
+    args: Namespace, names: Sequence[str], change: Callable[[Job], bool], action: str
 ) -> int:
-    done, code = 0, DONE
-    with find_place(given).changing() as manager:
+    done, code = 0, EXIT_OK
+    with find_location(args).open_for_writing() as manager:
         for name in names:
             try:
                 done += change(_look_up(manager, name))
             except (JobNotFoundError, JobStateError, DuplicateJobError) as error:
                 say(str(error))
-                code = NO
-    return max(code, _report(given, verb, done))
+                code = EXIT_NEGATIVE
+    return max(code, _report(args, action, done))
 
 
-def _report(given: Namespace, verb: str, done: int) -> int:
-    if given.json:
-        print_json({verb: done})
+def _report(args: Namespace, action: str, done: int) -> int:
+    if args.json:
+        print_json({action: done})
     else:
-        say(f"{verb} {counted(done, 'job')}")
-    return DONE if done else NO
+        say(f"{action} {counted(done, 'job')}")
+    return EXIT_OK if done else EXIT_NEGATIVE
 
 
 # -- pause and resume ------------------------------------------------------------------------------
 
 
-def pause_queues(given: Namespace) -> int:
-    return _change_queues(given, BaseManager.pause, "paused")
+def pause_queues(args: Namespace) -> int:
+    return _change_queues(args, BaseManager.pause, "paused")
 
 
-def resume_queues(given: Namespace) -> int:
-    return _change_queues(given, BaseManager.resume, "resumed")
+def resume_queues(args: Namespace) -> int:
+    return _change_queues(args, BaseManager.resume, "resumed")
 
 
-def _change_queues(given: Namespace, change: Callable[[BaseManager, str], None], verb: str) -> int:
-    with find_place(given).changing() as manager:
-        _require_queues(given.queues, manager.queues())
-        for name in given.queues:
+def _change_queues(args: Namespace, change: Callable[[BaseManager, str], None], action: str) -> int:
+    with find_location(args).open_for_writing() as manager:
+        _require_queues(args.queues, manager.queues())
+        for name in args.queues:
             change(manager, name)
-    if given.json:
-        print_json({verb: given.queues})
+    if args.json:
+        print_json({action: args.queues})
     else:
-        say(f"{verb} {', '.join(given.queues)}")
-    return DONE
+        say(f"{action} {', '.join(args.queues)}")
+    return EXIT_OK
 
 
 # -- move ------------------------------------------------------------------------------------------
 
 
-def move_queues(given: Namespace) -> int:
-    if given.at or given.serializer:
+def move_queues(args: Namespace) -> int:
+    if args.at or args.serializer:
         raise ValidationError(
             "move takes no --at, and no --serializer: it does not decode job data"
         )
-    if is_postgres_address(given.file) or not is_postgres_address(given.address):
+    if is_postgres_address(args.file) or not is_postgres_address(args.address):
         raise ValidationError("move goes from a file to a database: move jobs.db postgresql://...")
-    storage = database_at(given.address)
+    storage = database_at(args.address)
     from bunqueue_py.engines.postgres.move import move
 
-    moved = move(given.file, storage)
-    if given.json:
+    moved = move(args.file, storage)
+    if args.json:
         print_json(moved._asdict())
     else:
         say(
@@ -473,4 +476,4 @@ def move_queues(given: Namespace) -> int:
             f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
         )
     say("the file is unchanged: do not run workers on it again, or its jobs will run twice")
-    return DONE
+    return EXIT_OK

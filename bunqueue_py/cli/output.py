@@ -1,4 +1,4 @@
-"""What the command prints: data on stdout, words on stderr. All text is escaped here."""
+"""What the command prints: data on stdout, messages on stderr. All text is escaped here."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from bunqueue_py._util import windows
 from bunqueue_py._util.display import as_json_value, visible
 from bunqueue_py.errors import BunqueueError, ValidationError
 
-DONE, NO, WRONG_USE, UNAVAILABLE = range(4)
+EXIT_OK, EXIT_NEGATIVE, EXIT_USAGE, EXIT_UNAVAILABLE = range(4)
 """The exit codes."""
 
 _GAP = "  "
-_SHORTEST_CUT = 12
+_MIN_TRUNCATED_WIDTH = 12
 _BOLD, _RED = 1, 31
 
 
@@ -28,7 +28,7 @@ class Alert(str):
 
 
 def _print_to(stream: TextIO | None, text: str) -> bool:
-    """Returns False if the reader has gone, as `head` does. The command goes on: it may have
+    """Returns False if the reader has gone, as `head` does. The command continues: it may have
     changes to finish, and its exit code still counts."""
     if stream is None:
         return False
@@ -46,7 +46,7 @@ def _print_to(stream: TextIO | None, text: str) -> bool:
 
 
 def say(text: str, end: str = "\n") -> None:
-    """Prints words for people."""
+    """Prints a message on stderr."""
     _print_to(sys.stderr, visible(text) + end)
 
 
@@ -56,26 +56,26 @@ def print_lines(lines: Sequence[str]) -> None:
 
 
 def print_json(value: Any) -> bool:
-    """Prints one line of JSON, in ASCII. Returns whether it has a reader."""
+    """Prints one line of JSON, in ASCII. Returns whether stdout still has a reader."""
     return _print_to(sys.stdout, json.dumps(as_json_value(value)) + "\n")
 
 
 def print_table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str]) -> bool:
     """Prints aligned columns, those named in `right` flush right. For a narrow terminal the last
-    column is cut, or each row becomes a block. Returns whether the table has a reader."""
+    column is cut, or each row becomes a block. Returns whether stdout still has a reader."""
     table = [head, *([type(cell)(visible(cell)) for cell in row] for row in rows)]
     widths = [max(map(_width, column)) for column in zip(*table, strict=True)]
     if _is_screen():
         columns = shutil.get_terminal_size().columns
-        left = columns - sum(width + len(_GAP) for width in widths[:-1])
-        if left < min(widths[-1], _SHORTEST_CUT):
+        available = columns - sum(width + len(_GAP) for width in widths[:-1])
+        if available < min(widths[-1], _MIN_TRUNCATED_WIDTH):
             return _print_to(sys.stdout, "".join(_block(head, row, columns) for row in table[1:]))
-        widths[-1] = min(widths[-1], left)
+        widths[-1] = min(widths[-1], available)
     lines = []
     for row in table:
         cells = []
         for title, cell, width in zip(head, row, widths, strict=True):
-            text = _cut(cell, width)
+            text = _truncate(cell, width)
             space = " " * (width - _width(text))
             if row is head or isinstance(cell, Alert):
                 text = _coloured(text, _BOLD if row is head else _RED)
@@ -89,7 +89,7 @@ def _block(head: Sequence[str], row: Sequence[str], columns: int) -> str:
     lines = [_coloured(row[0], _BOLD)]
     for title, cell in zip(head[1:], row[1:], strict=True):
         if cell:
-            lines.append(_cut(f"{_GAP}{title:{width}}{_GAP}{cell}", columns))
+            lines.append(_truncate(f"{_GAP}{title:{width}}{_GAP}{cell}", columns))
     return "\n".join(lines) + "\n"
 
 
@@ -99,7 +99,7 @@ def _width(text: str) -> int:
     return sum(0 if combining(c) else 2 if east_asian_width(c) in "WF" else 1 for c in text)
 
 
-def _cut(text: str, width: int) -> str:
+def _truncate(text: str, width: int) -> str:
     if _width(text) <= width:
         return text
     text = text[:width]
@@ -118,19 +118,19 @@ def _is_screen() -> bool:
     return _is_terminal(sys.stdout) and os.environ.get("TERM") != "dumb"
 
 
-def _takes_escapes() -> bool:
+def _supports_ansi() -> bool:
     return _is_screen() and (sys.platform != "win32" or windows.enable_escape_sequences(sys.stdout))
 
 
 def _coloured(text: str, code: int) -> str:
-    if os.environ.get("NO_COLOR") or not _takes_escapes():
+    if os.environ.get("NO_COLOR") or not _supports_ansi():
         return text
     return f"\x1b[{code}m{text}\x1b[0m"
 
 
 def clear_screen() -> None:
     """Clears the terminal, if there is one."""
-    if _takes_escapes():
+    if _supports_ansi():
         _print_to(sys.stdout, "\x1b[H\x1b[2J")
 
 

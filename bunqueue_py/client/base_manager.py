@@ -56,7 +56,7 @@ DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
 _STATE_NAMES = ", ".join(ALL_STATES)
 
-_JOINED: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextVar(
+_TRANSACTIONS: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextVar(
     "bunqueue_py transactions", default=()
 )
 """The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
@@ -81,7 +81,7 @@ class BaseManager(QueueOperations):
         self._switch_engine(engine)
 
     def _switch_engine(self, engine: Engine) -> None:
-        """Has this engine run all further calls, also those of workers and listeners."""
+        """Sends all further calls to this engine, including those of workers and listeners."""
         with self._engine_lock:
             self._engine = engine
             self.decode = engine.decode
@@ -90,7 +90,7 @@ class BaseManager(QueueOperations):
             user._switch_engine(engine)
 
     def _add_engine_user(self, user: EngineUser, engine: Engine) -> None:
-        """Has `user` follow each switch of the engine. `engine` is the one that it has now."""
+        """Registers `user` to be notified when the engine changes. `engine` is its current one."""
         with self._engine_lock:
             self._engine_users.add(user)
             current = self._engine
@@ -110,18 +110,18 @@ class BaseManager(QueueOperations):
     @contextmanager
     def _adding_to(self, transaction: Transaction) -> Iterator[None]:
         block = {self: transaction}
-        _JOINED.set((block, *_JOINED.get()))
+        _TRANSACTIONS.set((block, *_TRANSACTIONS.get()))
         try:
             yield
         finally:
             block.clear()
             # not `reset`: a framework may end the block in another context
-            _JOINED.set(tuple(filter(None, _JOINED.get())))
+            _TRANSACTIONS.set(tuple(filter(None, _TRANSACTIONS.get())))
 
     def _transaction(self) -> Transaction | None:
-        return next(filter(None, (block.get(self) for block in _JOINED.get())), None)
+        return next(filter(None, (block.get(self) for block in _TRANSACTIONS.get())), None)
 
-    # -- jobs in and out ---------------------------------------------------------------------
+    # -- adding, pulling and finishing jobs ----------------------------------------------------
 
     def push(
         self,
@@ -144,8 +144,8 @@ class BaseManager(QueueOperations):
             options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
         if deduplication is not None:
             options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
-        taker = (_JOINED.get() and self._transaction()) or self._in_memory or self._engine
-        add = taker.push
+        target = (_TRANSACTIONS.get() and self._transaction()) or self._in_memory or self._engine
+        add = target.push
         return add(
             queue if queue.__class__ is str else name_of_queue(queue),
             data,
@@ -177,7 +177,7 @@ class BaseManager(QueueOperations):
         takes only jobs of that group, with `None` only ungrouped jobs.
         """
         take = (self._in_memory or self._engine).pull
-        found = take(
+        jobs = take(
             queue if queue.__class__ is str else name_of_queue(queue),
             1,
             0 if timeout is _AT_ONCE else timeout_to_ms(timeout),
@@ -185,7 +185,7 @@ class BaseManager(QueueOperations):
             owner if owner is None else checked_name(owner, "owner"),
             group if group is ANY else _checked_group(group),
         )
-        return found[0] if found else None
+        return jobs[0] if jobs else None
 
     def pull_batch(
         self,
@@ -236,8 +236,8 @@ class BaseManager(QueueOperations):
         Raises `StorageError` with `accepted=True` if all jobs are completed, but a durable one
         could not be written yet.
         """
-        settled: list[tuple[str, str | None, bytes | None]] = []
-        broken: list[tuple[int, str, str | None, Exception]] = []
+        encoded: list[tuple[str, str | None, bytes | None]] = []
+        unserializable: list[tuple[int, str, str | None, Exception]] = []
         engine = self._engine
         for item in _checked_items(items):
             if not isinstance(item, tuple) or len(item) != 3:
@@ -252,11 +252,11 @@ class BaseManager(QueueOperations):
                 try:
                     data = engine.encode(result)
                 except Exception as raised:  # as in ack
-                    broken.append((len(settled), job_id, token, raised))
+                    unserializable.append((len(encoded), job_id, token, raised))
                     continue
-            settled.append((job_id, token, data))
-        outcomes, problem = self._engine.ack_batch(settled)
-        for shift, (i, job_id, token, error) in enumerate(broken):
+            encoded.append((job_id, token, data))
+        outcomes, problem = self._engine.ack_batch(encoded)
+        for shift, (i, job_id, token, error) in enumerate(unserializable):
             try:
                 outcome = self._unserializable_in_batch(job_id, token, error)
             except StorageError as raised:
@@ -372,7 +372,7 @@ class BaseManager(QueueOperations):
         `WaitTimeoutError`, and `StorageError` if a write has failed; the write is retried later."""
         self._engine.flush(timeout_to_ms(timeout))
 
-    # -- reading -----------------------------------------------------------------------------
+    # -- reading -------------------------------------------------------------------------------
 
     def get_job(
         self,
@@ -386,13 +386,13 @@ class BaseManager(QueueOperations):
         if (job_id is None) == (custom_id is None) or (job_id is None) == (queue is None):
             raise ValidationError("give job_id alone, or queue and custom_id")
         if job_id is not None:
-            found = self._engine.get_job(identify(job_id, None)[0])
+            job = self._engine.get_job(identify(job_id, None)[0])
         else:
-            name, known = name_of_queue(queue), checked_name(custom_id, "custom_id")
-            found = self._engine.get_by_custom_id(name, known)
-        if found is None:
+            name, checked_id = name_of_queue(queue), checked_name(custom_id, "custom_id")
+            job = self._engine.get_by_custom_id(name, checked_id)
+        if job is None:
             self._engine.check_open()
-        return found
+        return job
 
     def get_state(self, job_id: Job | str) -> JobState:
         """Returns the job's state; `JobState.UNKNOWN` if there is no such job."""
@@ -458,8 +458,8 @@ class BaseManager(QueueOperations):
     def minute_counts(self, queue: Any, kind: str) -> list[MinuteCount]:
         """Returns how many jobs of the queue "completed" or "failed" in each minute; see
         `Queue.metrics`."""
-        which = ending_index(kind)
-        return self._engine.minute_counts(name_of_queue(queue), which)
+        index = ending_index(kind)
+        return self._engine.minute_counts(name_of_queue(queue), index)
 
     def get_jobs(
         self,
@@ -495,7 +495,7 @@ class BaseManager(QueueOperations):
         **terms: Unpack[SearchTerms],
     ) -> SearchResult:
         """Searches the queue's jobs; see `Queue.find`."""
-        found = self._engine.find_jobs(
+        page = self._engine.find_jobs(
             name_of_queue(queue),
             _checked_states(states),
             job_filter(terms),
@@ -503,7 +503,7 @@ class BaseManager(QueueOperations):
             checked_int(limit, "limit", 0, 1_000_000),
             checked_int(look_at, "look_at", 1, 1_000_000),
         )
-        return SearchResult(*found)
+        return SearchResult(*page)
 
     def iter_jobs(
         self,
@@ -545,12 +545,12 @@ class BaseManager(QueueOperations):
     def known_queue(self, name: str) -> str:
         """Creates the queue if it does not exist, and returns its name."""
         checked_queue_name(name)
-        # not in a worker's process, which may import modules that create queues
+        # not in a worker process, which may import modules that create queues
         if not self._engine.is_inert:
             self._engine.make_queue(name)
         return name
 
-    # -- control: called by `Queue` ----------------------------------------------------------
+    # -- control: called by `Queue` ------------------------------------------------------------
     # With both a job and a queue, a job of another queue is not found.
 
     def pause(self, queue: Any) -> None:
@@ -661,7 +661,7 @@ class BaseManager(QueueOperations):
     cron = schedulers
     """An alias of `schedulers`."""
 
-    # -- flows: called by `FlowProducer` and `Job` -------------------------------------------
+    # -- flows: called by `FlowProducer` and `Job` ---------------------------------------------
 
     def add_flows(self, plan: FlowPlan, *, chain: bool = False) -> list[Job]:
         """Adds the jobs of a flow atomically; see `FlowProducer`."""
@@ -688,8 +688,8 @@ class BaseManager(QueueOperations):
             )
         job_id, token = identify(job, None)
         parent = FlowParent(job_id, token, token is not None)
-        found = self._engine.add_flows(plan_flow([node], "node"), parent=parent)
-        return found[-1]
+        jobs = self._engine.add_flows(plan_flow([node], "node"), parent=parent)
+        return jobs[-1]
 
     def children_values(
         self, job: Job | str, offset: int = 0, limit: int | None = None
@@ -736,10 +736,10 @@ def _lease_ms(duration: Duration | None) -> int | None:
 
 
 def _checked_items(items: Iterable[Any]) -> list[Any]:
-    found = read_past(MAX_BATCH, items, "items")
-    if len(found) > MAX_BATCH:
+    checked = read_past(MAX_BATCH, items, "items")
+    if len(checked) > MAX_BATCH:
         raise ValidationError(f"a batch takes at most {MAX_BATCH:,} items")
-    return found
+    return checked
 
 
 def _checked_states(states: Any) -> tuple[JobState, ...]:

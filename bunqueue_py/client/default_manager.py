@@ -32,19 +32,19 @@ files_of_parent: dict[str, str] = {}
 """In a worker process: the parent's `declared_files`."""
 
 
-def _declared(given: object) -> Storage | PostgresStorage | None:
-    storage = checked_storage(given)
+def _declare_storage(argument: object) -> Storage | PostgresStorage | None:
+    storage = checked_storage(argument)
     if isinstance(storage, SqliteStorage) and not os.path.isabs(storage._given_path):
         declared_files[storage._path] = storage._given_path
     return storage
 
 
 def _as_in_parent(storage: Storage | PostgresStorage | None) -> Storage | PostgresStorage | None:
-    """A worker's process imports the program in the parent's current folder. If the parent has
+    """A worker process imports the program in the parent's current folder. If the parent has
     changed folder since its own import, a relative path must still name the parent's file."""
     if isinstance(storage, SqliteStorage) and storage._path not in files_of_parent:
-        for path, given in files_of_parent.items():
-            if given == storage._given_path:
+        for path, relative_path in files_of_parent.items():
+            if relative_path == storage._given_path:
                 storage._path = path
     return storage
 
@@ -61,7 +61,7 @@ def get_default_manager() -> QueueManager:
     if _manager is None or _manager._in_memory is None:
         forks.notice()
     with _lock:
-        # in a worker's process, the one that an import has opened refuses all calls
+        # in a worker process, a manager that was opened during an import refuses all calls
         if _manager is None or (child_is_ready.is_set() and _manager.backend.is_inert):
             if _settings is not None:
                 storage, share, config = _settings
@@ -77,7 +77,7 @@ def _from_environment() -> QueueManager:
         return QueueManager()
     try:
         return QueueManager(
-            _as_in_parent(_declared(path)), share=_share_from(os.environ.get(SHARE))
+            _as_in_parent(_declare_storage(path)), share=_share_from(os.environ.get(SHARE))
         )
     except (StorageError, ValidationError) as error:
         # names the variable, since the caller has given no path
@@ -111,7 +111,7 @@ def configure(
     argument.
     """
     global _settings
-    settings = (_declared(storage), share, ManagerConfig(**config))
+    settings = (_declare_storage(storage), share, ManagerConfig(**config))
     forks.notice()
     with _lock:
         if _manager is not None:
@@ -122,8 +122,8 @@ def configure(
 
 
 def _reset_in_child() -> None:
-    """A forked child opens its own default manager, since its parent's would refuse every call;
-    one that shares its file or uses PostgreSQL goes on by itself."""
+    """A forked child opens its own default manager, since its parent's would refuse every call. A
+    manager that shares its file or uses PostgreSQL is kept: it reconnects by itself."""
     global _lock, _manager
     _lock = threading.Lock()
     if (
@@ -138,8 +138,8 @@ forks.on_fork(_reset_in_child)
 
 
 class LazyManager:
-    """Opens a manager at its first use, so that a module can name a file and open nothing when it
-    is imported. Takes the arguments of `QueueManager`."""
+    """Opens a manager on first use, so that importing a module that names a file opens nothing.
+    Takes the arguments of `QueueManager`."""
 
     def __init__(
         self,
@@ -147,7 +147,7 @@ class LazyManager:
         config: ManagerConfig | None,
         share: bool | Literal["join"],
     ) -> None:
-        self._storage = _declared(storage)
+        self._storage = _declare_storage(storage)
         self._config = config
         self._share = self._storage is not None and share
         self._manager: QueueManager | None = None
@@ -162,7 +162,7 @@ class LazyManager:
         with self._locks.setdefault(os.getpid(), threading.Lock()):
             if self._closed:
                 raise ManagerClosedError("this manager was closed before its first use")
-            # a worker's process may be killed at any time, and its parent has the file open
+            # a worker process may be killed at any time, so it must never own the file
             share = "join" if self._share and in_child_of_worker() else self._share
             manager = self._manager or QueueManager(
                 _as_in_parent(self._storage), config=self._config, share=share

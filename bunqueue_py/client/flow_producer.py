@@ -13,7 +13,7 @@ from bunqueue_py.model.checks import checked_int, read_past
 from bunqueue_py.model.flow_node import MAX_LEVELS, MAX_NODES, FlowNode, FlowPlan, plan_flow
 from bunqueue_py.types import JobState
 
-_MARKS = {
+_MERMAID_CLASSES = {
     JobState.COMPLETED: "done",
     JobState.FAILED: "failed",
     JobState.ACTIVE: "active",
@@ -49,7 +49,7 @@ class FlowResult:
             job = node.job
             label = f"{job.name} ({job.queue}): {job.state}".translate(_MERMAID_ENTITIES)
             lines.append(f'    n{i}["{label}"]')
-            kind = _MARKS.get(job.state)
+            kind = _MERMAID_CLASSES.get(job.state)
             if kind is not None:
                 lines.append(f"    class n{i} {kind}")
         for node in nodes:
@@ -159,10 +159,10 @@ class FlowProducer:
         were removed are left out. Raises `JobNotFoundError`."""
         checked_int(depth, "depth", 1, MAX_LEVELS)
         job_id = job.id if isinstance(job, Job) else job
-        found = self._manager.get_job(job)
-        if found is None:
+        stored = self._manager.get_job(job)
+        if stored is None:
             raise JobNotFoundError(f"there is no job {job_id!r}", job_id=job_id)
-        root = FlowResult(found)
+        root = FlowResult(stored)
         level = [root]
         for _ in range(depth - 1):
             below: list[FlowResult] = []
@@ -177,7 +177,7 @@ class FlowProducer:
 
 
 def _trees_of(plan: FlowPlan, jobs: Sequence[Job]) -> list[FlowResult]:
-    made = [FlowResult(job, []) for job in jobs]
+    nodes = [FlowResult(job, []) for job in jobs]
     for number, children in plan.children.items():
-        made[number].children = [made[child] for child in children]
-    return [made[root] for root in plan.roots]
+        nodes[number].children = [nodes[child] for child in children]
+    return [nodes[root] for root in plan.roots]

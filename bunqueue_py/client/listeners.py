@@ -104,23 +104,23 @@ class Listeners:
     def _remove_where(self, event: str, matches: Callable[[Entry], bool]) -> bool:
         with self._lock:
             entries = self.by_event.get(event, ())
-            left = tuple(entry for entry in entries if not matches(entry))
+            remaining = tuple(entry for entry in entries if not matches(entry))
             others = {name: kept for name, kept in self.by_event.items() if name != event}
-            self.by_event = {**others, event: left} if left else others
+            self.by_event = {**others, event: remaining} if remaining else others
             self._on_change(frozenset(self.by_event))
-            return len(left) < len(entries)
+            return len(remaining) < len(entries)
 
     def emit(self, event: str, values: Callable[[], tuple[Any, ...]] | tuple[Any, ...]) -> bool:
-        """Has the listeners called with those values. A function in their place is called on the
-        listeners' thread, and returns them. Never blocks. Returns whether the buffer was full, so
-        that the oldest call was lost."""
+        """Schedules a call of the listeners with those values. If `values` is a function, it is
+        called on the listeners' thread to compute them. Never blocks. Returns whether the buffer
+        was full, so that the oldest call was lost."""
         mailbox = self.mailbox
         if mailbox is not None and (event in self.by_event or ALL in self.by_event):
             return mailbox.offer((event, values))
         return False
 
     def end(self) -> None:
-        """Has the thread end after the buffered calls. Does not wait for that."""
+        """Lets the thread end after the buffered calls, without waiting for it."""
         with self._lock:
             self._ended = True
         if self.mailbox is not None:
@@ -221,7 +221,7 @@ class EventHub:
         self._numbers = count(1)
         self._lock = make_lock("event hub", WORKER)
         self._listeners: set[_HubListener] = set()
-        #: of ended subscriptions; each lives as long as its thread delivers buffered events
+        #: the mailboxes of ended subscriptions, while their threads deliver buffered events
         self._ending: WeakSet[Mailbox] = WeakSet()
         manager._add_engine_user(self, self._engine)
 
@@ -279,8 +279,8 @@ class EventHub:
             mailboxes = list(self._ending)
         now, ended = self._engine.clock.timeline_ms, True
         for mailbox in mailboxes:
-            left = None if deadline is None else max(0, deadline - now()) / 1000
-            ended = mailbox.close(left) and ended
+            remaining = None if deadline is None else max(0, deadline - now()) / 1000
+            ended = mailbox.close(remaining) and ended
         return ended
 
     def drain(self) -> int:

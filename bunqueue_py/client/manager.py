@@ -119,12 +119,13 @@ class QueueManager(BaseManager):
         _ids: Ids | None = None,
     ) -> None:
         forks.notice()
-        # In a worker's process, a manager that an import opens does nothing. A handler may join.
-        joins = (
+        # In a worker process, a manager that is opened during an import is inert. A handler may
+        # connect to a shared file or a database.
+        connects = (
             share == "join" or isinstance(storage, PostgresStorage) or is_postgres_address(storage)
         )
-        inert = in_child_of_worker() and not (joins and child_is_ready.is_set())
-        kept = None if inert else checked_storage(storage)
+        inert = in_child_of_worker() and not (connects and child_is_ready.is_set())
+        checked = None if inert else checked_storage(storage)
         if config is not None and not isinstance(config, ManagerConfig):
             raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")
         checked_bool(background, "background")
@@ -137,31 +138,34 @@ class QueueManager(BaseManager):
         config, clock = config or ManagerConfig(), clock or SystemClock()
 
         def ids() -> Ids:
-            # new ones each time, or a forked child would issue the tokens of its parent
+            # a new generator each time, or a forked child would issue the tokens of its parent
             return _ids or SystemIds()
 
-        def own(**options: Any) -> MemoryEngine:
-            assert not isinstance(kept, PostgresStorage)
+        def memory_engine(**options: Any) -> MemoryEngine:
+            assert not isinstance(checked, PostgresStorage)
             threaded = background and not inert
-            return self._make_engine(config, clock, ids(), kept, threaded=threaded, **options)
+            return self._make_engine(config, clock, ids(), checked, threaded=threaded, **options)
 
         engine: Engine
-        if isinstance(kept, PostgresStorage):
+        if isinstance(checked, PostgresStorage):
             # a database is always shared, so a program may keep the `share` of its file
             if share != "join":
                 checked_bool(share, "share")
-            engine = self._make_postgres_engine(config, clock, ids(), kept, threaded=background)
+            engine = self._make_postgres_engine(config, clock, ids(), checked, threaded=background)
         elif inert or share is False:
-            engine = own()
+            engine = memory_engine()
             if inert:
                 engine.make_inert()
         else:
             from bunqueue_py.engines.shared.sharing import Sharing, checked_share
 
-            shared = checked_share(share, kept, background=background)
+            shared = checked_share(share, checked, background=background)
             self._sharing = Sharing(
-                *(self, *shared, config, clock),
-                lambda before_recovery: own(before_recovery=before_recovery),
+                self,
+                *shared,
+                config,
+                clock,
+                lambda before_recovery: memory_engine(before_recovery=before_recovery),
             )
             engine = self._sharing.find_engine()
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
@@ -241,8 +245,8 @@ class QueueManager(BaseManager):
         del self._events  # `mock.patch.object` deletes its mock, then assigns the original
 
     def _start_anew(self, engine: Engine) -> None:
-        """In a forked child: goes on with that engine. The workers, listeners and threads of the
-        parent are not here, and may have held any lock."""
+        """In a forked child: continues with that engine. The parent's workers, listeners and
+        threads do not exist here, and may have held any lock at the fork."""
         self._lifecycle = make_lock("manager lifecycle", MANAGER)
         super().__init__(engine)
         self._events = EventHub(self)
@@ -278,7 +282,7 @@ class QueueManager(BaseManager):
     def __repr__(self) -> str:
         return f"<QueueManager {self._engine!r}, {'open' if self._closed is None else 'closed'}>"
 
-    # -- life --------------------------------------------------------------------------------
+    # -- lifecycle -----------------------------------------------------------------------------
 
     def __enter__(self) -> Self:
         return self
@@ -314,7 +318,7 @@ class QueueManager(BaseManager):
         engine = self._engine
         engine.check_not_forked()
         if _interrupts_locked_call(self._handler_package):
-            # the interrupted call may hold a lock, and cannot go on before this returns
+            # the interrupted call may hold a lock, and cannot continue before this returns
             spawn("closer", lambda: self._close_in_background(timeout))
             return False
         with self._lifecycle:
@@ -324,7 +328,7 @@ class QueueManager(BaseManager):
             closed = self._closed
         if first:
             (self._sharing or engine).begin_to_close()
-        # a process that shares its file may have taken it over just now
+        # this process may just have become the owner of a shared file
         engine = self._engine
         now = engine.clock.timeline_ms
         if not first:
@@ -338,15 +342,17 @@ class QueueManager(BaseManager):
             if problem is not None:
                 raise problem
             return True
-        for_workers = deadline = None if timeout_ms is None else now() + timeout_ms
+        workers_deadline = deadline = None if timeout_ms is None else now() + timeout_ms
         # a handler that never returns must leave time for the last write
         if deadline is not None and timeout_ms is not None and engine.may_block:
-            for_workers = deadline - min(FLUSH_RESERVE_MS, timeout_ms * 2 // 5)
+            workers_deadline = deadline - min(FLUSH_RESERVE_MS, timeout_ms * 2 // 5)
         workers_ended = True
         try:
             for worker in engine.attached():
-                left = None if for_workers is None else max(0, for_workers - now()) / 1000
-                workers_ended = worker._close_with_manager(left) and workers_ended
+                remaining = (
+                    None if workers_deadline is None else max(0, workers_deadline - now()) / 1000
+                )
+                workers_ended = worker._close_with_manager(remaining) and workers_ended
         except BaseException:
             # Ctrl-C while handlers finish: close the rest at once
             deadline = now()
@@ -505,8 +511,8 @@ def _off_loop(
         # by name, since a subclass of the manager may override the method
         bound: Callable[[], _T] = partial(getattr(self._manager, call.__name__), *args, **options)
         # the connection of a transaction belongs to this thread
-        joins = call.__name__.startswith("push") and self._manager._transaction()
-        if engine.may_block and not joins:
+        in_transaction = call.__name__.startswith("push") and self._manager._transaction()
+        if engine.may_block and not in_transaction:
             return await engine.off_loop(bound)
         return bound()
 
@@ -559,10 +565,10 @@ class AsyncCalls:
         group: GroupChoice = ANY,
     ) -> Job | None:
         """See `QueueManager.pull`. Waits without a thread."""
-        found = await self.pull_batch(
+        jobs = await self.pull_batch(
             queue, 1, timeout, lock_duration=lock_duration, owner=owner, group=group
         )
-        return found[0] if found else None
+        return jobs[0] if jobs else None
 
     async def pull_batch(
         self,
@@ -592,9 +598,9 @@ class AsyncCalls:
 
 
 def _interrupts_locked_call(handler_package: str | None) -> bool:
-    """Whether a call that may hold a lock is further up this thread's stack. Then a signal handler
-    or a finaliser has interrupted it. A call that has called a handler itself holds no lock; see
-    `QueueManager._handler_package`."""
+    """Whether a call that may hold a lock is further up this thread's stack. If so, a signal
+    handler or a finalizer has interrupted that call. A call that has called a handler itself holds
+    no lock; see `QueueManager._handler_package`."""
     frame = sys._getframe(2)
     while frame is not None:
         package = frame.f_globals.get("__package__")
@@ -606,24 +612,24 @@ def _interrupts_locked_call(handler_package: str | None) -> bool:
     return False
 
 
-def checked_storage(given: object) -> Storage | PostgresStorage | None:
+def checked_storage(storage: object) -> Storage | PostgresStorage | None:
     """Returns the storage for that argument of `QueueManager`; `None` for memory."""
-    if given is None or isinstance(given, MemoryStorage):
+    if storage is None or isinstance(storage, MemoryStorage):
         return None
-    if isinstance(given, PostgresStorage):
-        return given
-    if is_postgres_address(given):
-        return PostgresStorage(str(given))
-    if isinstance(given, (str, bytes, os.PathLike)):
-        absolute(given, "storage")  # so that an error names this argument
-        return SqliteStorage(given)
-    if isinstance(given, type) or not hasattr(given, "wait_committed"):
-        check_no_url_object(given, "storage")
+    if isinstance(storage, PostgresStorage):
+        return storage
+    if is_postgres_address(storage):
+        return PostgresStorage(str(storage))
+    if isinstance(storage, (str, bytes, os.PathLike)):
+        absolute(storage, "storage")  # so that an error names this argument
+        return SqliteStorage(storage)
+    if isinstance(storage, type) or not hasattr(storage, "wait_committed"):
+        check_no_url_object(storage, "storage")
         raise ValidationError(
             "storage must be None or MemoryStorage() for memory, a path or SqliteStorage(path), "
-            f"a postgresql:// address or PostgresStorage(address), not {without_address(given)}"
+            f"a postgresql:// address or PostgresStorage(address), not {without_address(storage)}"
         )
-    return given  # type: ignore[return-value]
+    return storage  # type: ignore[return-value]
 
 
 # -- closing at the end of the program
@@ -668,7 +674,7 @@ def _before_pools_end() -> None:
 
     Python then shuts down the pools of `concurrent.futures`, before it calls `atexit`. Handlers
     that use them, as `asyncio.to_thread()` does, would fail from then on. If threads of the
-    application still run, they may need the managers, which `atexit` closes later then.
+    application still run, they may need the managers, so these are left for `atexit` to close.
     """
     managers = [
         manager

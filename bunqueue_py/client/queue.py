@@ -123,7 +123,7 @@ class QueueGroup:
 
     @property
     def name(self) -> str:
-        """The queue's name."""
+        """The group's name."""
         return self._name
 
     def pause(self) -> None:
@@ -416,7 +416,7 @@ class Queue:
         """The queue's schedulers, which add jobs at scheduled times."""
         return QueueSchedulers(self._manager, self._name)
 
-    # -- adding ------------------------------------------------------------------------------
+    # -- adding --------------------------------------------------------------------------------
 
     def add(
         self,
@@ -467,14 +467,14 @@ class Queue:
         these cases, nothing is changed.
         """
         if options or self._defaults:
-            given: dict[str, Any] = {**options}
+            job_options: dict[str, Any] = {**options}
             if custom_id is not NOT_GIVEN:
-                given["custom_id"] = custom_id
+                job_options["custom_id"] = custom_id
             if deduplication is not NOT_GIVEN:
-                given["deduplication"] = deduplication
+                job_options["deduplication"] = deduplication
             if self._defaults:
-                given = merged_options(self._defaults, given)
-            return self._manager.push(self._name, data, name=name, **given)
+                job_options = merged_options(self._defaults, job_options)
+            return self._manager.push(self._name, data, name=name, **job_options)
         # faster than `**options`, which would create dictionaries
         return self._manager.push(
             self._name,
@@ -494,14 +494,14 @@ class Queue:
     def _with_defaults(self, spec: JobSpec | tuple[str, Any]) -> JobSpec | tuple[str, Any]:
         # invalid entries are left to push_batch, whose errors name their position
         if isinstance(spec, JobSpec):
-            made = JobSpec(spec.name, spec.data, **merged_options(self._defaults, spec.options))
-            made.origin = spec
-            return made
+            merged = JobSpec(spec.name, spec.data, **merged_options(self._defaults, spec.options))
+            merged.origin = spec
+            return merged
         if isinstance(spec, tuple) and len(spec) == 2:
             return JobSpec(spec[0], spec[1], **self._defaults)
         return spec
 
-    # -- reading -----------------------------------------------------------------------------
+    # -- reading -------------------------------------------------------------------------------
 
     def get_job(self, job_id: str | None = None, *, custom_id: str | None = None) -> Job | None:
         """Returns the job of this queue with that id, or that custom id; `None` if there is
@@ -592,7 +592,7 @@ class Queue:
         kept in the file, if there is one; a crash may lose the counts of the last seconds."""
         return self._manager.minute_counts(self._name, kind)
 
-    # -- control -----------------------------------------------------------------------------
+    # -- control -------------------------------------------------------------------------------
 
     def pause(self) -> None:
         """Pauses the queue: no more jobs start. Active jobs continue."""
@@ -698,5 +698,5 @@ def merged_options(defaults: dict[str, Any], options: dict[str, Any]) -> dict[st
 
 
 def check_defaults(defaults: dict[str, Any]) -> None:
-    """Raises what adding a job with these options would."""
+    """Raises the error that adding a job with these options would raise."""
     OptionsCache().resolve(dict(defaults), lambda: MAX_DURATION_MS)

@@ -78,7 +78,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
         self._closed = False
         self._inboxes: list[_IteratorInbox] = []
         self._lost_before = 0
-        #: of the callbacks
+        #: the subscription for the callbacks
         self._subscription: EventSubscription | None = None
         self._listeners = Listeners(
             f"events of {name or 'all queues'}",
@@ -133,7 +133,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
         """Ends the iterators, which still return the buffered events, and waits for the callbacks
         of the events so far (unless called from a callback). May be called several times."""
         if self._engine.is_forked:
-            # its threads do not exist here, and nothing would release a lock that one has held
+            # the parent's threads do not exist here, so a lock held at the fork is never released
             self._closed = True
             return
         with self._lock:
@@ -207,7 +207,7 @@ class _IteratorInbox:
         #: the iterator was garbage-collected
         self.is_abandoned = False
         self.lost = 0
-        #: wakes the iterator; `None` unless that waits
+        #: wakes the iterator; `None` unless the iterator is waiting
         self._wake: Callable[[], None] | None = None
         #: how many of the lost events have been logged
         self._reported = 0
@@ -285,17 +285,17 @@ class _Iterator(Iterator[JobEvent]):
     def __init__(self, inbox: _IteratorInbox) -> None:
         self._inbox = inbox
         #: released when there is an event to read
-        self._bell = threading.Lock()
+        self._wakeup = threading.Lock()
         weakref.finalize(self, inbox.abandon).atexit = False
 
     def __next__(self) -> JobEvent:
         check_process(self._inbox.engine)
         while True:
-            self._bell.acquire(False)
-            event = self._inbox.take(self._bell.release)
+            self._wakeup.acquire(False)
+            event = self._inbox.take(self._wakeup.release)
             if event is not None:
                 return event
-            while not self._inbox.engine.clock.wait(self._bell, None):
+            while not self._inbox.engine.clock.wait(self._wakeup, None):
                 pass
 
 
@@ -308,20 +308,20 @@ class _AsyncIterator(AsyncIterator[JobEvent]):
         import asyncio
 
         check_process(self._inbox.engine)
-        loop, bell = asyncio.get_running_loop(), asyncio.Event()
+        loop, wakeup = asyncio.get_running_loop(), asyncio.Event()
 
-        def ring() -> None:
+        def wake() -> None:
             # RuntimeError: the loop was closed meanwhile
             with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(bell.set)
+                loop.call_soon_threadsafe(wakeup.set)
 
         while True:
-            bell.clear()
+            wakeup.clear()
             try:
                 # `take` calls its argument under a lock, where an event loop may not be woken
-                event = self._inbox.take(lambda: self._inbox.engine.post(ring))
+                event = self._inbox.take(lambda: self._inbox.engine.post(wake))
             except StopIteration:
                 raise StopAsyncIteration from None
             if event is not None:
                 return event
-            await bell.wait()
+            await wakeup.wait()

@@ -64,8 +64,8 @@ class QueueOperations:
         max_entries: int = 10_000,
     ) -> None:
         """See `DeadLetterQueue.configure`."""
-        given = dlq_settings(auto_retry, retry_interval, max_retries, max_age, max_entries)
-        self._engine.configure_dead_letters(name_of_queue(queue), given)
+        settings = dlq_settings(auto_retry, retry_interval, max_retries, max_age, max_entries)
+        self._engine.configure_dead_letters(name_of_queue(queue), settings)
 
     def dlq_config(self, queue: Any) -> DlqConfig:
         """See `DeadLetterQueue.config`."""
@@ -121,14 +121,14 @@ class QueueOperations:
 
     def dlq_stats(self, queue: Any) -> DlqStats:
         """See `DeadLetterQueue.stats`."""
-        found = self._engine.dead_letter_stats(name_of_queue(queue))
+        stats = self._engine.dead_letter_stats(name_of_queue(queue))
         return DlqStats(
-            found.by_reason.total(),
-            dict(found.by_reason.most_common()),
-            found.retriable,
-            found.retried,
-            optional_datetime(found.oldest_ms),
-            optional_datetime(found.newest_ms),
+            stats.by_reason.total(),
+            dict(stats.by_reason.most_common()),
+            stats.retriable,
+            stats.retried,
+            optional_datetime(stats.oldest_ms),
+            optional_datetime(stats.newest_ms),
         )
 
     def dlq_retry(self, queue: str, job: Job | str) -> bool:
@@ -192,8 +192,8 @@ class QueueOperations:
         grace: Duration = 5,
     ) -> None:
         """See `StallCheck.configure`."""
-        given = stall_settings(enabled, interval, max_stalls, grace)
-        self._engine.configure_stalls(name_of_queue(queue), given)
+        settings = stall_settings(enabled, interval, max_stalls, grace)
+        self._engine.configure_stalls(name_of_queue(queue), settings)
 
     def stalls_config(self, queue: Any) -> StallConfig:
         """See `StallCheck.config`."""
@@ -269,7 +269,7 @@ class QueueOperations:
         job: JobSpec | None = None,
     ) -> Scheduler:
         """See `QueueSchedulers.upsert`."""
-        name, known = name_of_queue(queue), checked_name(schedule_id, "id")
+        name, checked_id = name_of_queue(queue), checked_name(schedule_id, "id")
         flags = (
             checked_bool(immediately, "immediately"),
             checked_bool(catch_up, "catch_up"),
@@ -279,8 +279,8 @@ class QueueOperations:
         if limit is not None:
             limit = checked_int(limit, "limit", 1, MAX_RUNS)
         timing = checked_timing(every, cron, tz)
-        spec = JobSpec(known) if job is None else job
-        return self._engine.upsert_schedule(name, known, timing, limit, flags, spec)
+        spec = JobSpec(checked_id) if job is None else job
+        return self._engine.upsert_schedule(name, checked_id, timing, limit, flags, spec)
 
     def scheduler_get(self, queue: Any, schedule_id: str) -> Scheduler | None:
         """See `QueueSchedulers.get`."""
@@ -324,21 +324,22 @@ def _with_scheduler(
     **options: P.kwargs,
 ) -> T:
     """Runs an operation that returns `None` if there is no such scheduler."""
-    name, known = name_of_queue(queue), checked_name(schedule_id, "id")
-    found = operation(name, known, *args, **options)
-    if found is None:
-        raise ValidationError(f"queue {name!r} has no scheduler {known!r}")
-    return found
+    name, checked_id = name_of_queue(queue), checked_name(schedule_id, "id")
+    result = operation(name, checked_id, *args, **options)
+    if result is None:
+        raise ValidationError(f"queue {name!r} has no scheduler {checked_id!r}")
+    return result
 
 
 def name_of_queue(queue: Any) -> str:
     """Checks a queue given by name or as a `Queue`, and returns its name."""
-    # `add_bulk` tells a Queue from a Job, which has a name too
+    # `add_bulk` distinguishes a Queue from a Job, which has a name too
     return checked_queue_name(queue.name if hasattr(queue, "add_bulk") else queue)
 
 
 def identify(job: Any, token: str | None) -> tuple[str, str | None]:
-    """Returns the id and token of a job given as a `Job` or by id. A given token comes first."""
+    """Returns the id and token of a job given as a `Job` or by id. `token` overrides the job's
+    token."""
     if job.__class__ is Job:
         return job._id, job.token if token is None else token
     if isinstance(job, UncommittedJob):

@@ -43,23 +43,23 @@ def open_readonly(
             "use QueueManager(PostgresStorage(address, duties=False))"
         )
     reader = Reader(os.path.realpath(absolute(path, "path")))
-    written = reader.read(lambda connection: read_meta(connection, "serializer"))
+    stored_name = reader.read(lambda connection: read_meta(connection, "serializer"))
     if serializer is None:
         serializer = JsonSerializer()
-        if written not in (None, serializer.name):
-            return ReadonlyManager(reader, _unknown_serializer(written), clock)
-    elif written not in (None, serializer.name):
+        if stored_name not in (None, serializer.name):
+            return ReadonlyManager(reader, _unknown_serializer(stored_name), clock)
+    elif stored_name not in (None, serializer.name):
         raise StorageError(
-            f"{shown(reader.path)} was written with the serializer {written!r}, and "
+            f"{shown(reader.path)} was written with the serializer {stored_name!r}, and "
             f"{serializer.name!r} cannot read what it wrote: pass the original serializer"
         )
     return ReadonlyManager(reader, serializer.loads, clock)
 
 
-def _unknown_serializer(written: object) -> Callable[[bytes], Any]:
+def _unknown_serializer(stored_name: object) -> Callable[[bytes], Any]:
     def loads(data: bytes) -> NoReturn:
         raise SerializationError(
-            f"the file was written with the serializer {written!r}: give it to "
+            f"the file was written with the serializer {stored_name!r}: give it to "
             "open_readonly(serializer=...) to see data and results"
         )
 
@@ -113,7 +113,7 @@ READS = frozenset(
     schedulers
     """.split()
 )
-"""The calls that a view answers. All others raise `StorageError`."""
+"""The calls that a read-only view supports. All others raise `StorageError`."""
 
 _CALLS_OF_QUEUE_MANAGER = ("backup", "health", "joining", "next_due", "run_pending", "verify")
 

@@ -1,4 +1,4 @@
-"""`queue.schedulers` and `manager.schedulers`. A scheduler adds a job at each of its planned
+"""`queue.schedulers` and `manager.schedulers`. A scheduler adds a job at each of its scheduled
 times."""
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from bunqueue_py.job import Job
 
 # defined here, since `list` is a method in the classes below
-Moments = list[datetime]
+Datetimes = list[datetime]
 Schedulers = list[Scheduler]
 ScheduledJobs = list[ScheduledJob]
 
@@ -106,7 +106,7 @@ class QueueSchedulers:
         """Returns all schedulers of the queue, sorted by id."""
         return self._manager.scheduler_list(self._queue)
 
-    def preview(self, id: str, n: int) -> Moments:
+    def preview(self, id: str, n: int) -> Datetimes:
         """Returns the next `n` (0 to 1,000) scheduled times, or fewer if the scheduler ends
         earlier. Raises `ValidationError` if there is no such scheduler."""
         return self._manager.scheduler_preview(self._queue, id, n)
@@ -161,7 +161,7 @@ class ManagerSchedulers:
         """Returns the schedulers of that queue, or of all queues, sorted by queue and id."""
         return self._manager.scheduler_list(queue)
 
-    def preview(self, queue: Any, id: str, n: int) -> Moments:
+    def preview(self, queue: Any, id: str, n: int) -> Datetimes:
         """See `QueueSchedulers.preview`."""
         return self._manager.scheduler_preview(queue, id, n)
 

@@ -35,7 +35,7 @@ _OPTIONS = ("path", "share", "config", "manager", "job", "tasks", "worker", "war
 
 # Django knows no retries, so a task that was written for it may not be safe to repeat.
 _JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
-# A job that a killed process had fetched ahead would lose its only attempt.
+# A job that a killed process had prefetched would lose its only attempt.
 _WORKER_DEFAULTS = {"prefetch": 1}
 
 #: by `path`. Django makes a `Backend` for each thread and each asynchronous request
@@ -76,8 +76,8 @@ class Backend(BaseTaskBackend):
         )
 
     def _job_options(self, path: str | None) -> dict[str, Any]:
-        of_all = {**_JOB_DEFAULTS, **self.options.get("job", {})}
-        return merged_options(of_all, self.options.get("tasks", {}).get(path, {}))
+        defaults = {**_JOB_DEFAULTS, **self.options.get("job", {})}
+        return merged_options(defaults, self.options.get("tasks", {}).get(path, {}))
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: dict[str, Any]) -> TaskResult:
         """Enqueues a job that calls the task with these arguments. Raises `InvalidTask`,
@@ -85,14 +85,14 @@ class Backend(BaseTaskBackend):
         `Queue.add`."""
         self.validate_task(task)
         path = task.module_path
-        import_task(path)  # refuses now what no worker would find
+        import_task(path)  # raises now if a worker could not import the task
         data = through_json({"args": args, "kwargs": kwargs})
-        own: dict[str, Any] = {"priority": int(task.priority)} if task.priority else {}
-        if (moment := task.run_after) is not None:
-            if timezone.is_naive(moment):  # Django allows it without USE_TZ
-                moment = timezone.make_aware(moment, timezone.get_default_timezone())
-            own["run_at"], data["run_after"] = moment, moment.isoformat()
-        options = merged_options(self._job_options(path), own)
+        task_options: dict[str, Any] = {"priority": int(task.priority)} if task.priority else {}
+        if (run_at := task.run_after) is not None:
+            if timezone.is_naive(run_at):  # Django allows it without USE_TZ
+                run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
+            task_options["run_at"], data["run_after"] = run_at, run_at.isoformat()
+        options = merged_options(self._job_options(path), task_options)
         warn_if_testing(self)
         job = self.manager.push(task.queue_name, data, name=path, **options)
         result = result_of(job, self.alias)
@@ -155,8 +155,8 @@ class Backend(BaseTaskBackend):
 
 
 class _BadReturnValue(UnrecoverableError):
-    """Keeps a task that has run from being retried, and is reported as its cause, which is the
-    exception that Django's own backends report."""
+    """Prevents the retry of a task whose result is not JSON. It is reported as its `__cause__`,
+    which is the exception that Django's own backends report."""
 
     def __init__(self, cause: Exception) -> None:
         super().__init__(str(cause))
@@ -206,7 +206,7 @@ class _Runner:
         try:
             running = result_of(job, self._alias, self.worker.name)
         except InvalidTask:
-            return  # it is no task, and its dead letter says so
+            return  # the job is not a Django task; its dead letter has the error
         with _like_a_request():
             result = finished(running, job.now, value, error)
             task_finished.send_robust(self._sender, task_result=result)
@@ -217,11 +217,13 @@ def _like_a_request() -> Iterator[None]:
     """Closes this thread's database connections before and after the block, if they are broken or
     older than `CONN_MAX_AGE`."""
     # under the Harness this is the test's thread, and closing would end a `TestCase`'s transaction
-    of_test = [each for each in connections.all(initialized_only=True) if each.in_atomic_block]
+    in_transaction = [
+        each for each in connections.all(initialized_only=True) if each.in_atomic_block
+    ]
 
     def close_old() -> None:
         for connection in connections.all(initialized_only=True):
-            if connection not in of_test:
+            if connection not in in_transaction:
                 connection.close_if_unusable_or_obsolete()
 
     close_old()

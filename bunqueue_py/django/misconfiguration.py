@@ -22,10 +22,10 @@ from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 def check_overlap(backend: BaseTaskBackend, other: BaseTaskBackend) -> list[checks.Warning]:
     """Warns if two backends have a queue in common. A job does not store its backend."""
-    place = _place_of(backend.options)
+    key = _storage_key(backend.options)
     # an empty QUEUES allows any name
     common = (backend.queues or other.queues) & (other.queues or backend.queues)
-    if place is None or place != _place_of(other.options):
+    if key is None or key != _storage_key(other.options):
         return []
     if not common and (backend.queues or other.queues):
         return []
@@ -41,8 +41,8 @@ def check_overlap(backend: BaseTaskBackend, other: BaseTaskBackend) -> list[chec
     ]
 
 
-def _place_of(options: Mapping[str, Any]) -> object:
-    """A value that is equal for options that lead to the same jobs."""
+def _storage_key(options: Mapping[str, Any]) -> object:
+    """A value that is equal for options that name the same storage."""
     if options.get("path") is None:
         return options.get("manager")
     try:
@@ -69,8 +69,8 @@ def warn_if_testing(backend: BaseTaskBackend) -> None:
     options = project.TASKS.get(backend.alias, {}).get("OPTIONS", {})
     if options.get("path") is None or not backend.options.get("warn_in_tests", True):
         return
-    place = _place_of(options)
-    if isinstance(place, (str, tuple)) and place == _place_of(backend.options):
+    key = _storage_key(options)
+    if isinstance(key, (str, tuple)) and key == _storage_key(backend.options):
         warnings.warn(
             f"a test adds a job to the real queue in TASKS[{backend.alias!r}]['OPTIONS']['path'], "
             "which Django's test runner does not replace. Override the setting TASKS in tests, or "

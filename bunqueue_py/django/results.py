@@ -38,19 +38,21 @@ def through_json(value: Any) -> Any:
 
 
 def import_task(path: str) -> Task:
-    """Returns the task at that path. Raises `InvalidTask`: a job can call nothing else."""
+    """Returns the task at that path. Raises `InvalidTask` for anything else, so that a job cannot
+    call arbitrary functions."""
     try:
-        found = import_string(path)
+        task = import_string(path)
     except ImportError as error:
         raise InvalidTask(f"the task {path!r} cannot be imported: {error}") from error
-    if not isinstance(found, Task):
+    if not isinstance(task, Task):
         raise InvalidTask(f"{path!r} is not a task: make @task the function's outermost decorator")
-    return found
+    return task
 
 
 def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
-    """Returns the job as a result of that backend. `worker` has its current run; a job keeps only
-    the workers of failed runs. Raises `InvalidTask` if the job is no call of a task."""
+    """Returns the job as a result of that backend. `worker` names the worker of the current run,
+    since a job stores only the workers of failed runs. Raises `InvalidTask` if the job is not a
+    call of a task."""
     data = {} if job.data is None else job.data
     if not isinstance(data, dict) or not data.keys() <= {"args", "kwargs", "run_after"}:
         raise InvalidTask(f'the data of job {job.id} must be {{"args": [...], "kwargs": {{...}}}}')
@@ -113,11 +115,11 @@ def _errors_of(job: Job) -> list[TaskError]:
 def _traceback_of(run: Attempt, stack: list[str]) -> str:
     """Returns what `format_exception` gives, as far as it is stored. The stored line of the
     exception lacks the module of its class, and the end of a long message."""
-    own = with_error_type(run.error, run.error_type).removeprefix("__main__.")
+    error_line = with_error_type(run.error, run.error_type).removeprefix("__main__.")
     if not stack:
-        return f"{own}\n"
-    at = max((i for i, line in enumerate(stack) if line[:200] == run.error[:200]), default=None)
-    return as_text([own if i == at else line for i, line in enumerate(stack)]) + "\n"
+        return f"{error_line}\n"
+    index = max((i for i, line in enumerate(stack) if line[:200] == run.error[:200]), default=None)
+    return as_text([error_line if i == index else line for i, line in enumerate(stack)]) + "\n"
 
 
 def _task_error(error_type: str | None, traceback: str) -> TaskError:
@@ -127,7 +129,7 @@ def _task_error(error_type: str | None, traceback: str) -> TaskError:
     )
 
 
-def _in_project_time(moment: datetime | None) -> Any:
-    if moment is None or settings.USE_TZ:
-        return moment
-    return timezone.make_naive(moment, timezone.get_default_timezone())
+def _in_project_time(timestamp: datetime | None) -> Any:
+    if timestamp is None or settings.USE_TZ:
+        return timestamp
+    return timezone.make_naive(timestamp, timezone.get_default_timezone())

@@ -28,17 +28,17 @@ class VirtualClock:
 
     def __init__(self, start: datetime = START) -> None:
         now = datetime_to_ms(start, "start")
-        #: the moments of the timeline and of the wall clock. They are read dozens of times for each
+        #: the times of the timeline and of the wall clock. They are read dozens of times for each
         #: job, so the readers are built-in functions
-        self._moments = moments = [now, now]
-        self.timeline_ms: Callable[[], int] = partial(moments.__getitem__, 0)
-        self.wall_ms: Callable[[], int] = partial(moments.__getitem__, 1)
-        self.elapsed_ns: Callable[[], int] = lambda: moments[0] * 1_000_000
+        self._times = times = [now, now]
+        self.timeline_ms: Callable[[], int] = partial(times.__getitem__, 0)
+        self.wall_ms: Callable[[], int] = partial(times.__getitem__, 1)
+        self.elapsed_ns: Callable[[], int] = lambda: times[0] * 1_000_000
 
     @property
     def now(self) -> datetime:
         """The current virtual time."""
-        return ms_to_datetime(self._moments[0])
+        return ms_to_datetime(self._times[0])
 
     def advance(self, **parts: float) -> None:
         """Moves the timeline and the wall clock forward by `timedelta(**parts)`."""
@@ -46,19 +46,19 @@ class VirtualClock:
         ms = -((-timedelta(**parts)) // timedelta(milliseconds=1))
         if ms < 0:
             raise ValidationError("the timeline never goes back; use set_wall_clock for that")
-        self._pass(ms)
+        self._advance_ms(ms)
 
     def set_wall_clock(self, moment: datetime) -> None:
         """Sets only the wall clock."""
-        self._moments[1] = datetime_to_ms(moment, "moment")
+        self._times[1] = datetime_to_ms(moment, "moment")
 
-    def _pass(self, ms: int) -> None:
-        moments = self._moments
-        moments[:] = moments[0] + ms, moments[1] + ms
+    def _advance_ms(self, ms: int) -> None:
+        times = self._times
+        times[:] = times[0] + ms, times[1] + ms
 
     def effort(self) -> tuple[float, float]:
         """See `Clock.effort`. Work takes no CPU time here."""
-        return self._moments[0], 0.0
+        return self._times[0], 0.0
 
     def wait(self, lock: Lock, timeout_ms: int | None) -> bool:
         """Takes the lock if it is free. Otherwise this wait could never end, since the clock is
@@ -82,7 +82,7 @@ class SeededIds:
     """
 
     def __init__(self, seed: int = 0) -> None:
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         numbers = count(1)
         tokens = count(1)
 
@@ -92,7 +92,7 @@ class SeededIds:
             numbers, tokens = count(first), count(first)
 
         def job_id() -> str:
-            tail, n = dice.getrandbits(60), next(numbers)
+            tail, n = rng.getrandbits(60), next(numbers)
             parts = n >> 16, n & 0xFFFF, tail >> 48, tail & 0xFFFFFFFFFFFF
             # twice as fast as an f-string
             return "%08x-%04x-7%03x-a000-%012x" % parts  # noqa: UP031
@@ -100,8 +100,8 @@ class SeededIds:
         def token() -> str:
             return f"t{seed}-{next(tokens)}"
 
-        #: called with how often the file has been opened: gives ids and tokens other numbers
+        #: takes how often the file has been opened, and moves ids and tokens to a new range
         self.start_at: Callable[[int], None] = start_at
         self.job_id: Callable[[], str] = job_id
         self.token: Callable[[], str] = token
-        self.random: Callable[[], float] = dice.random
+        self.random: Callable[[], float] = rng.random

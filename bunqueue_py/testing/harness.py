@@ -42,10 +42,18 @@ from bunqueue_py.testing.stepping import HANG, SteppedClock
 from bunqueue_py.types import FailureReason, JobState
 from bunqueue_py.workers.worker import Worker
 
-_PARTS = ("weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds")
+_TIMEDELTA_ARGUMENTS = (
+    "weeks",
+    "days",
+    "hours",
+    "minutes",
+    "seconds",
+    "milliseconds",
+    "microseconds",
+)
 MAX_WAITS = 1_000
 _LAST_MS = datetime_to_ms(datetime(9000, 1, 1, tzinfo=timezone.utc), "")
-_WAITS = (
+_UNFINISHED_STATES = (
     JobState.ACTIVE,
     JobState.WAITING,
     JobState.PRIORITIZED,
@@ -118,7 +126,7 @@ class Harness:
         """Closes the workers and the manager; `events` and `timeline` can still be read."""
         self._simulation.manager.close()
 
-    # -- the parts ---------------------------------------------------------------------------
+    # -- the parts -----------------------------------------------------------------------------
 
     @property
     def manager(self) -> QueueManager:
@@ -166,7 +174,7 @@ class Harness:
         simulation.restartable.append((worker, name, handler, options))
         return worker
 
-    # -- running -----------------------------------------------------------------------------
+    # -- running -------------------------------------------------------------------------------
 
     def run_until_idle(self, raise_errors: bool = False, max_jobs: int = 10_000) -> RunReport:
         """Runs all jobs that are ready, and those that become ready as a result, while time is
@@ -179,7 +187,7 @@ class Harness:
         checked_bool(raise_errors, "raise_errors")
         checked_int(max_jobs, "max_jobs", 1, 1 << 40)
         self._check_open()
-        return self._reported(
+        return self._run_with_report(
             lambda: self._simulation.run_ready(max_jobs, raise_errors=raise_errors)
         )
 
@@ -201,7 +209,7 @@ class Harness:
         ends. The report lists those jobs in `waits`. `raise_errors` is as in `run_until_idle`."""
         checked_bool(raise_errors, "raise_errors")
         self._check_open()
-        return self._reported(lambda: self._simulation.drain(raise_errors=raise_errors))
+        return self._run_with_report(lambda: self._simulation.drain(raise_errors=raise_errors))
 
     def set_wall_clock(self, moment: datetime) -> None:
         """Sets only the wall clock, forward or back. This affects jobs with `run_at` and schedulers
@@ -214,7 +222,7 @@ class Harness:
             )
         self._clock.set_wall_clock(moment)
 
-    # -- trouble -----------------------------------------------------------------------------
+    # -- simulated faults ----------------------------------------------------------------------
 
     def fail_next(
         self, queue: Queue | str, error: BaseException | type[BaseException] | str, times: int = 1
@@ -231,11 +239,12 @@ class Harness:
         if is_class:
             try:
                 error()  # type: ignore[operator]
-            except Exception as why:
+            except Exception as problem:
                 raise ValidationError(
-                    f"error must be a class that is made without arguments, or an exception: {why}"
+                    f"error must be a class that is made without arguments, or an exception: "
+                    f"{problem}"
                 ) from None
-        self._simulation.plan_failures(name, error, times)
+        self._simulation.inject_failures(name, error, times)
 
     def expire_lock(self, job: Job | str) -> None:
         """Makes the lock of an active job expire now, even if its worker renews it: the run counts
@@ -274,16 +283,18 @@ class Harness:
                 "a handler cannot simulate a crash of its own process and continue: let it return "
                 "hang(), and call crash_and_restart() in the test, after run_until_idle()"
             )
-        kept = simulation.manager.storage
-        if not (kept is None or isinstance(kept, PostgresStorage) or hasattr(kept, "_abandon")):
-            raise BunqueueError(f"a crash cannot be simulated on {shown(kept)}: use a path")
+        storage = simulation.manager.storage
+        if not (
+            storage is None or isinstance(storage, PostgresStorage) or hasattr(storage, "_abandon")
+        ):
+            raise BunqueueError(f"a crash cannot be simulated on {shown(storage)}: use a path")
         before = simulation.engine.job_ids()
         simulation.crash()
         after = simulation.engine.job_ids()
         lost = [job_id for job_id, live in before.items() if live and job_id not in after]
         return CrashReport(list(after), lost, simulation.manager.storage is None)
 
-    # -- checking ----------------------------------------------------------------------------
+    # -- checking ------------------------------------------------------------------------------
 
     @property
     def events(self) -> list[JobEvent]:
@@ -308,17 +319,17 @@ class Harness:
             checked_name(name, "name")
         ids = self._history().added(queue_name)
         # a scheduler's job that was deleted before it ran was never recorded
-        every = [job for job in map(self._known, ids) if job is not None]
-        found = [
+        all_jobs = [job for job in map(self._find_job, ids) if job is not None]
+        matching = [
             job
-            for job in every
+            for job in all_jobs
             if (name is None or job.name == name) and (data is None or matches(job.data, data))
         ]
         wanted = "" if name is None else f" {name!r}"
         wanted += "" if data is None else f" with {shown(data)}"
-        others = ", ".join(f"{job.name!r} {shown(job.data)}" for job in every[-5:])
+        others = ", ".join(f"{job.name!r} {shown(job.data)}" for job in all_jobs[-5:])
         return AddedJobs(
-            found, f"no job{wanted} was added to {queue_name!r}, but {others or 'none at all'}"
+            matching, f"no job{wanted} was added to {queue_name!r}, but {others or 'none at all'}"
         )
 
     def assert_completed(self, job: Job | str) -> None:
@@ -335,31 +346,31 @@ class Harness:
             raise ValidationError(
                 f"reason must be among {', '.join(FailureReason)}, not {shown(reason)}"
             )
-        kind, why = self._outcome_of(_id_of(job))
-        if kind != "failed" or reason not in (None, why):
+        kind, actual_reason = self._outcome_of(_id_of(job))
+        if kind != "failed" or reason not in (None, actual_reason):
             which = "" if reason is None else f" ({reason})"
             raise self._wrong_outcome(job, f"should have failed{which}")
 
-    def _wrong_outcome(self, job: Job | str, wish: str) -> AssertionError:
+    def _wrong_outcome(self, job: Job | str, expectation: str) -> AssertionError:
         job_id, simulation = _id_of(job), self._simulation
         label, state = hints.label_of(simulation, job_id), hints.describe_state(simulation, job_id)
         timeline = str(self.timeline(job_id)).replace("\n", "\n  ")
         return AssertionError(
-            f"{label} {wish}, but it {state}\n"
+            f"{label} {expectation}, but it {state}\n"
             + hints.hint_for(simulation, job_id)
             + (f"Its timeline:\n  {timeline}\n" if timeline else "")
             + hints.describe_queues(simulation)
         )
 
     def _outcome_of(self, job_id: str) -> tuple[str, str | None]:
-        """How the job ended: `completed`, or `failed` and why. Also for a job that was deleted."""
+        """How the job ended: `completed`, or `failed` and why. Works for deleted jobs too."""
         job = self._simulation.manager.get_job(job_id)
         if job is not None:
             return str(job.state), job.failed_reason
-        for kind, _, about, _, _, carried in reversed(self._history()):
-            if about != job_id or kind not in ("completed", "failed", "retried", "dlq_retried"):
+        for kind, _, subject, _, _, details in reversed(self._history()):
+            if subject != job_id or kind not in ("completed", "failed", "retried", "dlq_retried"):
                 continue
-            reason = None if carried is None else carried.get("reason")
+            reason = None if details is None else details.get("reason")
             return kind, None if reason is None else str(reason)
         return "unknown", None
 
@@ -370,16 +381,16 @@ class Harness:
     def _latest(self, job_id: str) -> Job:
         return self._simulation.manager.get_job(job_id) or self._simulation.jobs[job_id]
 
-    def _known(self, job_id: str) -> Job | None:
+    def _find_job(self, job_id: str) -> Job | None:
         return self._simulation.manager.get_job(job_id) or self._simulation.jobs.get(job_id)
 
-    def _reported(self, run: Callable[[], object]) -> RunReport:
+    def _run_with_report(self, run: Callable[[], object]) -> RunReport:
         simulation = self._simulation
         runs, first = simulation.runs, len(self._history())
         run()
         ended: dict[str, list[Job]] = {"completed": [], "failed": []}
-        for kind, _, job_id, _, _, carried in simulation.history.since(first):
-            final = kind == "completed" or (kind == "failed" and carried and carried["terminal"])
+        for kind, _, job_id, _, _, details in simulation.history.since(first):
+            final = kind == "completed" or (kind == "failed" and details and details["terminal"])
             if final and job_id is not None:
                 ended[kind].append(self._latest(job_id))
         waits: list[Job] = []
@@ -387,7 +398,9 @@ class Harness:
         for name in simulation.queue_names():
             counts = simulation.manager.counts(name)
             waiting += counts.total - counts.completed - counts.failed
-            waits += simulation.manager.get_jobs(name, _WAITS, limit=MAX_WAITS - len(waits))
+            waits += simulation.manager.get_jobs(
+                name, _UNFINISHED_STATES, limit=MAX_WAITS - len(waits)
+            )
         return RunReport(
             ended["completed"],
             ended["failed"],
@@ -402,10 +415,11 @@ class Harness:
 
     def _target(self, to: datetime | None, parts: dict[str, float]) -> int:
         now = self._clock.timeline_ms()
-        unknown = [part for part in parts if part not in _PARTS]
+        unknown = [part for part in parts if part not in _TIMEDELTA_ARGUMENTS]
         if unknown:
             raise ValidationError(
-                f"advance() takes {', '.join(_PARTS)}, or to=; it does not know {unknown[0]!r}"
+                f"advance() takes {', '.join(_TIMEDELTA_ARGUMENTS)}, or to=; "
+                f"it does not know {unknown[0]!r}"
             )
         if to is not None:
             if parts:

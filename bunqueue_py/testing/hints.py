@@ -43,14 +43,14 @@ def describe_queues(sim: Simulation) -> str:
         ]
         executors = [executor for executor in sim.executors if executor.queue == name]
         lines.append(f"  {name}: {', '.join(counted) or 'empty'}; {_workers_text(executors)}")
-        room = SHOWN_JOBS
-        found: list[Job] = []
+        limit = SHOWN_JOBS
+        jobs: list[Job] = []
         for state in _ORDER:
             newest = state is JobState.COMPLETED
-            page = manager.get_jobs(name, state, limit=room - len(found), newest_first=newest)
-            found += reversed(page) if newest else page
-        lines += [f"    {describe_job(sim, job)}" for job in found]
-        more = counts.total - len(found)
+            page = manager.get_jobs(name, state, limit=limit - len(jobs), newest_first=newest)
+            jobs += reversed(page) if newest else page
+        lines += [f"    {describe_job(sim, job)}" for job in jobs]
+        more = counts.total - len(jobs)
         if more > 0:
             lines.append(f"    ... and {more:,} more")
     if len(lines) == 1:
@@ -81,7 +81,7 @@ def describe_state(sim: Simulation, job_id: str) -> str:
 
 
 def hint_for(sim: Simulation, job_id: str) -> str:
-    """A line with the call that would bring the job further; empty if the job has ended."""
+    """A line with the call that would let the job make progress; empty if the job has ended."""
     job = sim.manager.get_job(job_id)
     if job is None or job.state in (JobState.COMPLETED, JobState.FAILED):
         return ""
@@ -125,14 +125,14 @@ def _workers_text(executors: Sequence[SteppedExecutor]) -> str:
 def _data_text(job: Job) -> str:
     try:
         text = repr(job.data)
-    except Exception as error:  # a text about a failure must not fail
+    except Exception as error:  # describing a failure must not raise
         text = f"<{type(error).__name__}>"
     return _short(text, SHOWN_DATA)
 
 
-def _short(text: str, most: int = 100) -> str:
+def _short(text: str, max_length: int = 100) -> str:
     text = " ".join(text.split())
-    return text if len(text) <= most else text[: most - 3] + "..."
+    return text if len(text) <= max_length else text[: max_length - 3] + "..."
 
 
 def advance_call(wait_ms: int) -> str:
@@ -147,16 +147,18 @@ def advance_call(wait_ms: int) -> str:
     minutes, seconds = divmod(seconds, 60)
     parts: dict[str, Any] = {"days": days, "hours": hours, "minutes": minutes}
     parts["seconds"] = seconds if not ms else seconds + ms / 1000
-    given = [f"{part}={n:g}" if n < 100_000 else f"{part}={n}" for part, n in parts.items() if n]
-    return f"advance({', '.join(given)})" if given else "run_until_idle()"
+    arguments = [
+        f"{part}={n:g}" if n < 100_000 else f"{part}={n}" for part, n in parts.items() if n
+    ]
+    return f"advance({', '.join(arguments)})" if arguments else "run_until_idle()"
 
 
 # -- endless waits ---------------------------------------------------------------------------------
 
 
-def no_result_error(sim: Simulation, given: Job | str) -> BunqueueError:
+def no_result_error(sim: Simulation, job_or_id: Job | str) -> BunqueueError:
     """Says why waiting for the job's result would never end."""
-    job_id = given.id if isinstance(given, Job) else given
+    job_id = job_or_id.id if isinstance(job_or_id, Job) else job_or_id
     job = sim.manager.get_job(job_id)
     if job is None:
         return BunqueueError(f"{label_of(sim, job_id)} {describe_state(sim, job_id)}")
@@ -169,26 +171,26 @@ def no_result_error(sim: Simulation, given: Job | str) -> BunqueueError:
 
 def no_job_error(sim: Simulation, queue: str) -> BunqueueError:
     """Says why a pull that waits would never end."""
-    way = _advance_to_next(sim, queue)
-    if way is None:
-        way = (
+    advice = _advance_to_next(sim, queue)
+    if advice is None:
+        advice = (
             "It is paused: resume() it"
             if sim.manager.is_paused(queue)
             else "Add a job before pulling, or pull(timeout=0)"
         )
     return _endless_wait_error(
-        sim, f"waiting for a job of {queue!r} can never end: none is ready now. {way}"
+        sim, f"waiting for a job of {queue!r} can never end: none is ready now. {advice}"
     )
 
 
 def not_empty_error(sim: Simulation, queue: str) -> BunqueueError:
     """Says why waiting for an empty queue would never end."""
     manager = sim.manager
-    found = manager.get_jobs(queue, (JobState.ACTIVE, *_PENDING), limit=1)
-    way = next_step(sim, found[0]) if found else ""
+    jobs = manager.get_jobs(queue, (JobState.ACTIVE, *_PENDING), limit=1)
+    advice = next_step(sim, jobs[0]) if jobs else ""
     return _endless_wait_error(
         sim,
-        f"waiting for {queue!r} to be empty can never end while time is frozen. {way}",
+        f"waiting for {queue!r} to be empty can never end while time is frozen. {advice}",
     )
 
 
@@ -202,7 +204,7 @@ def _endless_wait_error(sim: Simulation, text: str) -> BunqueueError:
 
 
 def next_step(sim: Simulation, job: Job) -> str:
-    """What the test has to call for this unfinished job to get on."""
+    """What the test has to call for this unfinished job to make progress."""
     if job.state is JobState.WAITING_CHILDREN:
         return _waits_for_others(sim, job)
     queue = job.queue
@@ -249,12 +251,12 @@ def _group_hint(sim: Simulation, job: Job, now: int) -> str | None:
 
 
 def _waits_for_others(sim: Simulation, job: Job) -> str:
-    """Which job a blocked job waits for in the end, and what would bring that further."""
+    """Names the job that a blocked job ultimately waits for, and what that job needs."""
     seen = {job.id}
     while True:
         waited = sim.engine.waited_for(job.id)
         others = [sim.manager.get_job(other) for other in waited if other not in seen]
-        other = next((found for found in others if found is not None), None)
+        other = next((candidate for candidate in others if candidate is not None), None)
         if other is None:
             return "Its dependency no longer exists: call remove_dependency()"
         if other.state is not JobState.WAITING_CHILDREN:
@@ -289,7 +291,7 @@ def _active_step(sim: Simulation, job: Job, executors: Sequence[SteppedExecutor]
 
 
 def _advance_to_next(sim: Simulation, queue: str) -> str | None:
-    """The call of `advance` to the next moment at which the queue has a job, if there is one."""
+    """The call of `advance` to the next time at which the queue has a job, if there is one."""
     now = sim.clock.timeline_ms()
     due = sim.engine.next_start_ms(queue, now, sim.clock.wall_ms())
     if due is None:

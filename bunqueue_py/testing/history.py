@@ -1,5 +1,5 @@
-"""What a harness hands back, and what it remembers: the events and jobs of a test, which may
-simulate a year. Older ones are packed, which takes a fraction of the memory."""
+"""The reports of a harness, and its history of events and jobs. A test may simulate a year, so
+older entries are packed, which takes a fraction of the memory."""
 
 from __future__ import annotations
 
@@ -89,12 +89,12 @@ class AddedJobs(list[Job]):
     none, its `repr` says what was added instead, so that a failed `assert harness.added(...)`
     explains itself."""
 
-    def __init__(self, found: Sequence[Job], otherwise: str) -> None:
-        super().__init__(found)
-        self._otherwise = otherwise
+    def __init__(self, jobs: Sequence[Job], explanation: str) -> None:
+        super().__init__(jobs)
+        self._explanation = explanation
 
     def __repr__(self) -> str:
-        return super().__repr__() if self else f"<{self._otherwise}>"
+        return super().__repr__() if self else f"<{self._explanation}>"
 
 
 def matches(actual: Any, wanted: Any) -> bool:
@@ -129,8 +129,9 @@ MAX_UNPACKED = 64
 
 
 class EventHistory:
-    """Every event so far, in order. New ones are appended to `recent`, from outside; `pack`, called
-    now and then, packs them. Reading everything unpacks one chunk after the other."""
+    """Every event so far, in order. The `EventRecorder` appends new events to `recent`, and the
+    simulation calls `pack` from time to time. Reading everything unpacks one chunk after the
+    other."""
 
     def __init__(self) -> None:
         self._packed: list[bytes | list[RawEvent]] = []
@@ -153,12 +154,12 @@ class EventHistory:
         """The events from number `first` on, counted from 0, including those that are added
         meanwhile."""
         while first < len(self):
-            at, offset = divmod(first, CHUNK)
-            if at > len(self._packed):
-                at, offset = len(self._packed), first - len(self._packed) * CHUNK
-            found = self._chunk(at)[offset:]
-            first += len(found)
-            yield from found
+            index, offset = divmod(first, CHUNK)
+            if index > len(self._packed):
+                index, offset = len(self._packed), first - len(self._packed) * CHUNK
+            events = self._chunk(index)[offset:]
+            first += len(events)
+            yield from events
 
     def added(self, queue: str) -> list[str]:
         """The ids of the jobs that were added to the queue, including those of schedulers. Reads
@@ -173,13 +174,13 @@ class EventHistory:
         return self.since(0)
 
     def __reversed__(self) -> Iterator[RawEvent]:
-        for at in range(len(self._packed), -1, -1):
-            yield from reversed(self._chunk(at))
+        for index in range(len(self._packed), -1, -1):
+            yield from reversed(self._chunk(index))
 
-    def _chunk(self, at: int) -> list[RawEvent]:
-        if at == len(self._packed):
+    def _chunk(self, index: int) -> list[RawEvent]:
+        if index == len(self._packed):
             return self.recent
-        chunk = self._packed[at]
+        chunk = self._packed[index]
         if isinstance(chunk, list):
             return chunk
         events: list[RawEvent] = marshal.loads(chunk)
@@ -195,13 +196,13 @@ def _pack_events(events: list[RawEvent]) -> bytes | list[RawEvent]:
 
 
 class JobHistory:
-    """Jobs as they were when they were added or last ran, by id. The beginning of its id says in
-    which chunk a job is. All but the newest chunks are packed, once and for all; a job that is put
-    into a packed chunk is kept beside it."""
+    """Jobs as they were when they were added or last ran, by id. The prefix of its id determines a
+    job's chunk. All but the newest chunks are packed, and never repacked: later versions of their
+    jobs are kept in `_later`."""
 
     def __init__(self, manager: Callable[[], Any]) -> None:
         self._manager = manager
-        self._open: dict[str, dict[str, Job]] = {}
+        self._unpacked_chunks: dict[str, dict[str, Job]] = {}
         self._packed: dict[str, bytes | dict[str, Job]] = {}
         self._later: dict[str, Job] = {}
         #: the packed chunk that was read last, unpacked
@@ -211,18 +212,18 @@ class JobHistory:
         self._numbers: dict[tuple[Any, ...], int] = {}
 
     def put(self, job: Job) -> None:
-        """Remembers the job, instead of its earlier state."""
+        """Stores the job, replacing its earlier snapshot."""
         chunk = job._id[:PREFIX]
-        there = self._open.get(chunk)
-        if there is None:
+        jobs = self._unpacked_chunks.get(chunk)
+        if jobs is None:
             if chunk in self._packed:
                 self._later[job._id] = job
                 return
-            there = self._open[chunk] = {}
-            if len(self._open) > MAX_UNPACKED:
-                oldest = next(iter(self._open))
-                self._packed[oldest] = self._pack(self._open.pop(oldest))
-        there[job._id] = job
+            jobs = self._unpacked_chunks[chunk] = {}
+            if len(self._unpacked_chunks) > MAX_UNPACKED:
+                oldest = next(iter(self._unpacked_chunks))
+                self._packed[oldest] = self._pack(self._unpacked_chunks.pop(oldest))
+        jobs[job._id] = job
 
     def get(self, job_id: str) -> Job | None:
         """The job as it was; `None` if there was none."""
@@ -230,15 +231,15 @@ class JobHistory:
         if job is not None:
             return job
         chunk = job_id[:PREFIX]
-        there = self._open.get(chunk)
-        if there is None:
+        jobs = self._unpacked_chunks.get(chunk)
+        if jobs is None:
             if chunk != self._last_read[0]:
                 packed = self._packed.get(chunk)
                 if packed is None:
                     return None
-                self._last_read = chunk, self._unpacked(packed)
-            there = self._last_read[1]
-        return there.get(job_id)
+                self._last_read = chunk, self._unpack(packed)
+            jobs = self._last_read[1]
+        return jobs.get(job_id)
 
     def __contains__(self, job_id: str) -> bool:
         return self.get(job_id) is not None
@@ -255,27 +256,27 @@ class JobHistory:
             row = job._row
             shared = (row[QUEUE], row[NAME], row[OPTIONS], row[EXTRAS], job._state)
             # options by identity: 1 and True are equal, but not the same
-            known = (row[QUEUE], row[NAME], id(row[OPTIONS]), id(row[EXTRAS]), job._state)
-            number = self._numbers.get(known)
+            key = (row[QUEUE], row[NAME], id(row[OPTIONS]), id(row[EXTRAS]), job._state)
+            number = self._numbers.get(key)
             if number is None:
-                number = self._numbers[known] = len(self._shared)
+                number = self._numbers[key] = len(self._shared)
                 # this reference keeps the identities from being used again
                 self._shared.append(shared)
-            own = (row[SEQ:NAME], row[CUSTOM_ID], row[DEDUP], row[DATA:])
-            rows.append((number, job._id, job.token, job.duplicate, *own))
+            per_job = (row[SEQ:NAME], row[CUSTOM_ID], row[DEDUP], row[DATA:])
+            rows.append((number, job._id, job.token, job.duplicate, *per_job))
         try:
             return marshal.dumps(rows)
         except ValueError:  # a name may be of a subclass of str
             return jobs
 
-    def _unpacked(self, packed: bytes | dict[str, Job]) -> dict[str, Job]:
+    def _unpack(self, packed: bytes | dict[str, Job]) -> dict[str, Job]:
         if isinstance(packed, dict):
             return packed
         jobs, manager = {}, self._manager()
-        for number, job_id, token, duplicate, numbers, custom_id, terms, rest in marshal.loads(
+        for number, job_id, token, duplicate, numbers, custom_id, dedup, tail in marshal.loads(
             packed
         ):
             queue, name, options, extras, state = self._shared[number]
-            row = (job_id, queue, *numbers, name, options, custom_id, terms, extras, *rest)
+            row = (job_id, queue, *numbers, name, options, custom_id, dedup, extras, *tail)
             jobs[job_id] = Job.of(manager, row, state, token, duplicate)
         return jobs

@@ -18,7 +18,7 @@ from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import SeededIds, VirtualClock
-from bunqueue_py.testing.local import SteppedMemoryEngine
+from bunqueue_py.testing.memory import SteppedMemoryEngine
 from bunqueue_py.testing.stepping import CONFIG, EndlessWaitError, EndlessWaits, EventRecorder
 from bunqueue_py.types import Duration, JobState
 
@@ -31,8 +31,8 @@ _ENDED = (JobState.COMPLETED, JobState.FAILED, JobState.UNKNOWN)
 
 
 class SteppedManager(QueueManager):
-    """A manager without threads. After `crash`, queues and jobs made before go on with what the
-    storage has kept."""
+    """A manager without threads. After `crash`, existing `Queue` and `Job` objects work with what
+    the storage has kept."""
 
     _engine: SteppedMemoryEngine | SteppedPostgresEngine
     _handler_package = __package__
@@ -50,7 +50,7 @@ class SteppedManager(QueueManager):
             self._processes = postgres.Processes(simulation, storage, ids)
             storage = self._processes.storage
         self._boot(storage)
-        # the ids of an earlier harness on the same storage must not come again
+        # the ids of an earlier harness on the same storage must not be repeated
         if (opening := self._engine.count_opening()) > 1:
             ids.start_at(opening)
 
@@ -92,7 +92,7 @@ class SteppedManager(QueueManager):
         self._engine.crash()
         self._boot(self.storage)
 
-    # -- calls that wait or add jobs ---------------------------------------------------------
+    # -- calls that wait or add jobs -----------------------------------------------------------
 
     def push(self, queue: Any, data: Any = None, **options: Any) -> Job:
         job = super().push(queue, data, **options)
@@ -122,9 +122,9 @@ class SteppedManager(QueueManager):
         super().scheduler_upsert(queue, schedule_id, **options)
         # a scheduler may add a job at once
         self._simulation.jobs_added(())
-        found = self.scheduler_get(queue, schedule_id)
-        assert found is not None
-        return found
+        scheduler = self.scheduler_get(queue, schedule_id)
+        assert scheduler is not None
+        return scheduler
 
     def pull(self, queue: Any, timeout: Duration | None = 0, **options: Any) -> Job | None:
         try:
@@ -155,9 +155,9 @@ class SteppedManager(QueueManager):
 
         if not ended():
             self._simulation.run_while_waiting(ended)
-        waits = super().wait_for_async(job_id, timeout)
+        wait = super().wait_for_async(job_id, timeout)
         return await self._endless_waits.wait_for(
-            waits,
+            wait,
             None if ended() else lambda: hints.no_result_error(self._simulation, job_id),
         )
 

@@ -29,7 +29,7 @@ DROP_LOCK_MS = 5_000
 
 
 class Processes:
-    """The simulated processes on one schema, and what outlasts the crash of one."""
+    """The simulated processes on one schema, and the state that survives their crashes."""
 
     def __init__(
         self, simulation: Simulation, storage: PostgresStorage | str, ids: SeededIds
@@ -38,7 +38,7 @@ class Processes:
         self.is_temporary = isinstance(storage, str)
         if isinstance(storage, str):
             storage = PostgresStorage(storage)
-            # also in place of one that the address names, which is the application's
+            # even if the address names a schema, since that one is the application's
             storage.schema = f"bunqueue_harness_{new_secret()[:16]}"
         if not storage._duties:
             raise ValidationError(
@@ -46,12 +46,12 @@ class Processes:
                 "and schedules would never be due"
             )
         self.storage = storage
-        #: those that are open
+        #: the engines that are open
         self.engines: list[SteppedPostgresEngine] = []
         self.worker_names, self.worker_ids = count(1), count(1)
 
     def make_engine(self, manager: QueueManager, *, is_main: bool) -> SteppedPostgresEngine:
-        """`is_main`: it is the harness's own, and all others close with it."""
+        """`is_main`: this is the harness's own engine. Closing it closes all others."""
         self.engines.append(SteppedPostgresEngine(manager, self, is_main=is_main))
         return self.engines[-1]
 
@@ -71,7 +71,7 @@ class Processes:
         return None
 
 
-class _JoinedManager(QueueManager):
+class _ConnectedManager(QueueManager):
     def __init__(self, processes: Processes) -> None:
         self._processes = processes
         clock = processes.simulation.clock
@@ -89,7 +89,7 @@ class _UntimedWaiter(LoopWaiter):
 
 
 class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
-    """Answers the simulation by asking the database. It remembers no answer, since a transaction of
+    """The PostgreSQL engine, stepped by the simulation. It caches nothing, since a transaction of
     the test may commit jobs at any time."""
 
     #: the same in every run, since events carry the ids of workers
@@ -109,12 +109,12 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         self._processes, self._is_main = processes, is_main
         self._worker_ids = processes.worker_ids
         self._last_pass_ms: int | None = None
-        #: the length of the history when waiters and handlers were last told of changes
+        #: the length of the history when waiters and handlers were last notified of changes
         self._announced = 0
         self._changed_ms = self.context.now()
 
     def count_opening(self) -> int:
-        # the sequence is free for this, since a harness names its workers itself
+        # the sequence is otherwise unused, since a harness names its workers itself
         return int(self.db.value("nextval('$.worker_numbers')"))
 
     def new_worker_name(self) -> str:
@@ -137,7 +137,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
                 problem = processes.drop_schema() or problem
         return ended, problem
 
-    # -- jobs --------------------------------------------------------------------------------
+    # -- jobs ----------------------------------------------------------------------------------
 
     def claim(self, *args: Any, **options: Any) -> list[Job]:
         """Takes the jobs that are ready now."""
@@ -186,7 +186,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             return HeldGroup(paused, limits.opens_ms, limits.active)
         return None
 
-    # -- time --------------------------------------------------------------------------------
+    # -- time ----------------------------------------------------------------------------------
 
     def due_ms(self, job: Job) -> int:
         return job._run_at_ms
@@ -214,25 +214,25 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             "least((select min(due_ms) from $.job where due_ms > $._now()),"
             " (select min(planned_ms) from $.schedule where planned_ms > $._now()))"
         )
-        moments = [latest, NEVER if stored is None else stored]
+        candidates = [latest, NEVER if stored is None else stored]
         periods = self.context.periods
         for engine in self._processes.engines:
             checks = engine.checks.due
             due_times = [task.due_time for task in engine.loop.tasks]
-            moments += [due.due_ms for due in due_times if due is not None and due is not checks]
-            if checks.due_ms < min(moments) and (beating or self._may_change_health(now)):
-                moments.append(checks.due_ms)
+            candidates += [due.due_ms for due in due_times if due is not None and due is not checks]
+            if checks.due_ms < min(candidates) and (beating or self._may_change_health(now)):
+                candidates.append(checks.due_ms)
             if beating:
-                moments.append(engine.beats.look_ahead())
+                candidates.append(engine.beats.look_ahead())
             else:
                 engine.context.beat.move(NEVER)
-            moments += [
+            candidates += [
                 entry.lost_ms + after
                 for entry in engine.context.workers.entries()
                 for after in (periods.worker_stale_after, periods.worker_removed_after)
                 if entry.lost_ms is not None and entry.lost_ms + after > now
             ]
-        return max(min(moments), now + 1)
+        return max(min(candidates), now + 1)
 
     def _may_change_health(self, now: int) -> bool:
         """Health is checked every few seconds while anything listens. An idle year must not stop
@@ -245,12 +245,12 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         if self.is_closed:  # by a handler
             return False
         now, engines = self.context.now(), self._processes.engines
-        # before the due tasks: a lease that is renewed now does not expire now
+        # before the maintenance tasks: a lease that is renewed now does not expire now
         beating = [engine for engine in engines if engine.context.beat.due_ms <= now]
         for engine in beating:
             engine.beats.run_pass()
         self.time_passed()
-        # a pass does only so much, and nothing for a job that a transaction has locked
+        # a pass handles a limited number of jobs, and skips those that a transaction has locked
         while self._is_overdue() and self._run_tasks():
             pass
         for engine in engines:
@@ -277,24 +277,24 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         )
 
     def time_passed(self) -> None:
-        """One pass at each stop of the clock stands for the pulses of every second."""
+        """Runs one maintenance pass at each stop of the clock, instead of one every second."""
         if self._last_pass_ms != self.context.now() and not self.is_closed:
             self._last_pass_ms = self.context.now()
             self._run_tasks()
             for engine in self._processes.engines:
-                engine.signals.wake_all()  # their time may be up
+                engine.signals.wake_all()  # their timeouts may have passed
 
     def _run_tasks(self) -> int:
-        # after a jump of the clock, the others would be taken for dead
+        # after a jump of the clock, the other processes would be considered dead
         for engine in self._processes.engines:
             if engine is not self:
                 engine.session.report()
         return super()._run_tasks()
 
-    # -- other processes, and trouble --------------------------------------------------------
+    # -- other processes and simulated faults --------------------------------------------------
 
     def join(self) -> QueueManager:
-        return _JoinedManager(self._processes)
+        return _ConnectedManager(self._processes)
 
     def read_events(self) -> None:
         if not self.is_closed:
@@ -311,7 +311,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         return bool(expired)
 
     def crash(self) -> None:
-        """Its jobs stay active until their locks expire. Its workers leave the list at once."""
+        """The jobs stay active until their locks expire. The workers are unlisted at once."""
         self.feed.read()
         self.db.on_notes = lambda notes: None
         self.db.change("end_session", self.session.id, "silent")

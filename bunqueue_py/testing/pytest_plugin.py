@@ -71,10 +71,11 @@ def no_thread_left(grace: float = _GRACE) -> Iterator[None]:
     ]
     for thread in ours:
         thread.join(grace / len(ours))
-    left = sorted(thread.name for thread in ours if thread.is_alive())
-    if left:
+    running = sorted(thread.name for thread in ours if thread.is_alive())
+    if running:
         pytest.fail(
-            f"the test leaves {len(left)} thread(s) of bunqueue_py running: {', '.join(left)}. "
-            "Close what it started, QueueManager or Worker, or use the fixture's own manager",
+            f"the test leaves {len(running)} thread(s) of bunqueue_py running: "
+            f"{', '.join(running)}. Close what it started, QueueManager or Worker, or use the "
+            "fixture's own manager",
             pytrace=False,
         )

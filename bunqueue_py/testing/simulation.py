@@ -1,5 +1,5 @@
-"""The program that a harness simulates: an engine and its workers, on a clock that stands still
-until it is moved."""
+"""The program that a harness simulates: an engine and its workers, on a clock that is frozen until
+it is moved."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from bunqueue_py.types import JobState
 from bunqueue_py.workers.worker import Worker
 
 RUNAWAY = 100_000
-"""More runs than this at one moment, or in one call of `drain`, count as endless."""
+"""More runs than this without time passing, or in one call of `drain`, count as endless."""
 
 _TEST_OUTCOMES = "_pytest.outcomes"
 
@@ -43,8 +43,8 @@ class _Runaway(BunqueueError):
 
 
 class Simulation:
-    """Runs background tasks and handlers one after the other, always in the same order, and moves
-    the clock from one due moment to the next."""
+    """Runs maintenance tasks and handlers one after the other, always in the same order, and moves
+    the clock from one due time to the next."""
 
     def __init__(
         self, storage: Any, clock: SteppedClock, ids: SeededIds, *, immediate: bool
@@ -70,7 +70,7 @@ class Simulation:
         self.crashed_in_memory_at: int | None = None
         self._running = False
         #: the exceptions for the next runs in each queue
-        self.planned: dict[str, deque[Any]] = {}
+        self.injected_errors: dict[str, deque[Any]] = {}
         #: raised by a handler to end the test, not only the run
         self._interrupt: BaseException | None = None
         try:
@@ -99,16 +99,16 @@ class Simulation:
         """Whether the caller is a handler or a listener."""
         return self._running
 
-    # -- calls from the engine and its workers -----------------------------------------------
+    # -- calls from the engine and its workers -------------------------------------------------
 
-    def worker_joined(self, worker: ManagedWorker) -> None:
+    def worker_started(self, worker: ManagedWorker) -> None:
         """A worker has started."""
         assert isinstance(worker, Worker)
         self.workers.append(worker)
         self._find_executors()
 
-    def worker_left(self, worker: ManagedWorker) -> None:
-        """A worker has ended. Delivers the events that its listeners have not had."""
+    def worker_ended(self, worker: ManagedWorker) -> None:
+        """A worker has ended. Delivers the remaining events to its listeners."""
         assert isinstance(worker, Worker)
         if worker in self.workers:
             self.workers.remove(worker)
@@ -137,61 +137,61 @@ class Simulation:
         self.jobs.put(job)
 
     def handler_raised(self, job: Job, error: BaseException) -> None:
-        """Notes what a handler raised. Ctrl-C and pytest's own exceptions (`pytest.fail`) are kept
-        for the caller."""
+        """Records what a handler raised. Ctrl-C and pytest's own exceptions (`pytest.fail`) are
+        kept for the caller."""
         self.errors[job.id] = error
         ends_test = any(base.__module__ == _TEST_OUTCOMES for base in type(error).__mro__)
         if issubclass(type(error), KeyboardInterrupt) or ends_test:
             self._interrupt = error
 
-    def plan_failures(self, queue: str, error: Any, times: int) -> None:
+    def inject_failures(self, queue: str, error: Any, times: int) -> None:
         """Makes the next runs in that queue raise the error instead of calling the handler."""
-        self.planned.setdefault(queue, deque()).extend([error] * times)
+        self.injected_errors.setdefault(queue, deque()).extend([error] * times)
 
-    def planned_failure(self, queue: str) -> None:
-        """Raises the error that was planned for this run, if there is one."""
-        planned = self.planned.get(queue)
-        if planned:
-            error = planned.popleft()
+    def raise_injected_error(self, queue: str) -> None:
+        """Raises the error that was injected for this run, if there is one."""
+        injected_errors = self.injected_errors.get(queue)
+        if injected_errors:
+            error = injected_errors.popleft()
             raise error() if isinstance(error, type) else error
 
-    # -- what happens now --------------------------------------------------------------------
+    # -- what happens now ----------------------------------------------------------------------
 
     def run_background(self) -> bool:
-        """Does what background threads would do now: heartbeats, due tasks, events for listeners.
+        """Does what background threads would do now: heartbeats, maintenance tasks and listeners.
         Returns whether there was anything to do."""
         engine = self.engine
-        did, delivered = engine.run_background(), 0
+        worked, delivered = engine.run_background(), 0
         if len(engine.context.events.registrations) > 1:
             delivered = self.manager.events.drain()
         for listeners in self._listeners:
             if listeners.mailbox is not None:
                 delivered += listeners.mailbox.drain()
-        return did or delivered > 0
+        return worked or delivered > 0
 
-    def run_ready(self, most: int, *, raise_errors: bool = False) -> int:
-        """Runs ready jobs until there are none, while time stands still; returns the number of
+    def run_ready(self, max_runs: int, *, raise_errors: bool = False) -> int:
+        """Runs ready jobs until there are none, while time is frozen; returns the number of
         runs. Raises if there are more than `most` runs, and with `raise_errors` the exception of
-        the first job that fails for good."""
+        the first job that fails permanently."""
         outer, self._running = self._running, True
         began, history = self.runs, self.history
         seen = [len(history)] if raise_errors else None
         try:
             busy = True
-            did = self._after_step(seen)
+            worked = self._after_step(seen)
             while busy:
                 busy = False
                 for executor in self.executors:
                     if not executor.may_run():
                         continue
-                    if self.runs - began >= most:
-                        raise self._runaway(self.runs - began, executor.queue)
+                    if self.runs - began >= max_runs:
+                        raise self._runaway_error(self.runs - began, executor.queue)
                     if executor.step():
                         busy = True
-                        did = self._after_step(seen)
-                if not busy and did:
-                    # a listener or a background task may have added jobs
-                    busy = did = self._after_step(seen)
+                        worked = self._after_step(seen)
+                if not busy and worked:
+                    # a listener or a maintenance task may have added jobs
+                    busy = worked = self._after_step(seen)
         finally:
             self._running = outer
             history.pack()
@@ -199,38 +199,38 @@ class Simulation:
 
     def _after_step(self, seen: list[int] | None) -> bool:
         """Calls `run_background`. Then raises what a handler has raised to end the test, and,
-        unless `seen` is `None`, the exception of the first job that has failed for good since the
-        first `seen[0]` events."""
-        did = self.run_background()
+        unless `seen` is `None`, the exception of the first job that has failed permanently since
+        the first `seen[0]` events."""
+        worked = self.run_background()
         if self._interrupt is not None:
             error, self._interrupt = self._interrupt, None
             raise error
         if seen is not None:
-            for kind, _, job_id, _, _, carried in self.history.since(seen[0]):
+            for kind, _, job_id, _, _, details in self.history.since(seen[0]):
                 seen[0] += 1
-                if kind == "failed" and carried is not None and carried["terminal"]:
+                if kind == "failed" and details is not None and details["terminal"]:
                     assert job_id is not None
                     raise self.cause(job_id)
-        return did
+        return worked
 
     def cause(self, job_id: str) -> BaseException:
-        """The exception with which a job has failed for good: its handler's own, if the handler
+        """The exception with which a job has failed permanently: its handler's own, if the handler
         raised it."""
         job = self.manager.get_job(job_id)
         error = self.errors.get(job_id)
-        carried = next(e[5] for e in reversed(self.history) if e[2] == job_id and e[0] == "failed")
-        assert carried is not None
-        text = str(carried["error"])
+        details = next(e[5] for e in reversed(self.history) if e[2] == job_id and e[0] == "failed")
+        assert details is not None
+        text = str(details["error"])
         if error is None or describe(error)[0] != text:
             # a timeout, a lost lock, a ttl: no handler raised it
             stack = () if job is None else job.stacktrace
-            return JobFailedError(job_id, str(carried["reason"]), text, stack)
+            return JobFailedError(job_id, str(details["reason"]), text, stack)
         if hasattr(error, "add_note"):
             name = self.jobs[job_id].name if job_id in self.jobs else "job"
-            error.add_note(f"{name!r} ({job_id}) failed permanently: {carried['reason']}")
+            error.add_note(f"{name!r} ({job_id}) failed permanently: {details['reason']}")
         return error
 
-    def _endless(self, queue: str) -> BunqueueError:
+    def _endless_drain_error(self, queue: str) -> BunqueueError:
         return BunqueueError(
             f"drain() does not finish: after {RUNAWAY:,} runs and time steps there are jobs left "
             f"in {queue!r}. A job with repeat, or a handler that adds or delays another job each "
@@ -238,77 +238,77 @@ class Simulation:
             + hints.describe_queues(self)
         )
 
-    def _runaway(self, ran: int, queue: str) -> BunqueueError:
+    def _runaway_error(self, ran: int, queue: str) -> BunqueueError:
         return _Runaway(
             f"{ran:,} jobs ran and more are ready in {queue!r}: a handler seems to add another job "
             "each time. If so many are meant, give run_until_idle(max_jobs=...) a larger number\n"
             + hints.describe_queues(self)
         )
 
-    # -- time --------------------------------------------------------------------------------
+    # -- time ----------------------------------------------------------------------------------
 
-    def next_moment(self) -> int | None:
-        """The next moment at which something happens by itself."""
+    def next_due_ms(self) -> int | None:
+        """The next time at which something is due."""
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
         due, busy = NEVER, False
         for executor in self.executors:
-            moment = executor.next_ms(now, wall)
-            if moment is not None and moment < due:
-                due = moment
+            next_start = executor.next_ms(now, wall)
+            if next_start is not None and next_start < due:
+                due = next_start
             if not busy and executor.is_busy:
                 busy = True
         due = self.engine.next_background_ms(now, due, busy)
         return None if due >= NEVER else due
 
     def advance_to(
-        self, target: int, most: int | None = None, *, raise_errors: bool = False
+        self, target: int, max_runs: int | None = None, *, raise_errors: bool = False
     ) -> int:
         """Moves the clock to `target`, and stops on the way wherever something happens. Returns the
         number of runs: at most `most` in all, or `RUNAWAY` at each stop."""
-        ran = self.run_ready(RUNAWAY if most is None else most, raise_errors=raise_errors)
+        ran = self.run_ready(RUNAWAY if max_runs is None else max_runs, raise_errors=raise_errors)
         while True:
-            stop = self.next_moment()
+            stop = self.next_due_ms()
             if stop is None or stop > target:
                 break
             self.clock.move_to(stop)
-            room = RUNAWAY if most is None else most - ran
-            ran += self.run_ready(room, raise_errors=raise_errors)
+            budget = RUNAWAY if max_runs is None else max_runs - ran
+            ran += self.run_ready(budget, raise_errors=raise_errors)
         self.clock.move_to(target)
         self.engine.time_passed()
         return ran
 
     def drain(self, *, raise_errors: bool) -> None:
-        """Moves the clock on as long as that brings an unfinished job further."""
-        left = RUNAWAY - self.run_ready(RUNAWAY, raise_errors=raise_errors)
+        """Advances the clock as long as that lets an unfinished job make progress."""
+        budget = RUNAWAY - self.run_ready(RUNAWAY, raise_errors=raise_errors)
         while True:
             busy = self.engine.busy_queue()
-            if busy is None or (stop := self._next_useful_moment()) is None:
+            if busy is None or (stop := self._next_progress_ms()) is None:
                 return
-            if left <= 0:
-                raise self._endless(busy)
+            if budget <= 0:
+                raise self._endless_drain_error(busy)
             # a stop counts like a run, so that this ends even if no job ever runs
             try:
-                left -= 1 + self.advance_to(stop, left, raise_errors=raise_errors)
+                budget -= 1 + self.advance_to(stop, budget, raise_errors=raise_errors)
             except _Runaway:
-                raise self._endless(busy) from None
+                raise self._endless_drain_error(busy) from None
 
-    def _next_useful_moment(self) -> int | None:
-        """The next moment that brings a job further. The leases that workers renew, and the
-        deadlines of finished jobs, do not."""
+    def _next_progress_ms(self) -> int | None:
+        """The next time at which a job can make progress. Ignores the leases that workers renew,
+        and the deadlines of finished jobs."""
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
         executors = self.executors
-        held = {job.token for executor in executors for job in executor.unfinished}
-        best = min(
+        renewed = {job.token for executor in executors for job in executor.unfinished}
+        earliest = min(
             (m for m in (executor.next_ms(now, wall) for executor in executors) if m), default=NEVER
         )
-        best = self.engine.next_deadline_ms(best, held)
-        return None if best >= NEVER else max(best, now + 1)
+        earliest = self.engine.next_deadline_ms(earliest, renewed)
+        return None if earliest >= NEVER else max(earliest, now + 1)
 
-    # -- waiting -----------------------------------------------------------------------------
+    # -- waiting -------------------------------------------------------------------------------
 
     def run_while_waiting(self, done: Callable[[], bool]) -> bool:
         """Does what other threads would do while the caller waits, until `done()` is true; returns
-        whether it is. Time stands still. Jobs run only if the caller is a handler: a test runs them
+        whether it is. Time is frozen. Jobs run only if the caller is a handler: a test runs them
         itself."""
         while True:
             self.run_background()
@@ -322,7 +322,7 @@ class Simulation:
     def _run_one_job(self) -> bool:
         return any(executor.may_run() and executor.step() for executor in self.executors)
 
-    # -- trouble -----------------------------------------------------------------------------
+    # -- simulated faults ----------------------------------------------------------------------
 
     def expire_lock(self, job_id: str) -> None:
         """Makes the lock of an active job expire now, with all consequences."""
@@ -357,7 +357,7 @@ class Simulation:
     def crash(self) -> None:
         """Simulates that the process dies and is started again, with the workers that the harness
         had made."""
-        again = [
+        to_restart = [
             entry
             for entry in self.restartable
             if not entry[0].is_closed or _executor(entry[0]).lost
@@ -375,8 +375,8 @@ class Simulation:
             self.crashed_in_memory_at = self.clock.timeline_ms()
         self.manager.crash()
         self.engine = self.manager._engine
-        self.restartable = again
-        for worker, queue, handler, options in again:
+        self.restartable = to_restart
+        for worker, queue, handler, options in to_restart:
             listeners = worker._listeners.by_event
             Worker.__init__(worker, queue, handler, manager=self.manager, **options)
             for event, fns in listeners.items():

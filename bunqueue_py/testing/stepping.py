@@ -26,14 +26,14 @@ from bunqueue_py.workers.options import Handler
 from bunqueue_py.workers.threads import ThreadExecutor
 
 if TYPE_CHECKING:
-    from bunqueue_py.testing.local import SteppedMemoryEngine
+    from bunqueue_py.testing.memory import SteppedMemoryEngine
     from bunqueue_py.testing.postgres import SteppedPostgresEngine
     from bunqueue_py.testing.simulation import Simulation
 
 
 def run_coroutine(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    """Runs the coroutine to its end on a new event loop, and returns or raises what it does. If the
-    caller is inside a running loop, the new one runs on another thread."""
+    """Runs the coroutine to its end on a new event loop, and returns its result or raises its
+    error. If the caller is inside a running loop, the new one runs on another thread."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -69,36 +69,36 @@ as endless. So work that another thread hands to it in between is not missed."""
 
 
 class EndlessWaits:
-    """Ends the waits of an event loop in which nothing else happens. The clock stands still, so
+    """Ends the waits of an event loop in which nothing else happens. The clock is frozen, so
     nothing else would ever end them."""
 
     def __init__(self) -> None:
         self._waits: dict[Any, dict[asyncio.Future[Any], Callable[[], BaseException]]] = {}
 
     async def wait_for(
-        self, wait: Coroutine[Any, Any, Any], why: Callable[[], BaseException] | None
+        self, wait: Coroutine[Any, Any, Any], make_error: Callable[[], BaseException] | None
     ) -> Any:
-        """Returns or raises what `wait` does, or raises `why()` once nothing can end it. With
-        `None` for `why` it just waits: the end is certain."""
-        if why is None:
+        """Awaits `wait`, but raises `make_error()` once nothing can end the wait. `make_error` is
+        `None` if the wait is certain to end."""
+        if make_error is None:
             return await wait
         if len(asyncio.all_tasks()) < 2:
             wait.close()
-            raise why()
+            raise make_error()
         loop = asyncio.get_running_loop()
         task = loop.create_task(wait)
-        over: asyncio.Future[None] = loop.create_future()
-        task.add_done_callback(lambda _: None if over.done() else over.set_result(None))
+        done: asyncio.Future[None] = loop.create_future()
+        task.add_done_callback(lambda _: None if done.done() else done.set_result(None))
         waits = self._waits.setdefault(loop, {})
-        waits[over] = why
+        waits[done] = make_error
         if len(waits) == 1:
             loop.call_soon(self._check, loop, waits, 0)
         try:
-            await over
+            await done
             return task.result()
         finally:
             task.cancel()
-            del waits[over]
+            del waits[done]
             if not waits and self._waits.get(loop) is waits:
                 del self._waits[loop]
 
@@ -109,16 +109,16 @@ class EndlessWaits:
         if idle < IDLE_CHECKS:
             loop.call_later(IDLE_PAUSE_S, self._check, loop, waits, idle)
             return
-        for over, why in list(waits.items()):
-            if not over.done():
-                over.set_exception(why())
+        for done, make_error in list(waits.items()):
+            if not done.done():
+                done.set_exception(make_error())
         # again, for waits that begin before these are removed
         loop.call_later(IDLE_PAUSE_S, self._check, loop, waits, 0)
 
 
 def _is_idle(loop: Any) -> bool:
     """Whether the loop has nothing that is ready, timed, or waits for a file or an executor. A loop
-    that does not show this counts as busy."""
+    that does not expose its internals counts as busy."""
     try:
         pending = (*loop._ready, *loop._scheduled)
         selector = loop._selector
@@ -140,8 +140,7 @@ HANG: Final = _Hang()
 
 
 class HandlerHangs(BaseException):
-    """Leaves the code that runs a handler if the handler hangs. A real thread would stay in that
-    code."""
+    """Unwinds the executor's stack when a handler hangs. A real thread would stay blocked there."""
 
 
 class EndlessWaitError(BunqueueError):
@@ -149,17 +148,17 @@ class EndlessWaitError(BunqueueError):
 
 
 class SteppedClock(VirtualClock):
-    """A virtual clock. During a wait it has the simulation do what other threads would do."""
+    """A virtual clock. During a wait, the simulation does what other threads would do."""
 
     simulation: Simulation | None = None
 
     def move_to(self, ms: int) -> None:
-        """Moves the timeline forward to that moment, and the wall clock by as much."""
-        moments = self._moments
-        ahead = ms - moments[0]
+        """Moves the timeline forward to that time, and the wall clock by as much."""
+        times = self._times
+        ahead = ms - times[0]
         if ahead > 0:
-            moments[0] = ms
-            moments[1] += ahead
+            times[0] = ms
+            times[1] += ahead
 
     def wait(self, lock: Any, timeout_ms: int | None) -> bool:
         """Takes the lock if it is free, or if work that is due or ready now frees it. Otherwise
@@ -182,14 +181,14 @@ class SteppedClock(VirtualClock):
 class EventRecorder(Mailbox):
     """Appends every event to a list."""
 
-    def __init__(self, kept: list[RawEvent]) -> None:
+    def __init__(self, events: list[RawEvent]) -> None:
         super().__init__("harness", lambda item: None, lambda: 0)
         # instead of the method `Mailbox.offer`: called under a shard's lock
-        self.offer = self.keep = kept.append  # type: ignore[method-assign,assignment]
+        self.offer = self.keep = events.append  # type: ignore[method-assign,assignment]
 
     @property
     def buffer(self) -> Inbox | None:
-        """None: it keeps no events for later."""
+        """Always `None`: events are not buffered."""
         return None
 
     def drain(self) -> int:
@@ -201,7 +200,7 @@ class SteppedExecutor(ThreadExecutor):
     """The executor of a worker whose slots run one after the other on the calling thread.
 
     The code that a slot runs is `ThreadExecutor`'s own. If a handler hangs, its slot stays taken,
-    as its thread would be, and heartbeats go on for its job.
+    as its thread would be, and heartbeats continue for its job.
     """
 
     _engine: SteppedMemoryEngine | SteppedPostgresEngine
@@ -223,7 +222,7 @@ class SteppedExecutor(ThreadExecutor):
 
     @property
     def queue(self) -> str:
-        """The name of its queue."""
+        """The name of the worker's queue."""
         return self._queue
 
     @property
@@ -261,10 +260,10 @@ class SteppedExecutor(ThreadExecutor):
         window = self._window
         if window is not None and window.room(self._engine.clock.timeline_ms()) <= 0:
             return False
-        return self._free() is not None
+        return self._free_slot() is not None
 
     def next_ms(self, now: int, wall: int) -> int | None:
-        """The next moment after `now` at which passing time may give it a job."""
+        """The next time after `now` at which a job may become available to this executor."""
         if self._paused is not None or self.stopping:
             return None
         window = self._window
@@ -274,7 +273,7 @@ class SteppedExecutor(ThreadExecutor):
 
     def step(self) -> bool:
         """Runs one round of a free slot, if there is one; returns whether a job ran."""
-        slot = self._free()
+        slot = self._free_slot()
         if slot is None or self.stopping or self._paused is not None:
             return False
         window = self._window
@@ -317,7 +316,7 @@ class SteppedExecutor(ThreadExecutor):
             slot.prefetched.clear()
             slot.unacked.clear()
 
-    def _free(self) -> Slot | None:
+    def _free_slot(self) -> Slot | None:
         for slot in self.slots:
             if slot.current is None:
                 return slot
@@ -329,8 +328,8 @@ class SteppedExecutor(ThreadExecutor):
         simulation.handler_began(job)
         outer = CURRENT_JOB.set(job)
         try:
-            if simulation.planned:
-                simulation.planned_failure(self._queue)
+            if simulation.injected_errors:
+                simulation.raise_injected_error(self._queue)
             result = self._user_handler(job)
             if result is not None and iscoroutine(result):
                 result = run_coroutine(result)
@@ -344,7 +343,7 @@ class SteppedExecutor(ThreadExecutor):
         finally:
             CURRENT_JOB.reset(outer)
             self.running -= 1
-            # the handler was left
+            # the handler is no longer on the stack, even if it hangs
             simulation.handlers_running -= 1
         raise HandlerHangs
 
@@ -365,7 +364,7 @@ class SteppedExecutor(ThreadExecutor):
 
 
 class HeldGroup(NamedTuple):
-    """A group that may start no job now. `opens_ms`: when time alone changes that."""
+    """A group that may start no job now. `opens_ms`: when its limits allow the next start."""
 
     paused: bool
     opens_ms: int | None
@@ -373,7 +372,7 @@ class HeldGroup(NamedTuple):
 
 
 class SteppedEngine(EngineBase):
-    """What a simulation needs of an engine besides its verbs, wherever the jobs are."""
+    """What a simulation needs of any engine, in addition to the `Engine` interface."""
 
     executor_class: type[Any] | None = SteppedExecutor
     simulation: Simulation
@@ -391,14 +390,14 @@ class SteppedEngine(EngineBase):
     ) -> None:
         """Also adds the worker to the simulation."""
         super().attach(worker, tick, queue, status)
-        self.simulation.worker_joined(worker)
+        self.simulation.worker_started(worker)
 
     def detach(self, worker: ManagedWorker) -> None:
         """Also removes the worker from the simulation."""
         super().detach(worker)
-        self.simulation.worker_left(worker)
+        self.simulation.worker_ended(worker)
 
-    # -- jobs --------------------------------------------------------------------------------
+    # -- jobs ----------------------------------------------------------------------------------
 
     @abstractmethod
     def has_job(self, queue: str) -> bool:
@@ -418,13 +417,13 @@ class SteppedEngine(EngineBase):
 
     @abstractmethod
     def waited_for(self, job_id: str) -> list[str]:
-        """The ids of the jobs that it still waits for."""
+        """The ids of the jobs that the given job still waits for."""
 
     @abstractmethod
     def held_group(self, queue: str, name: str) -> HeldGroup | None:
         """`None` if the group may start a job now."""
 
-    # -- time --------------------------------------------------------------------------------
+    # -- time ----------------------------------------------------------------------------------
 
     @abstractmethod
     def due_ms(self, job: Job) -> int:
@@ -432,7 +431,7 @@ class SteppedEngine(EngineBase):
 
     @abstractmethod
     def next_start_ms(self, queue: str, now: int, wall: int) -> int | None:
-        """The next moment after `now` at which passing time may let a job of the queue start."""
+        """The next time after `now` at which a job of the queue may become ready to start."""
 
     @abstractmethod
     def next_deadline_ms(self, latest: int, renewed: set[str | None]) -> int:
@@ -441,20 +440,20 @@ class SteppedEngine(EngineBase):
 
     @abstractmethod
     def next_background_ms(self, now: int, latest: int, beating: bool) -> int:
-        """The next moment after `now` for `run_background`, or `latest` if that is earlier.
+        """The next time after `now` for `run_background`, or `latest` if that is earlier.
         `beating`: a worker holds a job. The caller then moves the clock, and does nothing else
         before it calls `run_background` or `time_passed`."""
 
     @abstractmethod
     def run_background(self) -> bool:
-        """Does the heartbeats and tasks that are due, also those of joined managers. Returns
-        whether there was anything to do."""
+        """Runs the heartbeats and maintenance tasks that are due, including those of connected
+        processes. Returns whether there was anything to do."""
 
     @abstractmethod
     def time_passed(self) -> None:
-        """The clock has stopped short of `next_background_ms`."""
+        """Called when the clock has stopped before `next_background_ms`."""
 
-    # -- other processes, and trouble --------------------------------------------------------
+    # -- other processes and simulated faults --------------------------------------------------
 
     @abstractmethod
     def join(self) -> QueueManager:
@@ -462,7 +461,7 @@ class SteppedEngine(EngineBase):
 
     @abstractmethod
     def read_events(self) -> None:
-        """Gives the history the events that others have caused."""
+        """Adds the events of other processes to the history."""
 
     @abstractmethod
     def expire_lock(self, job_id: str) -> bool:
@@ -470,21 +469,21 @@ class SteppedEngine(EngineBase):
 
     @abstractmethod
     def crash(self) -> None:
-        """Ends as if its process had died."""
+        """Stops the engine as if its process had died."""
 
     @abstractmethod
     def _worker_lost(self, entry: WorkerEntry) -> None:
-        """Notes that the worker is silent from now on."""
+        """Records that the worker sends no more heartbeats."""
 
     def lose(self, worker: ManagedWorker) -> None:
-        """Simulates that the worker's process dies: its jobs are not given back."""
+        """Simulates that the worker's process dies: its jobs are not requeued."""
         attached = self._attached.pop(id(worker), None)
         if attached is not None:
             _, task, entry = attached
             self.beats.remove(task)
             self._worker_lost(entry)
-        self.simulation.worker_left(worker)
+        self.simulation.worker_ended(worker)
 
 
 CONFIG = ManagerConfig(shards=1)
-"""One shard, so that the order of things does not depend on the machine's number of CPUs."""
+"""One shard, so that the order of events does not depend on the machine's number of CPUs."""

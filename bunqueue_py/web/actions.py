@@ -12,27 +12,28 @@ from bunqueue_py.errors import ValidationError
 Query = Mapping[str, str]
 
 
-def number_in(query: Query, name: str, most: int) -> int:
-    """The number of that name in the address; 0 if there is none."""
+def number_in(query: Query, name: str, maximum: int) -> int:
+    """The query parameter of that name as a number; 0 if it is missing."""
     text = query.get(name, "0")
-    if not text.isdecimal() or len(text) > 20 or int(text) > most:
-        raise ValidationError(f"{name} must be a number from 0 to {most:,}")
+    if not text.isdecimal() or len(text) > 20 or int(text) > maximum:
+        raise ValidationError(f"{name} must be a number from 0 to {maximum:,}")
     return int(text)
 
 
-def letter_filters(query: Query) -> dict[str, Any]:
-    """The dead letters that a button means. `until` leaves out those that came after its page."""
+def dead_letter_filters(query: Query) -> dict[str, Any]:
+    """The filters of a button. `until` excludes dead letters that are newer than its page."""
     until = ms_to_datetime(number_in(query, "until", 1 << 44)) if "until" in query else None
     return {"name": query.get("name"), "cause": query.get("cause"), "older_than": until}
 
 
-def _retry_letters(manager: BaseManager, query: Query) -> int:
+def _retry_dead_letters(manager: BaseManager, query: Query) -> int:
     spread = number_in(query, "spread", 7 * 86_400)
-    return manager.dlq_retry_all(query["queue"], spread=spread, **letter_filters(query))
+    return manager.dlq_retry_all(query["queue"], spread=spread, **dead_letter_filters(query))
 
 
 class Action(NamedTuple):
-    """`needs`: names in the address. `done`: what the next page says; `{}` stands for the jobs."""
+    """`needs`: the required query parameters. `done`: the message on the next page, in which `{}`
+    stands for the number of jobs."""
 
     needs: tuple[str, ...]
     run: Callable[[BaseManager, Query], object]
@@ -44,7 +45,7 @@ _QUEUE, _ID, _BOTH = ("queue",), ("id",), ("queue", "id")
 ACTIONS = {
     "pause": Action(_QUEUE, lambda m, q: m.pause(q["queue"]), "Paused. Running jobs continue."),
     "resume": Action(_QUEUE, lambda m, q: m.resume(q["queue"]), "The queue is resumed."),
-    # only while it is a dead letter: a colleague may have had it run since the page was made
+    # only while it is a dead letter: someone else may have retried it since the page was rendered
     "retry": Action(
         _BOTH, lambda m, q: m.dlq_retry(q["queue"], q["id"]), "The job will run again."
     ),
@@ -52,9 +53,9 @@ ACTIONS = {
     "promote": Action(_ID, lambda m, q: m.promote(q["id"]), "The job is ready."),
     "cancel": Action(_ID, lambda m, q: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
     "remove": Action(_ID, lambda m, q: m.remove(q["id"]), "Removed {}."),
-    "retry-all": Action(_QUEUE, _retry_letters, "Retried {}."),
+    "retry-all": Action(_QUEUE, _retry_dead_letters, "Retried {}."),
     "purge": Action(
-        _QUEUE, lambda m, q: m.dlq_purge(q["queue"], **letter_filters(q)), "Removed {}."
+        _QUEUE, lambda m, q: m.dlq_purge(q["queue"], **dead_letter_filters(q)), "Removed {}."
     ),
     "run-now": Action(
         _BOTH, lambda m, q: not m.schedulers.run_now(q["queue"], q["id"]).duplicate, "Added {}."
@@ -69,7 +70,7 @@ ACTIONS = {
 
 
 def act(manager: BaseManager, query: Query, back: Query) -> dict[str, Any]:
-    """Does what the query asks for. Returns that of the next page, which is `back`."""
+    """Runs the action. Returns the query of the next page: `back`, with the action's result."""
     action = ACTIONS.get(query.get("do", ""))
     if action is None or any(name not in query for name in action.needs):
         raise ValidationError("the address does not name a valid action")

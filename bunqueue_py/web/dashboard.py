@@ -1,7 +1,7 @@
-"""`Dashboard`: who may do what, and the same answers for WSGI, ASGI and Django.
+"""`Dashboard`: access control and request handling, shared by WSGI, ASGI and Django.
 
-All that a request says is in its query, also for a POST. So no body is ever read, and the path does
-not matter.
+All parameters of a request are in its query, even for a POST. So no body is ever read, and the path
+does not matter.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.web.actions import act
 from bunqueue_py.web.hiding import Hider
-from bunqueue_py.web.pages import PAGES, Visit
+from bunqueue_py.web.pages import PAGES, PageRequest
 from bunqueue_py.web.render import HEADERS, ICON, link, render
 
 _log = logging.getLogger("bunqueue_py.web")
@@ -51,7 +51,7 @@ _STATUS_OF_ERROR = {
 
 
 class Access(Enum):
-    """What `may` has decided. `UNKNOWN`: it has raised, or returned something else."""
+    """What `may` has decided. `UNKNOWN`: `may` has raised, or returned something else."""
 
     REFUSED = auto()
     LOOK = auto()
@@ -109,14 +109,14 @@ class Dashboard:
             raise ValidationError(f"may must be a function of the request, not {shown(may)}")
         self._manager, self._may, self._title = manager, may, title
         self._hider = Hider(hide)
-        # uvicorn takes a bound method for an application of the older ASGI 2
+        # uvicorn mistakes a bound method for an application of the older ASGI 2
         self.asgi = _as_function(self.asgi)  # type: ignore[method-assign]
 
-    # -- the three ways in -------------------------------------------------------------------
+    # -- entry points --------------------------------------------------------------------------
 
     def wsgi(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> list[bytes]:
         """The WSGI application, for Flask and others."""
-        reply = self._answer(_request_of(environ), self._ask(environ))
+        reply = self._respond(_request_of(environ), self._check_access(environ))
         start_response(
             f"{reply.status} {HTTPStatus(reply.status).phrase}", [*reply.headers.items()]
         )
@@ -124,7 +124,9 @@ class Dashboard:
 
     def django(self, request: Any) -> Any:
         """The Django view."""
-        status, headers, body = self._answer(_request_of(request.META), self._ask(request))
+        status, headers, body = self._respond(
+            _request_of(request.META), self._check_access(request)
+        )
         return import_module("django.http").HttpResponse(body, status=status, headers=headers)
 
     django.csrf_exempt = True  # type: ignore[attr-defined]  # see `_is_from_own_page`
@@ -140,24 +142,24 @@ class Dashboard:
         try:
             answer = await asyncio.to_thread(self._may, scope)
             access = _access_of(await answer if inspect.isawaitable(answer) else answer)
-        except Exception as error:  # as in `_ask`
+        except Exception as error:  # as in `_check_access`
             access = _log_unknown_access(error)
         headers = {k.decode("latin-1").lower(): v.decode("latin-1") for k, v in scope["headers"]}
         request = Request(scope["method"], scope["query_string"].decode("latin-1"), headers)
-        reply = await asyncio.to_thread(self._answer, request, access)
+        reply = await asyncio.to_thread(self._respond, request, access)
         encoded = [(name.encode(), value.encode()) for name, value in reply.headers.items()]
         await send({"type": "http.response.start", "status": reply.status, "headers": encoded})
         await send({"type": "http.response.body", "body": reply.body})
 
-    # -- answers -----------------------------------------------------------------------------
+    # -- responses -----------------------------------------------------------------------------
 
-    def _ask(self, request: Any) -> Access:
+    def _check_access(self, request: Any) -> Access:
         try:
             return _access_of(self._may(request))
         except Exception as error:  # the application's function may raise anything
             return _log_unknown_access(error)
 
-    def _answer(self, request: Request, access: Access) -> Reply:
+    def _respond(self, request: Request, access: Access) -> Reply:
         reply = _refusal(request, access) or self._serve(
             request, may_change=access is Access.CHANGE
         )
@@ -182,8 +184,8 @@ class Dashboard:
                 return Reply(200, {"content-type": "image/svg+xml"}, ICON.encode())
             if page not in PAGES:
                 return self._problem(404, "There is no such page.")
-            visit = Visit(manager, query, self._hider, may_change)
-            values = {**visit.frame(), **PAGES[page](visit)}
+            page_request = PageRequest(manager, query, self._hider, may_change)
+            values = {**page_request.frame(), **PAGES[page](page_request)}
             return Reply(200, {}, render(page, title=self._title, **values))
         except BunqueueError as error:
             status = next(
@@ -264,7 +266,8 @@ def _refusal(request: Request, access: Access) -> Reply | None:
 
 
 def _is_from_own_page(headers: Mapping[str, str]) -> bool:
-    """Browsers set these headers, and no page can. So there is no need for a session or token."""
+    """The CSRF check. Browsers set these headers, and pages cannot forge them. So there is no need
+    for a session or token."""
     if "sec-fetch-site" in headers:
         return headers["sec-fetch-site"] == "same-origin"
     # over plain HTTP, browsers send only this one

@@ -1,5 +1,5 @@
-"""What the application has put into a job, as pages may show it: without hidden values, and of
-limited length. Templates get a `RedactedJob`, never a `Job`."""
+"""Redacts a job's data, result, errors and logs for display: removes hidden values, and limits the
+length. Templates get a `RedactedJob`, never a `Job`."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ class Hider:
     """The keys whose values are hidden."""
 
     def __init__(self, patterns: Iterable[str]) -> None:
-        given = [patterns] if isinstance(patterns, str) else list(patterns)
-        if not all(isinstance(pattern, str) for pattern in given):
+        keys = [patterns] if isinstance(patterns, str) else list(patterns)
+        if not all(isinstance(pattern, str) for pattern in keys):
             raise ValidationError(f'hide must be keys such as {{"iban"}}, not {shown(patterns)}')
-        self.has_keys = bool(given)
-        self._pattern = re.compile("|".join(map(translate, given)), re.I)
+        self.has_keys = bool(keys)
+        self._pattern = re.compile("|".join(map(translate, keys)), re.I)
 
     def hides(self, key: str) -> bool:
         return self.has_keys and self._pattern.match(key) is not None
@@ -74,9 +74,9 @@ class Hider:
 
 def _spellings(secret: str) -> Iterator[str]:
     """The ways in which an error or a log line may quote a value."""
-    if found := _BYTES.fullmatch(secret):
-        yield found["escaped"]
-        raw = found["escaped"].encode().decode("unicode_escape").encode("latin-1")
+    if match := _BYTES.fullmatch(secret):
+        yield match["escaped"]
+        raw = match["escaped"].encode().decode("unicode_escape").encode("latin-1")
         secret = raw.decode(errors="replace")
     if len(secret) >= SHORTEST_SECRET:
         yield from (secret, repr(secret)[1:-1], json.dumps(secret)[1:-1])
@@ -102,11 +102,11 @@ class _Secrets:
         return text
 
     def _replace_at_end(self, text: str) -> str:
-        rest = text
-        # again and again, because what is taken off may be the end of another secret
-        while (start := self._start_of_cut_secret(rest)) is not None:
-            rest = rest[:start]
-        return text if rest == text else rest + HIDDEN
+        prefix = text
+        # repeat, because the removed text may be the end of another secret
+        while (start := self._start_of_cut_secret(prefix)) is not None:
+            prefix = prefix[:start]
+        return text if prefix == text else prefix + HIDDEN
 
     def _start_of_cut_secret(self, text: str) -> int | None:
         """The first position from which the rest of the text is the beginning of a secret."""
@@ -173,12 +173,12 @@ class RedactedJob:
         return _Secrets(self._data.secrets + self._result.secrets if self._hider.has_keys else ())
 
     def clean(self, text: str | None) -> str:
-        """The text without the job's hidden values, which errors and logs like to repeat. If those
-        are not known, all of it is withheld."""
+        """The text without the job's hidden values, which errors and logs often repeat. If these
+        values are unknown, the whole text is withheld."""
         if not text or not self._hider.has_keys:
             return text or ""
-        if found := _DEPENDENCY_FAILED.match(text):
-            text = found[0]  # the rest is the error of another job, which has secrets of its own
+        if match := _DEPENDENCY_FAILED.match(text):
+            text = match[0]  # the rest is the error of another job, which has secrets of its own
         if problem := self._data.problem or self._result.problem:
             return f"(withheld: {problem})"
         return self._secrets.replace_in(text)
@@ -221,8 +221,8 @@ class RedactedJob:
     @property
     def failed_dependency_id(self) -> str | None:
         """The child or dependency whose failure has made it a dead letter."""
-        found = _DEPENDENCY_FAILED.match(self._job.error or "")
-        return found["id"] if found and self.failed_reason == "dependency_failed" else None
+        match = _DEPENDENCY_FAILED.match(self._job.error or "")
+        return match["id"] if match and self.failed_reason == "dependency_failed" else None
 
     @property
     def error(self) -> str:
@@ -234,7 +234,7 @@ class RedactedJob:
 
     @property
     def labels(self) -> dict[str, str]:
-        """The other texts that it has, by their titles."""
+        """The job's other text fields, by title."""
         job = self._job
         texts = {
             "Custom id": job.custom_id,

@@ -1,4 +1,4 @@
-"""The pages: each reads from the manager what the template of its name shows."""
+"""The pages. Each function reads the values for the template of the same name."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.search import SearchTerms
-from bunqueue_py.web.actions import ACTIONS, Query, letter_filters, number_in
+from bunqueue_py.web.actions import ACTIONS, Query, dead_letter_filters, number_in
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
 from bunqueue_py.web.render import link
 
@@ -30,11 +30,11 @@ Values = dict[str, Any]
 ROWS = 50
 QUEUE_ROWS = FLOW_ROWS = 200
 LOOK_AT = 10_000
-LEAST_PER_QUEUE = 500
+MIN_PER_QUEUE = 500
 BATCH_GROWTH = 8
-"""Each call searches its queue anew, so batches grow fast to keep the calls few."""
+"""Each call searches its queue from the start, so batches grow fast to keep the calls few."""
 LONG_WAIT = 300
-"""Seconds after which a job that waits is worth a look."""
+"""Seconds of waiting after which a queue is shown as being behind."""
 
 TABS = {
     "waiting": ("waiting", "prioritized"),
@@ -45,7 +45,7 @@ TABS = {
 }
 
 
-class Visit:
+class PageRequest:
     """One request for a page."""
 
     def __init__(self, manager: BaseManager, query: Query, hider: Hider, may_change: bool) -> None:
@@ -54,11 +54,11 @@ class Visit:
         self.running_manager = manager if isinstance(manager, QueueManager) else None
         self.queues = manager.overview()
         self.offset = number_in(query, "offset", 1_000_000)
-        #: the query without the report of the last button, which links must not repeat
+        #: the query without the result of the last action, which links must not repeat
         self.link_query = {k: v for k, v in query.items() if k not in ("done", "count")}
 
     def frame(self) -> Values:
-        """What all pages show."""
+        """The values that all pages show."""
         action = ACTIONS.get(self.query.get("done", ""))
         jobs = counted(number_in(self.query, "count", 1 << 40), "job")
         return {
@@ -73,11 +73,11 @@ class Visit:
         }
 
     def chosen_queues(self) -> list[QueueOverview]:
-        """The queue in the address, or all."""
+        """The queue that the query names, or all queues."""
         return [queue for queue in self.queues if self.query.get("queue", queue.name) == queue.name]
 
     def paged(self, items: Iterable[T], size: int = ROWS) -> tuple[list[T], Values]:
-        """The part of the items that the address asks for, and the links to its neighbours."""
+        """The page of items that the query asks for, and the links to the adjacent pages."""
         rows = list(islice(items, self.offset, self.offset + size + 1))
         return rows[:size], {
             "previous": self.offset
@@ -90,7 +90,7 @@ class Visit:
         return None if job is None else RedactedJob(job, self.hider, max_bytes)
 
     def job(self) -> RedactedJob:
-        """The job in the address."""
+        """The job that the query names."""
         job_id = self.query.get("id", "")
         job = self.find(job_id, MAX_BYTES_ON_JOB_PAGE)
         if job is None:
@@ -108,10 +108,10 @@ def _tab_counts(queues: list[QueueOverview]) -> dict[str, int]:
     }
 
 
-def queues_page(visit: Visit) -> Values:
-    queues = visit.queues
-    rows, pager = visit.paged(queues, QUEUE_ROWS)
-    health = None if visit.running_manager is None else visit.running_manager.health()
+def queues_page(request: PageRequest) -> Values:
+    queues = request.queues
+    rows, pager = request.paged(queues, QUEUE_ROWS)
+    health = None if request.running_manager is None else request.running_manager.health()
     failing = [q for q in queues if q.counts.failed and any(q.failed_by_minute)]
     waiting = sorted(
         (q for q in queues if q.ready and not q.paused), key=lambda q: -(q.oldest_ready_age or 0)
@@ -124,7 +124,7 @@ def queues_page(visit: Visit) -> Values:
         "slots": sum(queue.concurrency or 0 for queue in queues),
         "completed": _sum_minutes(queue.completed_by_minute for queue in queues),
         "failed": _sum_minutes(queue.failed_by_minute for queue in queues),
-        "in_postgres": health and visit.manager.backend.is_remote,
+        "in_postgres": health and request.manager.backend.is_remote,
         "storage": health and health.storage,
         "problems": () if health is None else health.problems[:3],
         "failing": sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))[:3],
@@ -139,8 +139,8 @@ def _sum_minutes(hours: Iterable[tuple[int, ...]]) -> list[int]:
     return list(map(sum, zip([0] * 60, *hours, strict=True)))
 
 
-def jobs_page(visit: Visit) -> Values:
-    query, chosen = visit.query, visit.chosen_queues()
+def jobs_page(request: PageRequest) -> Values:
+    query, chosen = request.query, request.chosen_queues()
     tab, text, error = query.get("state"), query.get("text", "").strip() or None, query.get("error")
     if tab is not None and tab not in TABS:
         raise ValidationError(f"state must be among {', '.join(TABS)}, not {shown(tab)}")
@@ -149,14 +149,16 @@ def jobs_page(visit: Visit) -> Values:
     sizes = {q.name: q.counts.total if tab is None else _tab_counts([q])[tab] for q in chosen}
     names = [name for name, size in sizes.items() if size]
     look_at = _share_per_queue(sizes.values())
-    search = partial(visit.manager.find_jobs, states=TABS.get(tab or ""), look_at=look_at, **terms)
-    # few at first: of many queues, most have no job on the page
-    first_batch = (visit.offset + ROWS) // max(1, len(names)) + 1
+    search = partial(
+        request.manager.find_jobs, states=TABS.get(tab or ""), look_at=look_at, **terms
+    )
+    # start with small batches: if there are many queues, most have no job on the page
+    first_batch = (request.offset + ROWS) // max(1, len(names)) + 1
     by_queue = (_read_in_batches(partial(search, name), first_batch) for name in names)
     newest = merge(*by_queue, key=attrgetter("entered_at"), reverse=True)
-    jobs = (RedactedJob(job, visit.hider) for job in newest)
-    by_id = visit.find(text)
-    rows, pager = visit.paged(
+    jobs = (RedactedJob(job, request.hider) for job in newest)
+    by_id = request.find(text)
+    rows, pager = request.paged(
         [by_id] if by_id else (j for j in jobs if j.matches(text=text, error=error))
     )
     return {
@@ -170,96 +172,96 @@ def jobs_page(visit: Visit) -> Values:
 
 
 def _share_per_queue(sizes: Iterable[int]) -> int:
-    """How many jobs of each queue to look at. What small queues leave goes to the larger ones."""
-    left, largest_first = LOOK_AT, sorted(sizes, reverse=True)
-    while largest_first and largest_first[-1] <= left // len(largest_first):
-        left -= largest_first.pop()
-    return max(LEAST_PER_QUEUE, left // len(largest_first)) if largest_first else LOOK_AT
+    """How many jobs of each queue to search. Large queues get the budget that small ones leave."""
+    budget, largest_first = LOOK_AT, sorted(sizes, reverse=True)
+    while largest_first and largest_first[-1] <= budget // len(largest_first):
+        budget -= largest_first.pop()
+    return max(MIN_PER_QUEUE, budget // len(largest_first)) if largest_first else LOOK_AT
 
 
 def _read_in_batches(search: Callable[..., SearchResult], size: int) -> Iterator[Job]:
     """All matches of a search, read only when they are needed, at first `size` of them."""
     offset = 0
     while True:
-        found = search(offset=offset, limit=min(size, LOOK_AT))
-        yield from found.jobs
+        result = search(offset=offset, limit=min(size, LOOK_AT))
+        yield from result.jobs
         offset, size = offset + size, size * BATCH_GROWTH
-        if offset >= found.matches:
+        if offset >= result.matches:
             return
 
 
-def job_page(visit: Visit) -> Values:
-    return {"job": visit.job()}
+def job_page(request: PageRequest) -> Values:
+    return {"job": request.job()}
 
 
-def dead_letters_page(visit: Visit) -> Values:
+def dead_letters_page(request: PageRequest) -> Values:
     groups = [
         (queue.name, cause)
-        for queue in visit.chosen_queues()
+        for queue in request.chosen_queues()
         if queue.counts.failed
-        for cause in visit.manager.dlq_causes(queue.name)
+        for cause in request.manager.dlq_causes(queue.name)
     ]
-    page, pager = visit.paged(sorted(groups, key=lambda group: -group[1].count))
+    page, pager = request.paged(sorted(groups, key=lambda group: -group[1].count))
     rows = []
     for queue, cause in page:
-        if visit.hider.has_keys:
-            newest = visit.find(cause.newest_id)
+        if request.hider.has_keys:
+            newest = request.find(cause.newest_id)
             cause = replace(cause, error="" if newest is None else newest.clean(cause.error))
         rows.append((queue, cause))
-    return {"rows": rows, "pager": pager, "tried": visit.find(visit.query.get("tried"))}
+    return {"rows": rows, "pager": pager, "tried": request.find(request.query.get("tried"))}
 
 
-def confirm_page(visit: Visit) -> Values:
-    query = visit.query
+def confirm_page(request: PageRequest) -> Values:
+    query = request.query
     back = "?" + query.get("back", "").removeprefix("?")
     if query.get("do") in ("cancel", "remove"):
-        return {"job": visit.job(), "back": back}
+        return {"job": request.job(), "back": back}
     if query.get("do") not in ("retry-all", "purge"):
         raise ValidationError("the address does not name a valid action")
-    causes = visit.manager.dlq_causes(query.get("queue"), **letter_filters(query))
-    newest = max((cause.newest for cause in causes), default=visit.manager.now)
+    causes = request.manager.dlq_causes(query.get("queue"), **dead_letter_filters(query))
+    newest = max((cause.newest for cause in causes), default=request.manager.now)
     count = sum(cause.count for cause in causes)
     return {"job": None, "back": back, "count": count, "until": datetime_to_ms(newest, "until")}
 
 
-def flows_page(visit: Visit) -> Values:
-    found = visit.manager.recent_flows()
-    roots = [RedactedJob(job, visit.hider) for job in found.jobs]
-    chosen = visit.job() if "id" in visit.query else next(iter(roots), None)
-    top = _follow(visit, chosen, attrgetter("parent_id"))
+def flows_page(request: PageRequest) -> Values:
+    result = request.manager.recent_flows()
+    roots = [RedactedJob(job, request.hider) for job in result.jobs]
+    chosen = request.job() if "id" in request.query else next(iter(roots), None)
+    top = _follow(request, chosen, attrgetter("parent_id"))
     if chosen is not None:
-        visit.link_query["id"] = chosen.id  # "Next" stays in this flow when a newer one is added
-    rows, pager = visit.paged(() if top is None else _walk_flow(visit, top), FLOW_ROWS)
+        request.link_query["id"] = chosen.id  # "Next" stays in this flow when a newer one is added
+    rows, pager = request.paged(() if top is None else _walk_flow(request, top), FLOW_ROWS)
     return {
         "roots": roots,
         "top": top,
         "chosen": chosen,
-        "first_failed": _follow(visit, chosen, attrgetter("failed_dependency_id")),
+        "first_failed": _follow(request, chosen, attrgetter("failed_dependency_id")),
         "rows": rows,
         "pager": pager,
-        "looked_at": found.looked_at,
-        "total": found.total,
+        "looked_at": result.looked_at,
+        "total": result.total,
     }
 
 
 def _follow(
-    visit: Visit, job: RedactedJob | None, next_id: Callable[[RedactedJob], str | None]
+    request: PageRequest, job: RedactedJob | None, next_id: Callable[[RedactedJob], str | None]
 ) -> RedactedJob | None:
-    """Goes from job to job, and returns the last that is still kept."""
+    """Follows `next_id` from job to job, and returns the last job that still exists."""
     for _ in range(MAX_LEVELS):
-        following = None if job is None else visit.find(next_id(job))
+        following = None if job is None else request.find(next_id(job))
         if following is None:
             break
         job = following
     return job
 
 
-def _walk_flow(visit: Visit, top: RedactedJob) -> Iterator[tuple[int, RedactedJob]]:
+def _walk_flow(request: PageRequest, top: RedactedJob) -> Iterator[tuple[int, RedactedJob]]:
     """The job and all that it waits for, each once, with its depth."""
     stack, seen = [(0, top.id)], {top.id}
     while stack:
         depth, job_id = stack.pop()
-        job = top if job_id == top.id else visit.find(job_id)
+        job = top if job_id == top.id else request.find(job_id)
         if job is not None:
             yield depth, job
             below = [other for other in (*job.children_ids, *job.depends_on) if other not in seen]
@@ -267,26 +269,26 @@ def _walk_flow(visit: Visit, top: RedactedJob) -> Iterator[tuple[int, RedactedJo
             stack += [(depth + 1, other) for other in reversed(below)]
 
 
-def schedules_page(visit: Visit) -> Values:
-    schedulers = visit.manager.schedulers
-    page, pager = visit.paged(visit.manager.scheduler_list(with_data=False))
+def schedules_page(request: PageRequest) -> Values:
+    schedulers = request.manager.schedulers
+    page, pager = request.paged(request.manager.scheduler_list(with_data=False))
     rows = []
-    for each in page:
+    for scheduler in page:
         with suppress(ValidationError):  # removed just now
-            history = schedulers.history(each.queue, each.id)
-            rows.append((each, history))
+            history = schedulers.history(scheduler.queue, scheduler.id)
+            rows.append((scheduler, history))
     return {"rows": rows, "pager": pager}
 
 
-def workers_page(visit: Visit) -> Values:
-    page, pager = visit.paged(
-        [] if visit.running_manager is None else visit.running_manager.workers.list()
+def workers_page(request: PageRequest) -> Values:
+    page, pager = request.paged(
+        [] if request.running_manager is None else request.running_manager.workers.list()
     )
-    rows = [(worker, [*filter(None, map(visit.find, worker.job_ids[:10]))]) for worker in page]
+    rows = [(worker, [*filter(None, map(request.find, worker.job_ids[:10]))]) for worker in page]
     return {"rows": rows, "pager": pager}
 
 
-PAGES: dict[str, Callable[[Visit], Values]] = {
+PAGES: dict[str, Callable[[PageRequest], Values]] = {
     "queues": queues_page,
     "jobs": jobs_page,
     "job": job_page,

@@ -32,8 +32,8 @@ def _allowed_by_hash(text: str) -> str:
 STYLE, SCRIPT, ICON = map(_read_asset, ("style.css", "script.js", "icon.svg"))
 
 CHART_MINUTES, CHART_HEIGHT = 60, 100
-LEAST_FAILED_HEIGHT = 3
-"""So that one failure among thousands of jobs can be seen."""
+MIN_FAILED_HEIGHT = 3
+"""The minimum height of a bar of failures, so that one among thousands of jobs is visible."""
 
 HEADERS = {
     "content-type": "text/html; charset=utf-8",
@@ -55,8 +55,8 @@ def link(query: Mapping[str, Any] | None = None, /, **changes: Any) -> str:
     return "?" + urlencode(values, errors="surrogatepass")
 
 
-def relative_time(moment: datetime, now: datetime) -> str:
-    seconds = (now - moment).total_seconds()
+def relative_time(timestamp: datetime, now: datetime) -> str:
+    seconds = (now - timestamp).total_seconds()
     return f"{time_span(seconds)} ago" if seconds >= 0 else f"in {time_span(-seconds)}"
 
 
@@ -68,14 +68,14 @@ def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tup
     starts = range(0, CHART_MINUTES, step)
     lower, upper = _sums(completed, step), _sums(failed, step)
     top = max(map(add, lower, upper))
-    room = CHART_HEIGHT - LEAST_FAILED_HEIGHT
+    max_height = CHART_HEIGHT - MIN_FAILED_HEIGHT
     good = bad = ""
     for x, below, above in zip(starts, lower, upper, strict=True):
-        height = ceil(below * room / top)
+        height = ceil(below * max_height / top)
         if below:
             good += f"M{x} {CHART_HEIGHT}v-{height}"
         if above:
-            failed_height = max(LEAST_FAILED_HEIGHT, ceil(above * room / top))
+            failed_height = max(MIN_FAILED_HEIGHT, ceil(above * max_height / top))
             bad += f"M{x} {CHART_HEIGHT - height}v-{failed_height}"
     return good, bad, top
 
@@ -87,20 +87,23 @@ def _sums(counts: Sequence[int], step: int) -> list[int]:
 
 
 def time_range(
-    lives: Iterable[Sequence[TimelineEntry]], now: datetime
+    timelines: Iterable[Sequence[TimelineEntry]], now: datetime
 ) -> tuple[datetime, datetime]:
     """From the first step of those jobs to the end of the last, or until now."""
-    ends = [(life[0].at, life[-1].at if _has_ended(life[-1]) else now) for life in lives]
+    ends = [
+        (timeline[0].at, timeline[-1].at if _has_ended(timeline[-1]) else now)
+        for timeline in timelines
+    ]
     return min(first for first, _ in ends), max(last for _, last in ends)
 
 
 def time_bars(
-    life: Sequence[TimelineEntry], first: datetime, last: datetime
+    timeline: Sequence[TimelineEntry], first: datetime, last: datetime
 ) -> list[tuple[str, float, float]]:
     """The steps of a job's life as (kind, start, width), in percent of the time range."""
     whole = max((last - first).total_seconds(), 0.001)
     bars = []
-    for step, following in zip(life, [*life[1:], TimelineEntry("", last)], strict=True):
+    for step, following in zip(timeline, [*timeline[1:], TimelineEntry("", last)], strict=True):
         if step.state == "active":
             kind = {"completed": "ok", "failed": "bad", "retrying": "bad"}.get(
                 following.state, "run"
@@ -139,5 +142,5 @@ _templates.globals.update(
 
 
 def render(page: str, /, **values: Any) -> bytes:
-    """The page as HTML. Control characters are escaped in all of it, so no template can forget."""
+    """The page as HTML. Control characters are escaped here, so no template can forget to."""
     return visible_lines(_templates.get_template(f"{page}.html").render(values)).encode()

@@ -554,7 +554,7 @@ def _is_interpreter_shutdown(error: BaseException) -> bool:
 def _is_instance_of(error: BaseException, classes: Errors) -> bool:
     if issubclass(type(error), classes):
         return True
-    # an error from a worker's process may have lost its class, but not the class names
+    # an error from a worker process may have lost its class, but not the class names
     remote = remote_of(error)
     return remote is not None and any(
         f"{cls.__module__}:{cls.__qualname__}" in remote.classes for cls in classes

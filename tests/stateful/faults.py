@@ -163,7 +163,7 @@ SCHEDULE_MUTATIONS = (
     ),
     Mutation(
         "a pass of the harness takes what has come since it looked ahead for nothing",
-        "testing/local.py",
+        "testing/memory.py",
         r"looked_ahead, self\._looked_ahead = self\._looked_ahead, False",
         "looked_ahead = True",
         ("tests/unit/test_schedulers.py",),

@@ -28,16 +28,18 @@ class Command(BaseCommand):
         end_on_sigterm_as_process_1()  # before the system checks, which import the project
         super().run_from_argv(argv)
 
-    def handle(self, **given: Any) -> None:
-        alias = given["backend"]
+    def handle(self, **arguments: Any) -> None:
+        alias = arguments["backend"]
         if alias not in task_backends or not isinstance(task_backends[alias], Backend):
             raise CommandError(f'TASKS[{alias!r}] needs the BACKEND "bunqueue_py.django.Backend"')
-        options = {} if given["concurrency"] is None else {"concurrency": given["concurrency"]}
+        options = (
+            {} if arguments["concurrency"] is None else {"concurrency": arguments["concurrency"]}
+        )
         try:
-            workers = task_backends[alias].workers(*given["queue"] or (), **options)
+            workers = task_backends[alias].workers(*arguments["queue"] or (), **options)
         except (BunqueueError, TypeError) as error:
             raise CommandError(str(error)) from error
-        if given["verbosity"]:
+        if arguments["verbosity"]:
             for worker in workers:
                 worker.on("ready", partial(self._say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
         workers.run()

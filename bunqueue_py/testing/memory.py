@@ -19,21 +19,21 @@ from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing.stepping import HeldGroup, SteppedEngine
 
 if TYPE_CHECKING:
-    from bunqueue_py.testing.joined import SteppedSharedEngine
+    from bunqueue_py.testing.shared import SteppedSharedEngine
     from bunqueue_py.testing.simulation import Simulation
 
 
 class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
-    """Answers the simulation from the jobs in its memory."""
+    """The memory engine, stepped by the simulation."""
 
     #: the same in every process, since events carry the ids of workers
     worker_id_prefix = "harness"
 
-    def __init__(self, simulation: Simulation, *of_a_manager: Any) -> None:
-        super().__init__(*of_a_manager, threaded=False)
+    def __init__(self, simulation: Simulation, *engine_arguments: Any) -> None:
+        super().__init__(*engine_arguments, threaded=False)
         self.simulation = simulation
         self._queues = self.state.queues
-        self._joined: list[SteppedSharedEngine] = []
+        self._connected: list[SteppedSharedEngine] = []
         #: whether nothing but time has passed since `TaskLoop.look_ahead`
         self._looked_ahead = False
 
@@ -44,32 +44,32 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
     def _warn_of_lost_jobs(self) -> None:
         """No warning: a test may end with unfinished jobs."""
 
-    # -- jobs --------------------------------------------------------------------------------
+    # -- jobs ----------------------------------------------------------------------------------
 
     def claim(self, *args: Any, **options: Any) -> list[Job]:
         """Takes the jobs that are ready now."""
         return super().claim(*args, **{**options, "timeout_ms": 0})
 
     def has_job(self, queue: str) -> bool:
-        found = self._queues.get(queue)
-        if found is None or found.paused:
+        queue_state = self._queues.get(queue)
+        if queue_state is None or queue_state.paused:
             return False
-        ready = found.ready
-        if ready.lanes is None and not _is_timed(found):
+        ready = queue_state.ready
+        if ready.lanes is None and not _is_timed(queue_state):
             # all entries of the lane may be stale
             return ready.heaped > 0 or len(ready.lane.records) > ready.lane.stale
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
-        with found.lock:
-            if found.room(now) <= 0:
+        with queue_state.lock:
+            if queue_state.room(now) <= 0:
                 return False
-            if found.ready_count:
+            if queue_state.ready_count:
                 return True
-            due = found.next_due(now, wall)
+            due = queue_state.next_due(now, wall)
             return due is not None and due <= now
 
     def ready_count(self, queue: str) -> int:
-        found = self._queues.get(queue)
-        return 0 if found is None else found.ready_count
+        queue_state = self._queues.get(queue)
+        return 0 if queue_state is None else queue_state.ready_count
 
     def busy_queue(self) -> str | None:
         return next((name for name, queue in self._queues.items() if not queue.is_idle), None)
@@ -83,17 +83,17 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
         return [] if links is None else links.waited_for()
 
     def held_group(self, queue: str, name: str) -> HeldGroup | None:
-        found, now = self._queues.get(queue), self.state.now()
-        if found is None or found.groups is None:
+        queue_state, now = self._queues.get(queue), self.state.now()
+        if queue_state is None or queue_state.groups is None:
             return None
-        with found.lock:
-            group = found.groups.by_name.get(name)
-            if group is None or found.groups.may_start(group, now):
+        with queue_state.lock:
+            group = queue_state.groups.by_name.get(name)
+            if group is None or queue_state.groups.may_start(group, now):
                 return None
             opens = None if group.limits is None else group.limits.opens_ms(now)
             return HeldGroup(group.paused, opens, group.active)
 
-    # -- time --------------------------------------------------------------------------------
+    # -- time ----------------------------------------------------------------------------------
 
     def due_ms(self, job: Job) -> int:
         record = self.state.index.get(job.id)
@@ -103,15 +103,15 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
         return job._run_at_ms
 
     def next_start_ms(self, queue: str, now: int, wall: int) -> int | None:
-        found = self._queues.get(queue)
-        if found is None or not _is_timed(found) or found.paused:
+        queue_state = self._queues.get(queue)
+        if queue_state is None or not _is_timed(queue_state) or queue_state.paused:
             return None
-        with found.lock:
-            due = found.next_due(now, wall)
+        with queue_state.lock:
+            due = queue_state.next_due(now, wall)
             is_due = due is not None and due <= now
-            if is_due and (found.limits is not None or found.groups is not None):
+            if is_due and (queue_state.limits is not None or queue_state.groups is not None):
                 # a limit holds the due jobs back
-                due = found.opens_ms(now)
+                due = queue_state.opens_ms(now)
         return due if due is not None and due > now else None
 
     def next_deadline_ms(self, latest: int, renewed: set[str | None]) -> int:
@@ -120,8 +120,8 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
                 head = shard.deadlines.first()
                 if head is None or head[0] >= latest:
                     continue
-                entries = [head] if _matters(head, renewed) else shard.deadlines.entries()
-                first = min((e[0] for e in entries if _matters(e, renewed)), default=NEVER)
+                entries = [head] if _affects_job(head, renewed) else shard.deadlines.entries()
+                first = min((e[0] for e in entries if _affects_job(e, renewed)), default=NEVER)
                 latest = min(latest, first)
         return latest
 
@@ -129,40 +129,41 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
         state, due = self.state, latest
         if not beating:
             state.beat.move(NEVER)
-        # the alarms may be set for jobs that have ended since: `look_ahead` finds the real moments
+        # the alarms may be set for jobs that have ended since: `look_ahead` finds the real due
+        # times
         if state.alarm.due_ms < due:
-            moment = self.loop.look_ahead()
-            if moment < due:
-                due = moment if moment > now else now + 1
+            next_due = self.loop.look_ahead()
+            if next_due < due:
+                due = next_due if next_due > now else now + 1
             self._looked_ahead = True
         if state.beat.due_ms < due:
             due = min(due, max(self.beats.look_ahead(), now + 1))
         if beating:
-            due = min([due, *[max(engine.alarm.due_ms, now + 1) for engine in self._joined]])
+            due = min([due, *[max(engine.alarm.due_ms, now + 1) for engine in self._connected]])
         return due
 
     def run_background(self) -> bool:
         clock, state = self.clock, self.state
         now, wall = clock.timeline_ms(), clock.wall_ms()
-        did = self.relay.step() > 0
+        worked = self.relay.step() > 0
         if wall - now != state.schedules.offset_ms and state.schedules.moved(now, wall):
             state.alarm.set(now)
         if state.beat.due_ms <= now:
-            # before the due tasks: a lease that is renewed now does not expire now
+            # before the maintenance tasks: a lease that is renewed now does not expire now
             self._looked_ahead = False
             self.beats.run_pass()
-            did = True
+            worked = True
         if state.alarm.due_ms <= now:
             self._run_due_tasks()
-            did = True
+            worked = True
         # listeners, or the caller, may do anything
         self._looked_ahead = False
-        for engine in self._joined:
-            did = engine.step() or did
-        return did
+        for engine in self._connected:
+            worked = engine.step() or worked
+        return worked
 
     def _run_due_tasks(self) -> None:
-        """Also writes what they changed to the storage."""
+        """Runs the maintenance tasks that are due, and writes their changes to the storage."""
         state = self.state
         looked_ahead, self._looked_ahead = self._looked_ahead, False
         # after an exception only a whole pass repairs the shard
@@ -176,17 +177,17 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
     def time_passed(self) -> None:
         self._looked_ahead = False
 
-    # -- other processes, and trouble --------------------------------------------------------
+    # -- other processes and simulated faults --------------------------------------------------
 
     def join(self) -> QueueManager:
-        from bunqueue_py.testing.joined import JoinedManager
+        from bunqueue_py.testing.shared import ConnectedManager
 
-        manager = JoinedManager(self)
-        self._joined.append(manager._engine)
+        manager = ConnectedManager(self)
+        self._connected.append(manager._engine)
         return manager
 
     def read_events(self) -> None:
-        """Every event begins in this engine, so the history has it already."""
+        """Does nothing: all events come from this engine, so the history has them already."""
 
     def expire_lock(self, job_id: str) -> bool:
         state = self.state
@@ -223,15 +224,15 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
 
 
 def _is_timed(queue: QueueState) -> bool:
-    """Whether passing time may give the queue a job. For most queues it cannot."""
+    """Whether a job of the queue may become ready as time passes. False for most queues."""
     if queue.delayed.members or queue.by_wall_clock.members:
         return True
     return queue.groups is not None or queue.limits is not None
 
 
-def _matters(entry: Entry, held: set[str | None]) -> bool:
-    """Whether the deadline brings an unfinished job further."""
+def _affects_job(entry: Entry, renewed: set[str | None]) -> bool:
+    """Whether the deadline changes the state of an unfinished job."""
     _, _, kind, subject = entry
     if kind not in (LEASE, TIMEOUT, TTL, STALL) or is_stale(entry):
         return False
-    return not (kind == LEASE and isinstance(subject, Delivery) and subject.token in held)
+    return not (kind == LEASE and isinstance(subject, Delivery) and subject.token in renewed)

@@ -17,17 +17,17 @@ from bunqueue_py.storage.base import Storage
 from bunqueue_py.testing.stepping import CONFIG, SteppedExecutor
 
 if TYPE_CHECKING:
-    from bunqueue_py.testing.local import SteppedMemoryEngine
+    from bunqueue_py.testing.memory import SteppedMemoryEngine
 
 
 class SteppedSharedEngine(SharedEngine):
-    """A joined engine whose workers the simulation steps, too."""
+    """The engine of a simulated connected process. The simulation also steps its workers."""
 
     executor_class = SteppedExecutor
 
     def __init__(self, manager: Any, owner: SteppedMemoryEngine) -> None:
         self.simulation = owner.simulation
-        # what its executors ask of a `SteppedEngine`
+        # the methods of `SteppedEngine` that its executors call
         self.has_job, self.ready_count = owner.has_job, owner.ready_count
         self.next_start_ms, self.lose = owner.next_start_ms, owner.lose
         super().__init__(manager, owner.context.config, owner.clock, lambda _: None, threaded=False)
@@ -36,16 +36,16 @@ class SteppedSharedEngine(SharedEngine):
         self.alarm.sleeps = False
 
     def step(self) -> bool:
-        """Sends the heartbeats that are due, and takes in what the owner tells. Returns whether
+        """Sends the heartbeats that are due, and handles the owner's messages. Returns whether
         there was anything to do."""
-        did = False
+        worked = False
         if self.alarm.due_ms <= self.clock.timeline_ms():
             self.beats.run_pass()
-            did = True
+            worked = True
         self.report_workers()
         if self.link.peer.step():
-            did = True
-        return self.deliver_events() > 0 or did
+            worked = True
+        return self.deliver_events() > 0 or worked
 
     def claim(self, *args: Any, **options: Any) -> list[Job]:
         """Takes the jobs that are ready now."""
@@ -60,15 +60,15 @@ class SteppedSharedEngine(SharedEngine):
     ) -> None:
         """Also adds the worker to the simulation."""
         super().attach(worker, tick, queue, status)
-        self.simulation.worker_joined(worker)
+        self.simulation.worker_started(worker)
 
     def detach(self, worker: ManagedWorker) -> None:
         """Also removes the worker from the simulation."""
         super().detach(worker)
-        self.simulation.worker_left(worker)
+        self.simulation.worker_ended(worker)
 
 
-class JoinedManager(QueueManager):
+class ConnectedManager(QueueManager):
     """The manager that `Harness.join` returns."""
 
     _engine: SteppedSharedEngine

@@ -1,4 +1,4 @@
-"""`Place`: the file or database that a command is about, and the ways to reach its queues."""
+"""`Location`: the file or database that a command works on, and how to open it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from bunqueue_py.storage.sqlite.reader import Reader
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 ANSWER_TIMEOUT = 10
-"""Seconds after which a command gives up on an owner or a server that stands still."""
+"""Seconds after which a command gives up on an owner or a server that does not answer."""
 
 
 def import_from_here(path: str) -> Any:
@@ -60,10 +60,10 @@ class _MissingSerializer:
         self.dumps(data)
 
 
-def _config_for(given: Namespace, stored_serializer: object) -> ManagerConfig:
+def _config_for(args: Namespace, stored_serializer: object) -> ManagerConfig:
     serializer: Serializer = JsonSerializer()
-    if given.serializer is not None:
-        serializer = import_from_here(given.serializer)
+    if args.serializer is not None:
+        serializer = import_from_here(args.serializer)
     elif stored_serializer not in (None, serializer.name):
         serializer = _MissingSerializer(str(stored_serializer))
     # The application's settings are not stored. With the defaults, a command that opens a file
@@ -77,18 +77,20 @@ def _config_for(given: Namespace, stored_serializer: object) -> ManagerConfig:
     )
 
 
-def find_place(given: Namespace) -> Place:
-    """Raises `StorageError` unless there are queues at that place, and creates none."""
-    where = os.environ.get(DATA_PATH) if given.at is None else given.at
+def find_location(args: Namespace) -> Location:
+    """Raises `StorageError` if there is no such file or schema. Never creates one."""
+    where = os.environ.get(DATA_PATH) if args.at is None else args.at
     if not where:
         raise ValidationError(
             f"name the queues with --at postgresql://... or --at FILE, or set {DATA_PATH}"
         )
-    return DatabasePlace(where, given) if is_postgres_address(where) else FilePlace(where, given)
+    return (
+        DatabaseLocation(where, args) if is_postgres_address(where) else FileLocation(where, args)
+    )
 
 
 def database_at(address: str) -> PostgresStorage:
-    """Without duties: they go by the application's settings, which a command does not know."""
+    """Disables maintenance tasks, which need the application's settings."""
     try:
         import_module("bunqueue_py.engines.postgres.connection")
     except ImportError as error:
@@ -96,17 +98,17 @@ def database_at(address: str) -> PostgresStorage:
     return PostgresStorage(address, timeout=ANSWER_TIMEOUT, duties=False)
 
 
-class DatabasePlace:
+class DatabaseLocation:
     """An existing schema of queues."""
 
-    not_joined = None
+    why_not_connected = None
 
-    def __init__(self, address: str, given: Namespace) -> None:
+    def __init__(self, address: str, args: Namespace) -> None:
         self._storage = database_at(address)
-        self._config = _config_for(given, self._require_schema())
+        self._config = _config_for(args, self._require_schema())
 
     def _require_schema(self) -> str:
-        """Returns the name of its serializer."""
+        """Raises `StorageError` if the schema is missing. Returns the name of its serializer."""
         from bunqueue_py.engines.postgres.connection import Address
         from bunqueue_py.engines.postgres.schema import stored_serializer
 
@@ -119,18 +121,18 @@ class DatabasePlace:
             )
         return name
 
-    def changing(self) -> QueueManager:
+    def open_for_writing(self) -> QueueManager:
         # `web` and `--watch` may outlast the schema, and a manager would create it again
         self._require_schema()
         return QueueManager(self._storage, config=self._config)
 
-    reading = changing
+    open_for_reading = open_for_writing
 
 
-class FilePlace:
+class FileLocation:
     """An existing file of queues."""
 
-    def __init__(self, path: str, given: Namespace) -> None:
+    def __init__(self, path: str, args: Namespace) -> None:
         self.path = os.path.realpath(absolute(path, "--at"))
         name, self._version = Reader(self.path).read(
             lambda connection: (
@@ -138,31 +140,31 @@ class FilePlace:
                 read_header(connection).version,
             )
         )
-        self._config = _config_for(given, name)
-        #: why `reading` could not join an owner the last time
-        self.not_joined: str | None = None
+        self._config = _config_for(args, name)
+        #: why `open_for_reading` could not connect to an owner the last time
+        self.why_not_connected: str | None = None
 
-    def joining(self, patience: float) -> QueueManager:
-        """Joins the owner, and waits that many seconds for one."""
-        storage = SqliteStorage(self.path, lock_timeout=patience, answer_timeout=ANSWER_TIMEOUT)
+    def connect(self, timeout: float) -> QueueManager:
+        """Connects to the owner, waiting up to `timeout` seconds for one."""
+        storage = SqliteStorage(self.path, lock_timeout=timeout, answer_timeout=ANSWER_TIMEOUT)
         return QueueManager(storage, config=self._config, share="join")
 
-    def reading(self) -> QueueManager | ReadonlyManager:
-        """The live queues if their owner can be joined, else a view of the file."""
-        self.not_joined = None
+    def open_for_reading(self) -> QueueManager | ReadonlyManager:
+        """Connects to the owner if possible, and otherwise opens a read-only view of the file."""
+        self.why_not_connected = None
         owner = read_owner(f"{self.path}.lock")
         why = f"{owner} has opened it without share=True"
-        # also if its pid is unknown here: it may run in another container
+        # even if its pid is unknown here: it may run in another container
         if owner.shared:
             try:
-                return self.joining(0.001)
+                return self.connect(0.001)
             except StorageError as error:
                 why = f"cannot connect to the owner, {owner}: {error}"
-        self.not_joined = why if owner.may_live else "no process has it open"
+        self.why_not_connected = why if owner.may_live else "no process has it open"
         return QueueManager.open_readonly(self.path, self._config.serializer)
 
-    def changing(self) -> QueueManager:
-        """Joins the owner, or opens the file so that a service which starts meanwhile can join."""
+    def open_for_writing(self) -> QueueManager:
+        """Connects to the owner, or becomes the owner, so that a service can still start."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
         manager = QueueManager(storage, config=self._config, share=True)
         if self._version < VERSION:
@@ -170,4 +172,4 @@ class FilePlace:
         return manager
 
 
-Place = FilePlace | DatabasePlace
+Location = FileLocation | DatabaseLocation
