@@ -129,8 +129,7 @@ class SteppedMemoryEngine(SteppedEngine, MemoryEngine):
         state, due = self.state, latest
         if not beating:
             state.beat.move(NEVER)
-        # the alarms may be set for jobs that have ended since: `look_ahead` finds the real due
-        # times
+        # the alarms may be set for jobs that have ended since; `look_ahead` finds what is due
         if state.alarm.due_ms < due:
             next_due = self.loop.look_ahead()
             if next_due < due:

@@ -970,17 +970,17 @@ def test_drain_checks_each_irrelevant_deadline_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Kept jobs with an age, and jobs with a ttl: neither is looked through at every stop."""
-    from bunqueue_py.testing import local
+    from bunqueue_py.testing import memory
 
     looked = 0
-    matters = local._matters
+    matters = memory._affects_job
 
     def counted(*args: Any) -> bool:
         nonlocal looked
         looked += 1
         return matters(*args)
 
-    monkeypatch.setattr(local, "_matters", counted)
+    monkeypatch.setattr(memory, "_affects_job", counted)
     with Harness() as h:
         q = h.queue("q")
         h.worker(q, lambda job: None)
