@@ -98,7 +98,7 @@ class SystemClock:
     in suspension."""
 
     def __init__(self) -> None:
-        # from the first copy of `time`: a test that sets the date means this one too
+        # from the regular `time` module, so that a test which sets the date affects this clock too
         wall_ns = time.time_ns
         # `monotonic` stops during a suspension on Linux and macOS, but not on Windows
         name = "CLOCK_MONOTONIC_RAW" if sys.platform == "darwin" else "CLOCK_BOOTTIME"
@@ -121,8 +121,8 @@ class SystemClock:
 
             def timeline_ms() -> int:
                 now_ns = awake_ns()
-                until_ns, moment = current
-                return moment if now_ns < until_ns else next_ms(now_ns)
+                until_ns, time_ms = current
+                return time_ms if now_ns < until_ns else next_ms(now_ns)
 
             def next_ms(now_ns: int) -> int:
                 # The boot clock is slower to read than the clock of awake time, so it is read only
@@ -134,9 +134,9 @@ class SystemClock:
                     next_check_ns = now_ns + SUSPENSION_CHECK_NS
                     if found_ns > offset_ns:
                         offset_ns = found_ns
-                moment = (now_ns + offset_ns) // 1_000_000
-                current = (min((moment + 1) * 1_000_000 - offset_ns, next_check_ns), moment)
-                return moment
+                time_ms = (now_ns + offset_ns) // 1_000_000
+                current = (min((time_ms + 1) * 1_000_000 - offset_ns, next_check_ns), time_ms)
+                return time_ms
 
         self.timeline_ms: Callable[[], int] = timeline_ms
         self.wall_ms: Callable[[], int] = lambda: wall_ns() // 1_000_000

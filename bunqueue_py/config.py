@@ -202,7 +202,7 @@ class ManagerConfig:
 
     def periods(self) -> Periods:
         """Returns the durations in milliseconds."""
-        found = {
+        durations = {
             name: _duration(name, getattr(self, name), low, high)
             for name, (low, high) in _DURATIONS.items()
         }
@@ -212,7 +212,7 @@ class ManagerConfig:
             if after is None
             else _duration("empty_queue_after", after, 60_000, MAX_DURATION_MS)
         )
-        return Periods(**found, empty_queue_after=empty)
+        return Periods(**durations, empty_queue_after=empty)
 
     def shard_count(self) -> int:
         """Returns how many shards to create."""

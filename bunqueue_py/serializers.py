@@ -289,29 +289,29 @@ def _survey(value: object, tags: Tags) -> tuple[bool, int]:
         # each container, and how often the encoder would write it
         below: dict[int, tuple[Any, int]] = {}
         for items, times in level:
-            own = len(items)
+            item_size = len(items)
             if type(items) is dict:
                 for key in items:
                     if type(key) is str:
-                        own += len(key)
+                        item_size += len(key)
                     else:
                         is_plain = False
                 items = items.values()
             for item in items:
                 kind = type(item)
                 if kind is str:
-                    own += len(item)
+                    item_size += len(item)
                 elif kind not in _SCALARS:
                     place = id(item)
                     if kind is not dict and kind is not list:
                         is_plain = False
                         if kind is bytes:
-                            own += len(item)
+                            item_size += len(item)
                         item = tags.parts_of(item)
                         if not item:
                             continue
                     below[place] = (item, times + below[place][1] if place in below else times)
-            size += own * times
+            size += item_size * times
         if not below:
             return is_plain, min(size, _ANY_SIZE)
         level = below.values()

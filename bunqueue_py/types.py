@@ -139,7 +139,8 @@ class KeepJobs:
     age: Duration | None = None
 
     def _typed_values(self) -> tuple[object, ...]:
-        # with the types: equal settings share one check, and `True == 1`, but only 1 is valid
+        # includes the types: equal settings are checked only once, and `True == 1`, but only 1 is
+        # valid
         return type(self.count), self.count, type(self.age), self.age
 
     def __eq__(self, other: object) -> bool:
@@ -173,7 +174,8 @@ class Repeat:
     end: datetime | None = None
 
     def _typed_values(self) -> tuple[object, ...]:
-        # with the types: equal settings share one check, and `True == 1`, but only 1 is valid
+        # includes the types: equal settings are checked only once, and `True == 1`, but only 1 is
+        # valid
         values = (self.every, self.cron, self.tz, self.limit, self.start, self.end)
         return (*values, *map(type, values))
 
@@ -189,13 +191,14 @@ DEFAULT_HOLD: Literal["live"] = "live"
 
 
 class Deduplication:
-    """A key that only one job of a queue can own at a time. A job that is added with a taken key is
-    a duplicate.
+    """A key that only one job of a queue can hold at a time. A job that is added with a taken key
+    is a duplicate.
 
     `ttl`: the key is released at most this long after it was taken. `mode`: what happens to a
-    duplicate. "skip" adds nothing and returns the owner; "extend" also restarts the owner's `ttl`;
-    "replace" puts the new job in the place of the owner, if that has not started. `hold`: "live"
-    frees the key when its owner has finished, "ttl" only when the `ttl` has passed.
+    duplicate. "skip" adds nothing and returns the job that holds the key; "extend" also restarts
+    that job's `ttl`; "replace" puts the new job in the place of the holder, if that has not
+    started. `hold`: "live" frees the key when its holder has finished, "ttl" only when the `ttl`
+    has passed.
 
     >>> Deduplication("report-7", ttl=60).mode
     'skip'
@@ -308,7 +311,7 @@ class Attempt:
     reason: str
     error: str
     duration: float | None
-    # left out of comparisons, which programs make with attempts that they have created without them
+    # left out of comparisons, because programs compare with attempts that they create without them
     error_type: str | None = field(default=None, compare=False, repr=False)
     worker: str | None = field(default=None, compare=False, repr=False)
 

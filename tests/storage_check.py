@@ -89,7 +89,7 @@ def check_storage(manager: QueueManager, path: str) -> None:
             assert (stored is not None) is group.stored, "whether a group has settings on disk"
             kept = _that_matter(_as_json(group_body(group)), now)
             assert _that_matter(stored, now) == kept, "settings of a group"
-        for holder in queue.unique_keys.deleted_owners():
+        for holder in queue.unique_keys.deleted_holders():
             key = (HELD_KEY_KIND, held_key_name(queue.name, holder.unique_key or ""))
             assert isinstance(holder.dedup_policy, DedupPolicy), "a job that is gone holds a key"
             assert rest.pop(key, None) == held_key_body(holder.id, holder.dedup_policy), (

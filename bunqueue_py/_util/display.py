@@ -22,7 +22,7 @@ _UNITS = ((86_400, "d", 3_600, "h"), (3_600, "h", 60, "m"), (60, "m", 1, "s"))
 
 
 def visible(text: str) -> str:
-    """Escapes control characters and marks of direction, which could steer a terminal or reorder
+    """Escapes control characters and marks of direction, which could control a terminal or reorder
     the text around them."""
     return visible_lines(text).replace("\n", "\\n")
 

@@ -27,7 +27,8 @@ def shown(value: object) -> str:
     password of a URL. An absolute path is not cut, since the file's name is at its end."""
     try:
         text = repr(value)
-    except Exception as error:  # foreign __repr__: an error text must not raise another error
+    # the application's __repr__: an error message must not raise another error
+    except Exception as error:
         text = f"<{type(value).__name__} whose repr raised {type(error).__name__}>"
     before, mark, address = text.partition("://")
     if "@" in address:

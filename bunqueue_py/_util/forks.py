@@ -1,4 +1,4 @@
-"""Notices that this process was forked, and has every part of the library renew itself there.
+"""Detects that this process was forked, and reinitializes every part of the library in the child.
 
 `os.fork` announces a fork by a hook. A server that forks in C, such as uWSGI, does not. So code
 that is about to use a file, socket or connection calls `notice`, which compares the process id.

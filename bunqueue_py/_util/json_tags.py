@@ -395,8 +395,8 @@ def _instance(cls: Any, node: list[Any]) -> Any:
     """Creates an instance of a dataclass from its stored fields, without calling `__init__`."""
     stored = dict(zip(node[2::2], node[3::2], strict=True))
     missing = []
-    known = {field.name: field for field in dataclasses.fields(cls)}
-    for name, field in known.items():
+    fields = {field.name: field for field in dataclasses.fields(cls)}
+    for name, field in fields.items():
         if name in stored:
             continue
         if field.default is not dataclasses.MISSING:
@@ -405,7 +405,7 @@ def _instance(cls: Any, node: list[Any]) -> Any:
             stored[name] = field.default_factory()
         else:
             missing.append(name)
-    gone = [name for name in stored if name not in known]
+    gone = [name for name in stored if name not in fields]
     if gone or missing:
         raise SerializationError(
             f"The payload holds a {cls.__qualname__} of another shape. Fields that no longer "

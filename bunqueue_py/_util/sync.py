@@ -133,8 +133,9 @@ def collector_paused() -> Iterator[None]:
     examine all of them again and again, which takes longer than creating them."""
     ran = gc.isenabled()
     try:
-        # In here, so that Ctrl-C cannot leave it stopped. Only if it ran: the thread that had
-        # stopped it may have started it again by now, and this one would not.
+        # Inside the `try`, so that Ctrl-C cannot leave the collector disabled. Only if it was
+        # enabled: another thread that had disabled it may have enabled it by now, and this thread
+        # would not enable it again.
         if ran:
             gc.disable()
         yield
@@ -196,11 +197,11 @@ def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
     to join then, and a second attempt would start a second one.
     """
     wanted: list[bool] = []
-    gate = threading.Lock()
-    gate.acquire()
+    go_ahead = threading.Lock()
+    go_ahead.acquire()
 
     def run() -> None:
-        gate.acquire()
+        go_ahead.acquire()
         if wanted:
             # a free-threaded Python would pass on the caller's context, and so its transaction
             Context().run(target)
@@ -211,9 +212,9 @@ def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
         wanted.append(True)
     except BaseException:
         wanted.clear()
-        gate.release()
+        go_ahead.release()
         raise
-    gate.release()
+    go_ahead.release()
     return thread
 
 
@@ -293,7 +294,7 @@ def in_child_of_worker() -> bool:
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
     """The event loop that runs on this thread, if any. Never imports asyncio: that takes long, and
-    Ctrl-C in between leaves it broken. Another thread may be importing it at this moment."""
+    Ctrl-C in between leaves it broken. Another thread may be importing it at this time."""
     ask = getattr(sys.modules.get("asyncio.events"), "_get_running_loop", None)
     return None if ask is None else ask()
 

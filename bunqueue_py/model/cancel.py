@@ -33,12 +33,12 @@ class Cancellation:
     """
 
     # `set` is called under the shard's lock, so `_lock` is a leaf: no other lock is taken under it.
-    __slots__ = ("_bells", "_call", "_clock", "_lock", "_reason")
+    __slots__ = ("_wakeups", "_call", "_clock", "_lock", "_reason")
 
     def __init__(self, clock: Clock, reason: str | None = None) -> None:
         self._clock = clock
         self._lock = make_lock("cancellation", LEAF)
-        self._bells: list[threading.Lock] = []
+        self._wakeups: list[threading.Lock] = []
         self._reason = reason
         self._call: Callable[[str], object] | None = None
 
@@ -62,19 +62,19 @@ class Cancellation:
         timeout_ms = timeout_to_ms(timeout)
         now = self._clock.timeline_ms
         deadline = None if timeout_ms is None else now() + timeout_ms
-        bell = threading.Lock()
-        bell.acquire()
+        wakeup = threading.Lock()
+        wakeup.acquire()
         with self._lock:
-            self._bells.append(bell)
+            self._wakeups.append(wakeup)
         try:
             while self._reason is None:
                 left = None if deadline is None else deadline - now()
                 if left is not None and left <= 0:
                     break
-                self._clock.wait(bell, left)
+                self._clock.wait(wakeup, left)
         finally:
             with self._lock:
-                self._bells.remove(bell)
+                self._wakeups.remove(wakeup)
         return self._reason is not None
 
     def raise_if_set(self) -> None:
@@ -88,9 +88,9 @@ class Cancellation:
         with self._lock:
             if self._reason is None or self._reason == CLOSING:
                 self._reason = reason
-            for bell in self._bells:
-                if bell.locked():
-                    bell.release()
+            for wakeup in self._wakeups:
+                if wakeup.locked():
+                    wakeup.release()
             call = self._call
         if call is not None:
             call(reason)
@@ -102,9 +102,9 @@ class Cancellation:
 
 
 class DeliveryOwner(str):
-    """The owner of a worker's deliveries: its name, and functions that notify the worker.
+    """The lock owner of a worker's deliveries: its name, and functions that notify the worker.
 
-    `on_end(job_id, token, reason)` is called if something else than the worker has ended a
+    `on_end(job_id, token, reason)` is called if something other than the worker has ended a
     delivery, such as a timeout. It may return a function, which is called once the shard's lock is
     released. `on_progress(job_id, token)` is called when a handler has reported progress, at most
     ten times a second. Both are called under the shard's lock, and may only touch memory.

@@ -30,8 +30,8 @@ LIMIT = 1 << 44
 """Admission numbers and times are below this: the ready queue packs both into one integer."""
 
 _LEFT_OUT = Options()
-"""What a stored job has where its text says nothing. If a default changes, give the old value here,
-or jobs that are in files would change, too."""
+"""The values of options that a stored job omits. If a default changes, keep the old value here, or
+stored jobs would change too."""
 # the length of timelines is a setting of the manager, not of the job
 _FIELDS = tuple(field for field in OPTION_FIELDS if field not in ("max_timeline", "unknown"))
 
@@ -41,7 +41,7 @@ _FIELDS = tuple(field for field in OPTION_FIELDS if field not in ("max_timeline"
 
 def options_text(options: Options) -> str:
     """Returns the options that differ from `_LEFT_OUT` as a JSON object; empty text if none do."""
-    given: dict[str, Any] = {}
+    values: dict[str, Any] = {}
     for field in _FIELDS:
         value = getattr(options, field)
         if value != getattr(_LEFT_OUT, field):
@@ -51,9 +51,9 @@ def options_text(options: Options) -> str:
                 value = _backoff_parts(value)
             elif isinstance(value, Plan):
                 value = value.parts()
-            given[field] = value
-    given.update(options.unknown or {})
-    return "".join(encode(given, 0)) if given else ""
+            values[field] = value
+    values.update(options.unknown or {})
+    return "".join(encode(values, 0)) if values else ""
 
 
 def _backoff_parts(rule: Backoff) -> list[Any]:
@@ -94,8 +94,20 @@ def extras_parts(extras: ExtrasRow, *, every_edge: bool = False) -> dict[str, An
 
 _NO_EXTRAS = ExtrasRow()
 _EXTRAS_NAMES = (
-    *("anchored", "attempts", "retries", "failure", "group", "retried", "letter", "progress"),
-    *("message", "stalls", "tags", "timeline", "trace", "links"),
+    "anchored",
+    "attempts",
+    "retries",
+    "failure",
+    "group",
+    "retried",
+    "letter",
+    "progress",
+    "message",
+    "stalls",
+    "tags",
+    "timeline",
+    "trace",
+    "links",
 )
 """The names of the fields of `ExtrasRow` in JSON, without the last field."""
 
@@ -105,7 +117,7 @@ def extras_text(extras: ExtrasRow) -> str:
     return "".join(encode(extras_parts(extras), 0))
 
 
-# For messages, of which a process sends thousands a second with the same few options.
+# Cached for messages: a process sends thousands a second, with the same few options.
 _options_text = lru_cache(1024)(options_text)
 
 
@@ -133,13 +145,13 @@ def is_int(value: Any, low: int, high: int) -> bool:
 def read_options(text: str, max_timeline: int) -> Options:
     """Reverses `options_text`."""
     stored = _checked(json.loads(text or "{}"), dict)
-    given = {}
+    values = {}
     for field in _FIELDS:
         if field in stored:
-            given[field] = _READ.get(field, CHECKS[field])(stored.pop(field))
+            values[field] = _READ.get(field, CHECKS[field])(stored.pop(field))
         else:
-            given[field] = getattr(_LEFT_OUT, field)
-    return Options(**given, max_timeline=max_timeline, unknown=stored or None)
+            values[field] = getattr(_LEFT_OUT, field)
+    return Options(**values, max_timeline=max_timeline, unknown=stored or None)
 
 
 _read_options = lru_cache(1024)(read_options)
@@ -147,12 +159,12 @@ _read_options = lru_cache(1024)(read_options)
 
 def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20) -> JobRow:
     """Reverses `row_parts`, and adds the payload."""
-    *head, options, custom_id, terms, extras, result_size = parts
+    *head, options, custom_id, dedup, extras, result_size = parts
     return (  # type: ignore[return-value]
         *head,
         _read_options(options, max_timeline),
         custom_id,
-        None if terms is None else read_dedup(terms),
+        None if dedup is None else read_dedup(dedup),
         None if extras is None else read_extras(extras),
         data,
         None,
@@ -161,7 +173,7 @@ def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20)
 
 
 def read_dedup(parts: Any) -> DedupRow:
-    """Reads the terms of a deduplication key."""
+    """Reads a deduplication key and its policy."""
     key, ttl_ms, mode, held, until_ms = _checked(parts, list)
     _require(key.__class__ is str and held.__class__ is bool)
     _require(is_int(mode, SKIP, REPLACE + 1))

@@ -84,11 +84,11 @@ def _zone_advice(tz: str) -> str:
     from difflib import get_close_matches
 
     zones = sorted(available_timezones())
-    known = {zone.lower().rpartition("/")[2]: zone for zone in zones}
-    known |= {zone.lower(): zone for zone in zones}
-    close = [wanted] if wanted in known else get_close_matches(wanted, known, 1, 0.8)
+    by_name = {zone.lower().rpartition("/")[2]: zone for zone in zones}
+    by_name |= {zone.lower(): zone for zone in zones}
+    close = [wanted] if wanted in by_name else get_close_matches(wanted, by_name, 1, 0.8)
     if close:
-        return f"Did you mean {known[close[0]]!r}?"
+        return f"Did you mean {by_name[close[0]]!r}?"
     return "If the name is correct, this machine lacks its time zone data: pip install -U tzdata"
 
 
@@ -299,32 +299,32 @@ class CronExpression:
             return (after + step - (after - first) % step) * 1000
         try:
             if self._zone is timezone.utc:
-                found = self._next_on_wall(after)
-                if found is not None and self._step:
-                    self._note_run(found, 0, _LAST)
+                match = self._next_on_wall(after)
+                if match is not None and self._step:
+                    self._note_run(match, 0, _LAST)
             elif self._every_match:
-                found = self._next_elapsed(after)
+                match = self._next_elapsed(after)
             else:
-                found = self._next_fixed(after)
+                match = self._next_fixed(after)
         except (OverflowError, ValueError, OSError):  # beyond Python's calendar
             return None
-        return None if found is None else found * 1000
+        return None if match is None else match * 1000
 
     # -- on the wall clock, in seconds since its 1970-01-01 00:00 --------------------------------
 
     def _next_on_wall(self, after: int) -> int | None:
         """Returns the first match after a time on the wall clock, without clock changes."""
         days, second = divmod(after + 1, _DAY)
-        known, day, has_times = self._day
+        cached_days, day, has_times = self._day
         sim = self._sim
-        if known != days:
+        if cached_days != days:
             day = date.fromordinal(_EPOCH_DAY + days)
             has_times = day.month in sim.months and sim.match_day(day)
             self._day = days, day, has_times
         if has_times:
-            found = self._time_from(second)
-            if found is not None:
-                return days * _DAY + found
+            match = self._time_from(second)
+            if match is not None:
+                return days * _DAY + match
         first = self._hours[0] * 3600 + self._minutes[0] * 60 + self._seconds[0]
         last_year = day.year + _MAX_YEARS
         day += timedelta(days=1)
@@ -390,37 +390,37 @@ class CronExpression:
             wall = self._next_on_wall(after + offset)
             if wall is None:
                 return None
-            found = wall - offset
-            change = self._first_change(start, min(found, start + _LONGEST_SHIFT), offset)
+            match = wall - offset
+            change = self._first_change(start, min(match, start + _LONGEST_SHIFT), offset)
             if change is not None:
                 after, start = change - 1, change
-            elif found - start > 2 * _LONGEST_SHIFT:
+            elif match - start > 2 * _LONGEST_SHIFT:
                 # there is no match in between with any offset
-                after = start = found - _LONGEST_SHIFT
-            elif found - start > _LONGEST_SHIFT:
-                change = self._first_change(start + _LONGEST_SHIFT, found, offset)
+                after = start = match - _LONGEST_SHIFT
+            elif match - start > _LONGEST_SHIFT:
+                change = self._first_change(start + _LONGEST_SHIFT, match, offset)
                 if change is None:
-                    return found
+                    return match
                 after, start = change - 1, change
             else:
-                return found
+                return match
             offset = self._offset(start)
 
     def _next_fixed(self, after: int) -> int | None:
-        moment = datetime.fromtimestamp(after, self._zone)
-        wall = after + _utc_offset(moment)
-        if moment.fold:
+        local = datetime.fromtimestamp(after, self._zone)
+        wall = after + _utc_offset(local)
+        if local.fold:
             # this hour comes for the second time; its matches were in the first
             change = self._last_change(after)
             wall = max(wall, change + self._offset(change - 1) - 1)
         while True:
-            found = self._next_on_wall(wall)
-            if found is None:
+            match = self._next_on_wall(wall)
+            if match is None:
                 return None
-            instant = self._instant(found)
+            instant = self._instant(match)
             if instant > after:
                 return instant
-            wall = found
+            wall = match
 
     def _instant(self, wall: int) -> int:
         """Converts a time on the wall clock to seconds since 1970.
@@ -493,7 +493,7 @@ def _even(values: list[int]) -> int:
     return steps.pop() if len(steps) == 1 else 0
 
 
-def _utc_offset(moment: datetime) -> int:
-    offset = moment.utcoffset()
+def _utc_offset(local: datetime) -> int:
+    offset = local.utcoffset()
     assert offset is not None
     return offset.days * _DAY + offset.seconds

@@ -61,7 +61,8 @@ EVENT_TYPES: frozenset[str] = frozenset(get_args(EventType))
 STORAGE_FAILING = "storage_failing"
 STORAGE_RECOVERED = "storage_recovered"
 WEBHOOK_DISABLED = "webhook_disabled"
-"""The reasons of `health` events about storage and webhooks. The others are in `observe.health`."""
+"""The reasons of `health` events about storage and webhooks. The others are in
+`engines.rules.health`."""
 
 
 RawEvent = tuple[str, str, "str | None", int, int, "dict[str, Any] | None"]
@@ -174,8 +175,8 @@ class JobEvent:
         return hash(self._raw[:5])
 
     def __repr__(self) -> str:
-        told = ((name, getattr(self, name)) for name in FIELDS)
-        return f"JobEvent({', '.join(f'{k}={v!r}' for k, v in told if v is not None)})"
+        fields = ((name, getattr(self, name)) for name in FIELDS)
+        return f"JobEvent({', '.join(f'{k}={v!r}' for k, v in fields if v is not None)})"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # the decoded result, because the serializer cannot be pickled
@@ -201,6 +202,9 @@ def _copied(raw: RawEvent, result: Any) -> JobEvent:
 
 def _gone(data: bytes) -> Any:
     raise AssertionError("a copied event has its result")
+
+
+# -- logging ---------------------------------------------------------------------------------------
 
 
 PERIOD_MS = 60_000
@@ -254,12 +258,15 @@ class LogThrottle:
         log(self._log, logging.ERROR, "%s raised%s", place, more, exc_info=error)
 
 
+# -- mailboxes -------------------------------------------------------------------------------------
+
+
 BUFFER_SIZE = 100_000
 AT_ONCE = 1_000
 """More than the number of threads that can add to one buffer at the same time."""
 GATHER = 0.001
 """Seconds that the thread of a busy listener waits for more events."""
-PATIENCE = 10.0
+CLOSE_TIMEOUT = 10.0
 """How long one call of a listener may take during a close without a timeout, in seconds."""
 
 
@@ -302,9 +309,9 @@ class Mailbox:
     """A bounded buffer with one reader.
 
     `offer` never blocks and may be called under a shard's lock. When the buffer is full, the oldest
-    item is lost and counted. After `start`, a thread passes each item to `deliver`; otherwise the
-    owner calls `drain`. Exceptions of `deliver` are logged. No other lock is
-    taken under the lock of a mailbox.
+    item is lost and counted. After `start`, a thread passes each item to `deliver`; otherwise its
+    creator calls `drain`. Exceptions of `deliver` are logged. No other lock is taken under the lock
+    of a mailbox.
     """
 
     #: if set, does the same as `offer` and may be called instead: the append of an unbounded buffer
@@ -318,18 +325,18 @@ class Mailbox:
         self._deliver = deliver
         self._lock = make_lock(f"mailbox {name}", LEAF)
         #: released while there is something for the reader to do
-        self._bell = threading.Lock()
-        self._bell.acquire()
+        self._wakeup = threading.Lock()
+        self._wakeup.acquire()
         #: whether the reader is awake and need not be woken for a new item
         self.awake = False
         #: never released: acquiring it with a timeout is a sleep
         self._pause = threading.Lock()
         self._pause.acquire()
-        #: while it is shorter than `easy`, any thread may append without the lock
+        #: while it is shorter than `lock_free_below`, any thread may append without the lock
         self.items: deque[Any] = deque()
         self._most = BUFFER_SIZE
         #: at this length there is still room for one item of each thread
-        self.easy = max(0, BUFFER_SIZE - AT_ONCE)
+        self.lock_free_below = max(0, BUFFER_SIZE - AT_ONCE)
         self._closed = False
         self._thread: threading.Thread | None = None
         self.lost: int = 0
@@ -349,13 +356,13 @@ class Mailbox:
 
     @property
     def is_abandoned(self) -> bool:
-        """Always false: its thread or its owner reads it."""
+        """Always false: its thread or its creator reads it."""
         return False
 
     def offer(self, item: Any) -> bool:
         """Buffers the item and wakes the reader; returns whether an older one was lost for it."""
         lost = False
-        if len(self.items) < self.easy:
+        if len(self.items) < self.lock_free_below:
             self.items.append(item)
         else:
             with self._lock:
@@ -376,9 +383,10 @@ class Mailbox:
         then checks the items. So no item is missed.
         """
         with self._lock:
-            # in this order, so that after an exception in between it is woken again, not too rarely
-            if self._bell.locked():
-                self._bell.release()
+            # in this order, so that an exception in between causes an extra wake-up, never a lost
+            # one
+            if self._wakeup.locked():
+                self._wakeup.release()
             self.awake = True
 
     @property
@@ -441,7 +449,7 @@ class Mailbox:
             return True
         while True:
             before = self._rounds, len(self.items)
-            if join_thread(thread, PATIENCE if timeout is None else timeout):
+            if join_thread(thread, CLOSE_TIMEOUT if timeout is None else timeout):
                 return True
             if timeout is not None or (self._rounds, len(self.items)) == before:
                 # with timeout=0, a thread that is just ending looks the same
@@ -461,7 +469,7 @@ class Mailbox:
 
     def _run(self) -> None:
         while not self._closed or self.items:
-            self._bell.acquire()
+            self._wakeup.acquire()
             self.awake = True
             with ExitForkedChild():
                 while self.drain() > 1 and not self._closed:
@@ -491,7 +499,7 @@ class EventMailbox(Mailbox):
         self._loads = loads
 
     def _deliver_some(self, most: int) -> int:
-        # with `event_of` written out, because this runs several times for each job
+        # with `event_of` inlined, because this runs several times for each job
         take, deliver, loads = self.items.popleft, self._deliver, self._loads
         for made in range(most):
             try:

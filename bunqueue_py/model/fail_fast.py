@@ -1,4 +1,4 @@
-"""`hurried`: how a caller tells an engine with a server not to sit out an outage for it."""
+"""`fail_fast`: makes calls fail at once instead of retrying while the database is down."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ _when: ContextVar[Callable[[], bool]] = ContextVar("bunqueue_py hurry", default=
 
 @contextmanager
 def fail_fast(when: Callable[[], bool] = lambda: True) -> Iterator[None]:
-    """Once `when()` holds, calls in the block raise `StorageError` if the server is away."""
+    """Once `when()` is true, calls in the block raise `StorageError` if the server is
+    unreachable."""
     before = _when.set(when)
     try:
         yield

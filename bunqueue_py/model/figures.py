@@ -29,6 +29,10 @@ class Totals(NamedTuple):
     failed: int = 0
 
 
+def sum_totals(*each: Totals) -> Totals:
+    return Totals(*map(sum, zip(Totals(), *each, strict=True)))
+
+
 class Throughput(NamedTuple):
     """Jobs per second, as moving averages in which each new second has a weight of 0.3.
 
@@ -365,7 +369,3 @@ class HealthReport:
     def __str__(self) -> str:
         head = "healthy" if self.ok else "\n".join(self.problems)
         return "\n".join([head, *map(str, self.tasks)])
-
-
-def sum_totals(*each: Totals) -> Totals:
-    return Totals(*map(sum, zip(Totals(), *each, strict=True)))

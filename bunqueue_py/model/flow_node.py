@@ -125,7 +125,7 @@ def plan_flow(roots: Sequence[Any], what: str = "nodes") -> FlowPlan:
     """Puts the nodes of the trees in order.
 
     Raises `FlowError` if a node occurs twice or is its own descendant, and for more than 10,000
-    nodes or 100 levels; `ValidationError` for anything else than a node.
+    nodes or 100 levels; `ValidationError` for anything other than a node.
     """
     plan = FlowPlan(what)
     nodes, parents = plan.nodes, plan.parents

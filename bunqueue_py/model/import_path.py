@@ -51,7 +51,7 @@ def import_path(fn: Callable[..., Any]) -> str | None:
     path = f"{module}:{name}"
     try:
         same = import_object(path) is fn
-    except Exception:  # the import runs code of the application, and the path may be any text
+    except Exception:  # the import runs application code, and the path may be any text
         return None
     return path if same else None
 
@@ -84,10 +84,10 @@ def checked_importable(fn: Callable[..., Any], option: str) -> None:
 def import_object(path: str) -> Any:
     """Imports the object at `module:qualified.name`. Raises the errors of the import."""
     module, _, name = path.partition(":")
-    found: Any = sys.modules.get(module) or import_module(module)
+    target: Any = sys.modules.get(module) or import_module(module)
     for part in name.split("."):
-        found = getattr(found, part)
-    return found
+        target = getattr(target, part)
+    return target
 
 
 Handler = Callable[[Any], Any]

@@ -42,7 +42,7 @@ class IllegalTransition(RuntimeError):
 class Delivery:
     """One run of a job, handed to a worker.
 
-    `token`: names the run in later calls. `owner`: the name of its worker.
+    `token`: names the run in later calls. `owner`: its lock owner, the name of its worker.
     `lease_ms`, `expires_ms`: length and end of its lock; `None` if it was pulled without one.
     `deadline_ms`: the time of its entry in the shard's deadlines. A renewed lease expires later.
     `begun`: whether its handler was called. The only field that may be set without the lock.
@@ -165,26 +165,26 @@ class JobRecord:
         now: int,
         step: str,
         *,
-        charged: AttemptRow | None = None,
+        attempt_row: AttemptRow | None = None,
         lost: bool = False,
     ) -> None:
         """active -> pending. The token of the run becomes invalid.
 
-        `step`: the name of this change in the timeline. `charged`: the row of the run, if it counts
-        as an attempt. `lost`: whether the run was declared lost.
+        `step`: the name of this change in the timeline. `attempt_row`: the row of the run, if it
+        counts as an attempt. `lost`: whether the run was declared lost.
         """
         if self.state != ACTIVE:
             raise self._illegal("pending")
         extras = self._add_step(step, now)
         self._retire(extras, lost)
-        if charged is not None:
-            extras.failure = charged.failure
+        if attempt_row is not None:
+            extras.failure = attempt_row.failure
         self.run_at_ms = run_at_ms
         self.entered_ms = now
         self.key = NOWHERE
         self.state = PENDING
         self.delivery = None
-        self._charge(extras, charged, lost)
+        self._count_attempt(extras, attempt_row, lost)
 
     def complete(self, now: int, result_size: int) -> None:
         """active -> completed, or pending -> completed if a run that was declared lost reports its
@@ -209,10 +209,10 @@ class JobRecord:
         failure: Failure,
         now: int,
         *,
-        charged: AttemptRow | None = None,
+        attempt_row: AttemptRow | None = None,
         lost: bool = False,
     ) -> None:
-        """active, pending or blocked -> failed. `charged` and `lost` are those of `requeue`."""
+        """active, pending or blocked -> failed. For `attempt_row` and `lost`, see `requeue`."""
         if self.state > ACTIVE:
             raise self._illegal("failed")
         extras = self._add_step("failed", now)
@@ -221,7 +221,7 @@ class JobRecord:
         self.entered_ms = now
         self.state = FAILED
         self.delivery = None
-        self._charge(extras, charged, lost)
+        self._count_attempt(extras, attempt_row, lost)
 
     def revive(self, now: int, *, automatic: bool = False, delay_ms: int = 0) -> None:
         """failed or completed -> pending, with its attempts, stalls and progress reset.
@@ -328,7 +328,7 @@ class JobRecord:
         worker = None if owner is None else str(owner)  # plain text, which keeps no worker alive
         return AttemptRow(self.attempts_made + 1, self.started_ms, now, failure, error_type, worker)
 
-    def _charge(self, extras: JobExtras, row: AttemptRow | None, lost: bool) -> None:
+    def _count_attempt(self, extras: JobExtras, row: AttemptRow | None, lost: bool) -> None:
         if row is not None:
             extras.attempts = (*extras.attempts[-(MAX_ATTEMPT_HISTORY - 1) :], row)
             extras.stall_count += lost
@@ -339,8 +339,8 @@ class JobRecord:
         if token is None:
             return False, False
         if self.extras is not None:
-            for known, lost in self.extras.retired:
-                if known == token:
+            for retired, lost in self.extras.retired:
+                if retired == token:
                     return True, lost
         return token == self.last_token and not retired_only, False
 
@@ -367,8 +367,8 @@ class JobRecord:
 def plain_timeline(
     created_ms: int, run_at_ms: int, started_ms: int | None, unblocked_ms: int | None = None
 ) -> tuple[tuple[str, int], ...]:
-    """Works out the timeline of a job that keeps none from its times. `unblocked_ms` is the integer
-    in place of a timeline, see `JobExtras`."""
+    """Derives the timeline of a job that stores none from its timestamps. For `unblocked_ms`, see
+    the integer form of `JobExtras.timeline`."""
     steps: tuple[tuple[str, int], ...]
     if unblocked_ms is None:
         steps = (("delayed" if run_at_ms > created_ms else "waiting", created_ms),)
@@ -421,12 +421,12 @@ class DeadLetterRow(NamedTuple):
 class JobExtras:
     """The fields of a job that most jobs do not need: history, progress, tags, dependencies.
 
-    `retired`: the tokens of earlier deliveries, each with whether that run was lost.
-    `timeline`: the job's steps, if they cannot be worked out from the times of its record. An
-    integer is short for a job that was added to wait for other jobs: the time at which it stopped
-    waiting, or `STILL_BLOCKED`.
-    `common`: set if several children of one parent share this object; the row of it. Call
-    `JobRecord.need_extras` before a change, which gives the job an object of its own.
+    `retired`: the tokens of earlier deliveries, each with whether that run was lost. `timeline`:
+    the job's steps, if they cannot be worked out from the times of its record. An integer is short
+    for a job that was added to wait for other jobs: the time at which it stopped waiting, or
+    `STILL_BLOCKED`. `common`: set if several children of one parent share this object, to its
+    ready-made row. Call `JobRecord.need_extras` before a change, which gives the job an object of
+    its own.
     """
 
     by_wall_clock: bool = False

@@ -89,16 +89,16 @@ class Limits:
     def opens_ms(self, now: int) -> int | None:
         """When the limits will allow a start by themselves; `None` if they allow one now, or if a
         job has to end first."""
-        moments = []
+        times_ms = []
         if self.cool_until_ms > now:
-            moments.append(self.cool_until_ms)
+            times_ms.append(self.cool_until_ms)
         window = self.live_window(now)
         if window is not None and window.room(now) <= 0:
             opens = window.next_ms()
             if self.window_ends_ms is not None:
                 opens = min(opens, self.window_ends_ms)
-            moments.append(opens)
-        return max(moments, default=None)
+            times_ms.append(opens)
+        return max(times_ms, default=None)
 
     def started(self, now: int) -> None:
         """Counts a start."""

@@ -20,7 +20,7 @@ say what happened after a job failed:
 
 - FAILED_CHILD: it failed, and this job continued at once (`continue_parent`).
 - IGNORED: it failed, and this job does without it. `ignored_failures()` has it.
-- UNLINKED: the same, but nothing has it any more.
+- UNLINKED: the same, but no call lists it.
 - SKIPPED: this job stopped waiting for it, because of a FAILED_CHILD.
 """
 
@@ -36,6 +36,7 @@ INLINE_EDGES = 32
 """Up to this number, edges are stored in the row of their job. More edges have rows of their own,
 so that a change of the job does not write all of them again."""
 EDGES_A_ROW = 256
+EDGES_KIND = "edges"
 
 STATUS = 7
 """The bits of an edge that have its status."""
@@ -261,18 +262,15 @@ def dependency_options(depends_on: object, policy: object) -> tuple[tuple[object
         raise ValidationError(
             f"depends_on takes at most {MAX_DEPENDENCIES:,} jobs, not {len(depends_on):,}"
         )
-    found: list[object] = []
+    jobs: list[object] = []
     for i, value in enumerate(depends_on):
         job_id = value if isinstance(value, str) else getattr(value, "_id", None)
         if isinstance(job_id, str):
-            found.append(job_id)
+            jobs.append(job_id)
         elif hasattr(value, "options") and hasattr(value, "data"):
-            found.append(value)
+            jobs.append(value)
         else:
             raise ValidationError(
                 f"depends_on[{i}] must be a Job, a job id or a JobSpec, not {shown(value)}"
             )
-    return tuple(found), DEPENDENCY_POLICIES[policy]
-
-
-EDGES_KIND = "edges"
+    return tuple(jobs), DEPENDENCY_POLICIES[policy]

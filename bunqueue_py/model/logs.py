@@ -7,6 +7,8 @@ from typing import NamedTuple
 from bunqueue_py.model.checks import LOG_LEVELS, MAX_LOG_TEXT
 from bunqueue_py.model.codec import LIMIT
 
+LOG_KIND = "log"
+
 
 class LogLine(NamedTuple):
     """One line of a job's log. `number` counts the job's lines from 0."""
@@ -15,9 +17,6 @@ class LogLine(NamedTuple):
     level: str
     at_ms: int
     text: str
-
-
-LOG_KIND = "log"
 
 
 def read_log_line(key: str, body: object) -> tuple[str, LogLine]:

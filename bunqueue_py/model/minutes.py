@@ -57,12 +57,12 @@ def unpacked(text: str) -> list[int]:
 
 
 def minutes_name(queue: str, hour: int) -> str:
-    """Returns the key in the storage of the tallies of one hour."""
+    """Returns the key in the storage of the counts of one hour."""
     return f"{queue}\0{hour}"
 
 
 def read_hour(which: int, key: str, body: object) -> list[tuple[int, int]]:
-    """The (moment, count) pairs of a stored row. Raises `ValueError`."""
+    """The (time, count) pairs of a stored row. Raises `ValueError`."""
     if not isinstance(body, str):
         raise ValueError("the counts of an hour are a text")
     return minute_points(which, parse_hour(key.partition("\0")[2]), unpacked(body))

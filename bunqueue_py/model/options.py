@@ -1,7 +1,7 @@
 """The options of a job. Every way of adding a job checks them here, once.
 
-`Options` are the settings that many jobs share. `PerJobOptions`, the custom id and the terms of a
-deduplication key belong to one job.
+`Options` are the settings that many jobs share. `PerJobOptions`, the custom id and the
+deduplication key with its policy belong to one job.
 """
 
 from __future__ import annotations
@@ -167,7 +167,7 @@ OPTION_FIELDS = tuple(sorted(each.name for each in fields(Options) if each.init)
 SKIP, EXTEND, REPLACE = range(3)
 
 LOST = 0
-"""The `until_ms` of terms after another job took the key, or it was released."""
+"""The `until_ms` of a policy after another job took the key, or the key was released."""
 
 
 @dataclass(slots=True, eq=False)
@@ -175,7 +175,7 @@ class DedupPolicy:
     """How, and for how long, one job holds its deduplication key.
 
     `mode`: SKIP, EXTEND or REPLACE. `held`: whether it was given hold="ttl". `until_ms`: when the
-    terms expire, `None` for never.
+    job loses the key, `None` for never.
     """
 
     ttl_ms: int | None
@@ -189,15 +189,14 @@ class DedupPolicy:
 
 
 AnyDedupPolicy = DedupPolicy | int | None
-"""The terms of a record. `None`: it owns its key as long as it lives. An integer: at most that many
-milliseconds after its admission. Nearly all terms are one of these two, which saves creating an
-object for each job, and the garbage collector checking it.
-"""
+"""The deduplication policy of a record. `None`: the job holds its key as long as it lives. An
+integer: for at most that many milliseconds after its admission. Nearly all policies are one of
+these two, which saves creating an object for each job that the garbage collector must check."""
 
 
-def is_held(terms: AnyDedupPolicy) -> bool:
+def is_held(dedup: AnyDedupPolicy) -> bool:
     """Whether the key stays taken after the job has ended."""
-    return isinstance(terms, DedupPolicy) and terms.held
+    return isinstance(dedup, DedupPolicy) and dedup.held
 
 
 _MODES = {"skip": SKIP, "extend": EXTEND, "replace": REPLACE}
@@ -226,15 +225,15 @@ class PerJobOptions(NamedTuple):
 
 
 ONLY_NAMES = PerJobOptions()
-"""For a job whose only options of this kind are its custom id or its deduplication key."""
+"""The per-job options of a job that has only a custom id or a deduplication key."""
 
 
 def per_job_options(
     given: dict[str, Any], wall: Callable[[], int]
 ) -> tuple[PerJobOptions, str | None, str | None, AnyDedupPolicy]:
-    """Takes the options of one job out of `given` and checks them.
+    """Removes the per-job options from `given` and checks them.
 
-    Returns them with its custom id, its deduplication key and the terms of that. `wall` is that of
+    Returns them with the custom id, the deduplication key and its policy. For `wall`, see
     `OptionsCache.resolve`.
     """
     delay = given.pop("delay", None)
@@ -253,7 +252,7 @@ def per_job_options(
         custom_id = checked_name(custom_id, "custom_id")
     delay_ms = 0 if delay is None else to_ms(delay, "delay")
     tags = _checked_tags(given.pop("tags", ()))
-    key, terms = checked_key(given.pop("deduplication", None))
+    key, dedup = checked_key(given.pop("deduplication", None))
     group, limit = _group_and_limit(given.pop("group", None), given.pop("group_limit", None))
     trace = _checked_trace(given.pop(TRACE, None))
     depends_on: tuple[object, ...] = ()
@@ -262,7 +261,7 @@ def per_job_options(
         depends_on, policy = dependency_options(
             given.pop("depends_on", ()), given.pop("on_dependency_failure", "fail")
         )
-    own = ONLY_NAMES
+    per_job = ONLY_NAMES
     if (
         delay_ms
         or run_at_ms is not None
@@ -271,12 +270,12 @@ def per_job_options(
         or trace is not None
         or depends_on
     ):
-        own = PerJobOptions(delay_ms, run_at_ms, tags, group, limit, trace, depends_on, policy)
-    return own, custom_id, key, terms
+        per_job = PerJobOptions(delay_ms, run_at_ms, tags, group, limit, trace, depends_on, policy)
+    return per_job, custom_id, key, dedup
 
 
 def checked_key(value: object) -> tuple[str | None, AnyDedupPolicy]:
-    """Returns the key and the terms of a `Deduplication`; `None` twice for `None`."""
+    """Returns the key and the policy of a `Deduplication`; `None` twice for `None`."""
     if value.__class__ is not Deduplication and not isinstance(value, Deduplication):
         if value is None:
             return None, None
@@ -346,8 +345,8 @@ _NOTHING: tuple[PerJobOptions | None, str | None, str | None, AnyDedupPolicy] = 
 )
 
 Resolved = tuple["Options", int, PerJobOptions | None, str | None, str | None, AnyDedupPolicy]
-"""The shared options, the priority, the options of this job alone (`None` if it has none, and
-neither custom id nor key), its custom id, its deduplication key, and the terms of that."""
+"""The shared options, the priority, the per-job options (`None` if the job has none, and neither
+custom id nor key), the custom id, the deduplication key, and its policy."""
 
 
 class OptionsCache:
@@ -371,15 +370,15 @@ class OptionsCache:
     def name(self, name: str, option: str = "name") -> str:
         """Checks a name. Returns the same string object for equal names, which saves memory."""
         try:
-            known = self.names.get(name)
+            interned = self.names.get(name)
         except TypeError:  # unhashable, so certainly no text
-            known = None
-        if known is None:
-            known = checked_name(name, option)
+            interned = None
+        if interned is None:
+            interned = checked_name(name, option)
             if len(self.names) >= _CACHE_SIZE:
                 self.names.clear()
-            self.names[known] = known
-        return known
+            self.names[interned] = interned
+        return interned
 
     def resolve(self, given: dict[str, Any], wall: Callable[[], int]) -> Resolved:
         """Checks the options of a job. May empty `given`.
@@ -398,8 +397,8 @@ class OptionsCache:
                 ):
                     return self.default, 0, ONLY_NAMES, custom_id, None, None
             elif "deduplication" in given:
-                key, terms = checked_key(given["deduplication"])
-                return self.default, 0, ONLY_NAMES, None, key, terms
+                key, dedup = checked_key(given["deduplication"])
+                return self.default, 0, ONLY_NAMES, None, key, dedup
             given = given.copy()
         priority = given.pop("priority", 0)
         if type(priority) is not int or not -MAX_PRIORITY <= priority <= MAX_PRIORITY:
@@ -407,19 +406,19 @@ class OptionsCache:
         if not given:
             return self.default, priority, None, None, None, None
         if len(given) == 1:
-            # a single setting; options of one job alone are never in `_made`
+            # a single setting; per-job options are never in `_made`
             ((option, value),) = given.items()
             try:
-                known = self._made.get((option, value, value.__class__))
+                cached = self._made.get((option, value, value.__class__))
             except TypeError:
-                known = None
-            if known is not None:
-                return known, priority, None, None, None, None
-        own, custom_id, key, terms = (
-            _NOTHING if _OWN.isdisjoint(given) else per_job_options(given, wall)
+                cached = None
+            if cached is not None:
+                return cached, priority, None, None, None, None
+        per_job, custom_id, key, dedup = (
+            _NOTHING if _PER_JOB.isdisjoint(given) else per_job_options(given, wall)
         )
         shared = self._settings(given) if given else self.default
-        return shared, priority, own, custom_id, key, terms
+        return shared, priority, per_job, custom_id, key, dedup
 
     def _settings(self, given: dict[str, Any]) -> Options:
         """Returns the shared object for these settings."""
@@ -451,13 +450,13 @@ class OptionsCache:
         if options.lifo is lifo:
             return options
         key = (options, lifo)
-        found = self._made.get(key)
-        if found is None:
-            found = replace(options, lifo=lifo)
+        shared = self._made.get(key)
+        if shared is None:
+            shared = replace(options, lifo=lifo)
             if len(self._made) >= _CACHE_SIZE:
                 self._made.clear()
-            self._made[key] = found
-        return found
+            self._made[key] = shared
+        return shared
 
 
 def check_known(options: Iterable[str]) -> None:
@@ -475,7 +474,7 @@ def _unknown_option(options: Iterable[str]) -> str:
 
 
 def _similar_option(name: str) -> str | None:
-    """Returns the option with a similar name, or the one that other libraries call so."""
+    """Returns the option with a similar name, or the one that other libraries call by this name."""
     from difflib import get_close_matches
 
     plain = name.lower().lstrip("_")
@@ -531,7 +530,7 @@ _SHARED: dict[str, tuple[str, Callable[[Any], Any]]] = {
 CHECKS = dict(_SHARED.values())
 """By field of `Options`, the function that checks what users give."""
 assert CHECKS.keys() | {"max_timeline", "unknown"} == set(OPTION_FIELDS), "one cannot be given"
-_NAMED_OWN = (
+_PER_JOB_NAMES = (
     "delay",
     "run_at",
     "custom_id",
@@ -561,8 +560,8 @@ _OTHER_NAMES = {
     for name in names.split()
 }
 """The names of our options in Celery, RQ, Huey, dramatiq, arq and BullMQ."""
-_OWN = frozenset((*_NAMED_OWN, TRACE))
-_KNOWN = frozenset((*_SHARED, *_NAMED_OWN, "priority"))
+_PER_JOB = frozenset((*_PER_JOB_NAMES, TRACE))
+_KNOWN = frozenset((*_SHARED, *_PER_JOB_NAMES, "priority"))
 
 
 def _make_options(given: dict[str, Any], max_timeline: int) -> Options:

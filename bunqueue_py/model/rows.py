@@ -159,7 +159,7 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
         record.name,
         record.options,
         record.custom_id,
-        terms,
+        dedup,
         extras,
         inline,
         _,
@@ -169,24 +169,24 @@ def record_from(row: JobRow, queue: Any, data: bytes | None = None) -> JobRecord
     record.delivery = record.last_token = record.unique_key = record.dedup_policy = (
         record.extras
     ) = None
-    if terms is not None:
-        record.unique_key, record.dedup_policy = _dedup_policy_from(terms)
+    if dedup is not None:
+        record.unique_key, record.dedup_policy = _dedup_policy_from(dedup)
     if extras is not None:
         record.extras = extras_from(extras, record.options.max_timeline)
-    found = inline if data is None else data
-    assert found is not None, f"the payload of job {record.id} is missing"
-    record.data = found
+    payload = inline if data is None else data
+    assert payload is not None, f"the payload of job {record.id} is missing"
+    record.data = payload
     return record
 
 
 _new = JobRecord.__new__
 
 
-def dedup_row(key: str, terms: AnyDedupPolicy) -> DedupRow:
-    """Returns the terms of a key as they are in rows."""
-    if isinstance(terms, DedupPolicy):
-        return key, terms.ttl_ms, terms.mode, terms.held, terms.until_ms
-    return key, terms, SKIP, False, None
+def dedup_row(key: str, dedup: AnyDedupPolicy) -> DedupRow:
+    """Returns a deduplication key and its policy in the form that rows use."""
+    if isinstance(dedup, DedupPolicy):
+        return key, dedup.ttl_ms, dedup.mode, dedup.held, dedup.until_ms
+    return key, dedup, SKIP, False, None
 
 
 def _dedup_policy_from(row: DedupRow) -> tuple[str, AnyDedupPolicy]:
@@ -302,7 +302,7 @@ class JobSnapshot:
         return view
 
     def detach(self, *, with_data: bool = True) -> Self:
-        """Deletes the token, because reading a job does not allow to end its run, and optionally
+        """Deletes the token, because reading a job does not allow ending its run, and optionally
         the payload. Returns itself."""
         self.token = None
         if not with_data:

@@ -1,6 +1,5 @@
-"""Schedulers: what a user defined (`Definition`), how far it has come (`Progress`), and what users
-see (`Scheduler`).
-"""
+"""Schedulers: what a user defined (`Definition`), its run state (`Progress`), and what users see
+(`Scheduler`)."""
 
 from __future__ import annotations
 
@@ -108,10 +107,10 @@ class Definition(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """How far a scheduler has come.
+    """The run state of a scheduler.
 
-    `planned_ms`: the next planned time, `None` if there is none. `last_ms`: the last one. Both are
-    on the clock of its timing. `fired_ms`: when the last job was added, on the timeline.
+    `planned_ms`: the next scheduled time, `None` if there is none. `last_ms`: the last one. Both
+    are on the clock of its timing. `fired_ms`: when the last job was added, on the timeline.
     `resume_ms`: set if the next run is the extra one of `immediately`; then the run after it is the
     first one after this time.
     """
@@ -165,16 +164,16 @@ def scheduler_view(
 
 
 def scheduled_times(definition: Definition, progress: Progress, n: int) -> list[datetime]:
-    """Returns up to `n` planned times of the next runs."""
+    """Returns up to `n` scheduled times of the next runs."""
     if definition.limit is not None:
         n = min(n, definition.limit - progress.runs)
-    found: list[datetime] = []
-    moment, resume = progress.planned_ms, progress.resume_ms
-    while moment is not None and len(found) < n:
-        found.append(ms_to_datetime(moment))
-        moment = definition.timing.next_ms(moment if resume is None else resume)
+    times: list[datetime] = []
+    time_ms, resume = progress.planned_ms, progress.resume_ms
+    while time_ms is not None and len(times) < n:
+        times.append(ms_to_datetime(time_ms))
+        time_ms = definition.timing.next_ms(time_ms if resume is None else resume)
         resume = None
-    return found
+    return times
 
 
 def definition_body(definition: Definition) -> dict[str, Any]:
@@ -187,17 +186,19 @@ def definition_body(definition: Definition) -> dict[str, Any]:
 
 def definition_from(body: Any) -> Definition:
     """Reverses `definition_body`. Damaged data raises `ValueError` or another exception."""
-    given = dict(body)
-    given["timing"] = timing_from(given["timing"])
-    given["data"] = b64decode(given["data"], validate=True)
-    found = Definition(**given)
-    limit = found.limit
+    fields = dict(body)
+    fields["timing"] = timing_from(fields["timing"])
+    fields["data"] = b64decode(fields["data"], validate=True)
+    definition = Definition(**fields)
+    limit = definition.limit
     if limit is not None and (limit.__class__ is not int or limit < 1):
         raise ValueError("a limit that is not a number")
-    if {value.__class__ for value in found[2:6]} != {bool} or found.name.__class__ is not str:
+    if {value.__class__ for value in definition[2:6]} != {
+        bool
+    } or definition.name.__class__ is not str:
         raise ValueError("a value is not of its kind")
-    options_of(found.options)
-    return found
+    options_of(definition.options)
+    return definition
 
 
 def progress_body(progress: Progress, now: int, wall: int) -> list[Any]:
@@ -207,17 +208,17 @@ def progress_body(progress: Progress, now: int, wall: int) -> list[Any]:
 
 def progress_from(body: Any) -> tuple[Progress, int, int]:
     """Reverses `progress_body`. Damaged data raises `ValueError` or another exception."""
-    now, wall, *rest = body
-    found = Progress(*rest)
-    numbers = (now, wall, found.runs, found.skipped)
-    moments = (found.planned_ms, found.resume_ms, found.last_ms, found.fired_ms)
-    known = [moment for moment in moments if moment is not None]
-    if any(n.__class__ is not int or abs(n) >= 1 << 53 for n in (*numbers, *known)):
+    now, wall, *fields = body
+    progress = Progress(*fields)
+    numbers = (now, wall, progress.runs, progress.skipped)
+    times_ms = (progress.planned_ms, progress.resume_ms, progress.last_ms, progress.fired_ms)
+    present = [time_ms for time_ms in times_ms if time_ms is not None]
+    if any(n.__class__ is not int or abs(n) >= 1 << 53 for n in (*numbers, *present)):
         raise ValueError("a number is not of its kind")
-    if found.job_id is not None and found.job_id.__class__ is not str:
+    if progress.job_id is not None and progress.job_id.__class__ is not str:
         raise ValueError("an id that is not text")
-    checked_bool(found.paused, "paused")
-    return found, now, wall
+    checked_bool(progress.paused, "paused")
+    return progress, now, wall
 
 
 def history_from(body: Any) -> History:
@@ -300,11 +301,11 @@ def _backoff_option_parts(value: Any) -> list[Any]:
 
 
 def _backoff_option(parts: Any) -> Backoff:
-    kind, *rest = parts
+    kind, *arguments = parts
     if kind == "custom":
-        (fn,) = rest
+        (fn,) = arguments
         return Backoff.custom(ByPath(fn) if isinstance(fn, str) else fn)
-    delay_ms, max_delay_ms, jitter = rest
+    delay_ms, max_delay_ms, jitter = arguments
     if kind == "fixed":
         return Backoff.fixed(delay_ms / 1000, jitter)
     return Backoff.exponential(delay_ms / 1000, max_delay_ms / 1000, jitter)

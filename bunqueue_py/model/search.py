@@ -1,5 +1,5 @@
-"""Looking through jobs: the filter of a search, dead letters by cause, and the roots of flows.
-Engines supply the records, from memory or from a file."""
+"""Searching jobs: the filter of a search, dead letters by cause, and the roots of flows. Engines
+supply the records, from memory or from a file."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ ALL_JOBS = JobFilter()
 
 
 def job_filter(terms: SearchTerms) -> JobFilter:
-    """Checks the terms. An empty one is refused: it would have `purge` delete everything."""
+    """Checks the terms. An empty one is refused: it would make `purge` delete everything."""
     checked = {}
     for term, value in terms.items():
         if term not in JobFilter._fields:

@@ -99,7 +99,7 @@ jobs that are already stored: follow "Change a default" in `docs/internals/recip
 
 
 CORRECTION_MS = 48 * 3_600_000
-"""If the wall clock is set back by less than this, planned times that have passed do not come
+"""If the wall clock is set back by less than this, scheduled times that have passed do not come
 again. If it is set back by more, it was wrong before, and its new time counts."""
 
 
@@ -155,7 +155,7 @@ class Timing:
         return after_ms + every
 
     def following(self, planned_ms: int, now_ms: int) -> int | None:
-        """Returns the next time after the planned one that is in the future."""
+        """Returns the next time after the scheduled one that is in the future."""
         every = self.every_ms
         if every is None:
             return self.expression.next_ms(max(planned_ms, now_ms))
@@ -164,7 +164,7 @@ class Timing:
         return self.folded(planned_ms, now_ms) + every
 
     def folded(self, planned_ms: int, now_ms: int) -> int:
-        """Moves a planned time back by whole periods until it is at most one period ahead.
+        """Moves a scheduled time back by whole periods until it is at most one period ahead.
 
         That is necessary if the clock was set back while no manager was open, because the timeline
         begins at the clock.
@@ -181,9 +181,9 @@ class Timing:
         """
         if self.every_ms is not None:
             return max(0, until_ms - first_ms) // self.every_ms + 1
-        n, moment = 1, self.expression.next_ms(first_ms)
-        while moment is not None and moment <= until_ms and n < bound:
-            n, moment = n + 1, self.expression.next_ms(moment)
+        n, time_ms = 1, self.expression.next_ms(first_ms)
+        while time_ms is not None and time_ms <= until_ms and n < bound:
+            n, time_ms = n + 1, self.expression.next_ms(time_ms)
         return n
 
     def parts(self) -> list[Any]:
@@ -227,7 +227,7 @@ class Plan(NamedTuple):
     """A checked `Repeat`, with the progress of its job.
 
     `start_ms` and `end_ms` are times on the wall clock. `run` is the number of the current run,
-    from 1, and `planned_ms` its planned time, on the clock of `timing`.
+    from 1, and `planned_ms` its scheduled time, on the clock of `timing`.
     """
 
     timing: Timing
@@ -269,7 +269,7 @@ def plan_from(parts: Any) -> Plan:
         raise ValueError("a run out of bounds")
     rule = timing_from(timing)
     if rule.by_wall:
-        # Parses the expression now, because its next run is planned under a lock. Errors are
+        # Parses the expression now, because its next run is scheduled under a lock. Errors are
         # reported then.
         with suppress(CronError, ValidationError):
             rule.expression  # noqa: B018

@@ -37,8 +37,8 @@ _LINKS = (
 class _Kind(IntEnum):
     """What a line is. A shortened traceback keeps the first of these longest."""
 
-    RAISED = auto()  # the own line of the exception that ended the attempt
-    EXCEPTION = auto()  # that of a cause, or of a member of a group
+    RAISED = auto()  # the line with the class and message of the exception that ended the attempt
+    EXCEPTION = auto()  # the same line of a cause, or of a member of a group
     NOTE = auto()
     FRAME = auto()
     DECORATION = auto()
@@ -55,11 +55,11 @@ def traceback_lines(error: BaseException, trace: TracebackType | None, text: str
     """Formats an exception with its causes, notes and members. `text` is its own line."""
     try:
         whole = TracebackException(type(error), error, trace, limit=-_MAX_FRAMES)
-        parts, own = list(whole.format()), list(whole.format_exception_only())
-        if parts[-len(own) :] == own:  # not for a group, which ends with its members
+        parts, last_lines = list(whole.format()), list(whole.format_exception_only())
+        if parts[-len(last_lines) :] == last_lines:  # not for a group, which ends with its members
             # a SyntaxError begins with indented lines
-            at = next(i for i, part in enumerate(own) if not part.startswith(" "))
-            parts[at - len(own)] = f"{text}\n"
+            at = next(i for i, part in enumerate(last_lines) if not part.startswith(" "))
+            parts[at - len(last_lines)] = f"{text}\n"
     except BaseException:  # the attributes of the application's exceptions may raise anything
         parts = [*_frames_only(trace), f"{text}\n"]
     lines = []

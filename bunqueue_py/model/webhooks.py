@@ -132,8 +132,8 @@ def checked_webhook(
         raise ValidationError(f"secret must be text of 1 to {MAX_SECRET:,} characters")
     if secret is not None:
         _checked_text(secret, "secret")
-    known = tuple(name for name in WEBHOOK_EVENTS if name in wanted)
-    return WebhookSpec(url, known, queue, secret, _headers(headers))
+    ordered = tuple(name for name in WEBHOOK_EVENTS if name in wanted)
+    return WebhookSpec(url, ordered, queue, secret, _headers(headers))
 
 
 def _checked_text(text: str, option: str) -> None:
@@ -143,15 +143,15 @@ def _checked_text(text: str, option: str) -> None:
         raise ValidationError(f"{option} must be valid text") from None
 
 
-def _headers(given: Any) -> tuple[tuple[str, str], ...]:
-    if given is None:
+def _headers(headers: Any) -> tuple[tuple[str, str], ...]:
+    if headers is None:
         return ()
-    if not isinstance(given, Mapping):
+    if not isinstance(headers, Mapping):
         raise ValidationError("headers must be a mapping of names to values")
-    if len(given) > MAX_HEADERS:
-        raise ValidationError(f"headers may be at most {MAX_HEADERS}, not {len(given)}")
-    found = []
-    for name, value in given.items():
+    if len(headers) > MAX_HEADERS:
+        raise ValidationError(f"headers may be at most {MAX_HEADERS}, not {len(headers)}")
+    pairs = []
+    for name, value in headers.items():
         if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
             raise ValidationError(f"headers: {shown(name)} is not a valid header name")
         if name.lower() in _OURS or name.lower().startswith("x-webhook-"):
@@ -159,8 +159,8 @@ def _headers(given: Any) -> tuple[tuple[str, str], ...]:
         right = isinstance(value, str) and len(value) <= 4_096
         if not right or not value.isascii() or not (value.isprintable() or value == ""):
             raise ValidationError(f"headers: the value of {name} must be printable ASCII text")
-        found.append((name, value))
-    return tuple(found)
+        pairs.append((name, value))
+    return tuple(pairs)
 
 
 _LOCAL_TRANSLATION = ipaddress.IPv6Network("64:ff9b:1::/48")
@@ -180,18 +180,18 @@ def is_public(address: str) -> bool:
     >>> is_public("127.0.0.1"), is_public("::ffff:10.0.0.1"), is_public("1.1.1.1")
     (False, False, True)
     """
-    found = ipaddress.ip_address(address.partition("%")[0])
-    if isinstance(found, ipaddress.IPv6Address):
-        if found.ipv4_mapped is not None:
-            found = found.ipv4_mapped
-        elif found.teredo is not None or found.is_site_local or found in _LOCAL_TRANSLATION:
+    ip = ipaddress.ip_address(address.partition("%")[0])
+    if isinstance(ip, ipaddress.IPv6Address):
+        if ip.ipv4_mapped is not None:
+            ip = ip.ipv4_mapped
+        elif ip.teredo is not None or ip.is_site_local or ip in _LOCAL_TRANSLATION:
             return False
         else:
             for network, shift in _EMBEDDING:
-                if found in network:
-                    found = ipaddress.IPv4Address(int(found) >> shift & 0xFFFFFFFF)
+                if ip in network:
+                    ip = ipaddress.IPv4Address(int(ip) >> shift & 0xFFFFFFFF)
                     break
-    return found.is_global and not found.is_multicast and not found.is_reserved
+    return ip.is_global and not ip.is_multicast and not ip.is_reserved
 
 
 def refused_addresses(host: str, addresses: Iterable[str]) -> str | None:

@@ -18,9 +18,9 @@ except ImportError as error:
 
 
 class QueueCollector(Collector):
-    """Hands a manager's figures to a registry, read anew for each scrape. If the manager is closed,
-    or was opened before the process forked, there are none: an exception would also cost the
-    application the figures of its other collectors."""
+    """Passes a manager's metrics to a registry, read anew for each scrape. If the manager is
+    closed, or was opened before the process forked, there are none: an exception would also cost
+    the application the metrics of its other collectors."""
 
     def __init__(self, families: Callable[[], list[Family]]) -> None:
         self._families = families

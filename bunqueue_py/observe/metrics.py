@@ -1,4 +1,4 @@
-"""The figures of a manager: `stats()`, and the same for Prometheus (`manager.metrics`)."""
+"""`manager.metrics`: the statistics of `stats()` as Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Metrics:
         #: for `_count_others`, from the last call: the totals of each queue with a label; what all
         #: such queues have counted while they had one; and the totals of `OTHERS`
         self._labelled: dict[str, Totals] | None = None
-        self._own = self._others = Totals()
+        self._with_label = self._others = Totals()
 
     def render_prometheus(self) -> str:
         """All metrics in Prometheus' text format (version 0.0.4). Needs no optional dependency.
@@ -84,22 +84,22 @@ class Metrics:
 
     def families(self) -> list[Family]:
         """Reads all metrics and returns them as metric families."""
-        figures = self._read()
-        stats = figures.stats
-        found = [
-            *_queue_families(stats, self._count_others(stats, figures.deleted)),
-            *_time_families(figures.times),
+        snapshot = self._read()
+        stats = snapshot.stats
+        families = [
+            *_queue_families(stats, self._count_others(stats, snapshot.deleted)),
+            *_time_families(snapshot.times),
         ]
-        found.append(_one("bunqueue_workers", "Running workers.", figures.workers))
-        found += _storage_families(stats)
-        found += _task_families(figures.tasks)
+        families.append(_one("bunqueue_workers", "Running workers.", snapshot.workers))
+        families += _storage_families(stats)
+        families += _task_families(snapshot.tasks)
         listeners = stats.listeners
-        found.append(
+        families.append(
             _one("bunqueue_listener_backlog", "Events to be delivered.", listeners.backlog)
         )
         lost = "Events lost because a listener was too slow."
-        found.append(_one("bunqueue_listener_lost_total", lost, listeners.lost, "counter"))
-        found.append(
+        families.append(_one("bunqueue_listener_lost_total", lost, listeners.lost, "counter"))
+        families.append(
             Family(
                 "bunqueue_memory_entries",
                 "gauge",
@@ -107,7 +107,7 @@ class Metrics:
                 [Sample("", {"collection": name}, n) for name, n in stats.memory.items()],
             )
         )
-        return found
+        return families
 
     def _count_others(self, stats: ManagerStats, deleted: list[Totals]) -> Totals:
         """The totals of all queues without a label of their own. As counters they must never fall,
@@ -118,9 +118,12 @@ class Metrics:
         for name, totals in labelled.items():
             before = Totals() if self._labelled is None else self._labelled.get(name, totals)
             steps = (max(0, now - then) for now, then in zip(totals, before, strict=True))
-            self._own = sum_totals(self._own, Totals(*steps))
+            self._with_label = sum_totals(self._with_label, Totals(*steps))
         self._labelled = labelled
-        counted = (total - own for total, own in zip(everything, self._own, strict=True))
+        counted = (
+            total - with_label
+            for total, with_label in zip(everything, self._with_label, strict=True)
+        )
         self._others = Totals(*map(max, self._others, counted))
         return self._others
 
@@ -150,8 +153,8 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     queues = list(stats.queues.items())
     labelled = queues[:MAX_LABELLED]
     if len(queues) > MAX_LABELLED:
-        rest = summed([q for _, q in queues[MAX_LABELLED:]])
-        labelled.append((OTHERS, rest._replace(totals=others)))
+        unlabelled = summed([q for _, q in queues[MAX_LABELLED:]])
+        labelled.append((OTHERS, unlabelled._replace(totals=others)))
     jobs, ended, added, rates, paused = [], [], [], [], []
     for name, queue in labelled:
         for state in COUNTED:
@@ -176,13 +179,13 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     yield Family("bunqueue_queue_paused", "gauge", "Whether the queue is paused.", paused)
 
 
-def _time_families(found: dict[str, Distribution]) -> Iterator[Family]:
-    if not found:
+def _time_families(times: dict[str, Distribution]) -> Iterator[Family]:
+    if not times:
         return
     operations = [
         sample
         for name in ("push", "pull", "ack")
-        for sample in _buckets({"operation": name}, found[name])
+        for sample in _buckets({"operation": name}, times[name])
     ]
     yield Family(
         "bunqueue_operation_duration_seconds",
@@ -194,17 +197,17 @@ def _time_families(found: dict[str, Distribution]) -> Iterator[Family]:
         ("wait", "How long jobs waited before a run, recorded when the run ends."),
         ("run", "Duration of finished runs."),
     ):
-        samples = list(_buckets({}, found[name]))
+        samples = list(_buckets({}, times[name]))
         yield Family(f"bunqueue_job_{name}_seconds", "histogram", text, samples)
 
 
-def _buckets(labels: Labels, found: Distribution) -> Iterator[Sample]:
+def _buckets(labels: Labels, histogram: Distribution) -> Iterator[Sample]:
     seen = 0
-    for k, n in enumerate(found.counts):
+    for k, n in enumerate(histogram.counts):
         seen += n
-        bound = found.bounds[k] if k < len(found.bounds) else inf
+        bound = histogram.bounds[k] if k < len(histogram.bounds) else inf
         yield Sample("_bucket", {**labels, "le": number(bound)}, seen)
-    yield Sample("_sum", labels, found.total)
+    yield Sample("_sum", labels, histogram.total)
     yield Sample("_count", labels, seen)
 
 

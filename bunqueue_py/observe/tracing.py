@@ -36,8 +36,8 @@ SYSTEM = "bunqueue_py"
 
 def instrument(manager: Any, provider: Any) -> None:
     """Traces the manager's jobs. `provider`: a `TracerProvider`, or True for the global one."""
-    given = None if provider is True else provider
-    tracer = trace.get_tracer(SYSTEM, tracer_provider=given)
+    tracer_provider = None if provider is True else provider
+    tracer = trace.get_tracer(SYSTEM, tracer_provider=tracer_provider)
     manager.push = _traced_push(tracer, manager.push, manager._transaction)
     manager.push_batch = _traced_push_batch(tracer, manager.push_batch)
     manager.add_flows = _traced_add_flows(tracer, manager.add_flows)
@@ -97,7 +97,7 @@ def _traced_push(
             job = call(queue, data, name=name, **options)
             span.set_attribute("messaging.message.id", job._id)
             span.set_attribute("bunqueue.job.name", job.name)
-            # in a transaction, nobody knows yet whether it is a duplicate
+            # in a transaction, it is not known yet whether it is a duplicate
             if not in_transaction() and job.duplicate:
                 span.set_attribute("bunqueue.job.duplicate", True)
             return job
@@ -226,10 +226,10 @@ class _HandlerTracer:
         _end(span, None)
         return value
 
-    def _begin(self, given: Any) -> Span:
+    def _begin(self, job_or_batch: Any) -> Span:
         """Starts the span of a run. The run of a batch has no parent, since a span can have only
         one; it links to the spans in which its jobs were added."""
-        jobs = list(given) if isinstance(given, (list, tuple)) else [given]
+        jobs = list(job_or_batch) if isinstance(job_or_batch, (list, tuple)) else [job_or_batch]
         job = jobs[0]
         attributes = _attributes(job.queue, "process", "process")
         parent, links = None, []
@@ -241,8 +241,8 @@ class _HandlerTracer:
         else:
             attributes["messaging.batch.message_count"] = len(jobs)
             added = (trace.get_current_span(_context_of(each)).get_span_context() for each in jobs)
-            found = {context.span_id: context for context in added if context.is_valid}
-            links = [trace.Link(context) for context in found.values()]
+            by_span = {context.span_id: context for context in added if context.is_valid}
+            links = [trace.Link(context) for context in by_span.values()]
         return self._tracer.start_span(
             f"process {job.queue}", parent, SpanKind.CONSUMER, attributes=attributes, links=links
         )
@@ -264,11 +264,11 @@ def in_process(handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
     the worker has started for it, so its own spans become children of that. Nothing is traced there
     unless the application has set a provider in that process."""
 
-    def call(given: Any) -> Any:
-        context = _context_of(given[0] if isinstance(given, list) else given)
+    def call(job_or_batch: Any) -> Any:
+        context = _context_of(job_or_batch[0] if isinstance(job_or_batch, list) else job_or_batch)
         token = otel_context.attach(context)
         try:
-            result = handler(given)
+            result = handler(job_or_batch)
         finally:
             otel_context.detach(token)
         return _run_in_context(result, context) if inspect.iscoroutine(result) else result

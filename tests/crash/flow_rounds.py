@@ -123,7 +123,9 @@ def no_effect_is_half_applied(manager: QueueManager, found: Found) -> None:
         seen = {other: dependency_status(state, other) for other in links.edges}
         kinds = {other: found_.kind for other, found_ in seen.items()}
         for other, code in links.edges.items():
-            assert not (record.state == BLOCKED and status_of(code) == UNMET and seen[other].left)
+            assert not (
+                record.state == BLOCKED and status_of(code) == UNMET and seen[other].deleted
+            )
             _edge_makes_sense(record, code, kinds[other], f"{record.id} of {other}")
             if record.state < COMPLETED and status_of(code) == MET and kinds[other] == DONE:
                 found["results read"] += 1

@@ -163,7 +163,7 @@ def test_an_id_is_known_right_after_the_commit_in_a_shared_file(shop, tmp_path):
 
 
 def test_a_lookup_does_not_fail_under_the_lock_of_its_own_transaction(manager, shop, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.engines.memory.relay._PATIENCE_S", 0)
+    monkeypatch.setattr("bunqueue_py.engines.memory.relay._BUSY_TIMEOUT_S", 0)
     shop.execute("BEGIN EXCLUSIVE")
     with shop, manager.joining(shop):
         job_id = manager.push("q").id
@@ -345,7 +345,7 @@ def test_health_tells_of_a_database_that_stays_locked(manager, shop, clock, monk
     shop.execute("BEGIN EXCLUSIVE")
     clock.advance(seconds=6)
     assert arrived(manager) == []
-    monkeypatch.setattr("bunqueue_py.engines.memory.relay._PATIENCE_S", 0)
+    monkeypatch.setattr("bunqueue_py.engines.memory.relay._BUSY_TIMEOUT_S", 0)
     with pytest.raises(StorageError, match="locked"):
         manager.flush()
     assert "locked" in manager.health().problems[0]

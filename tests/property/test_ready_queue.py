@@ -249,7 +249,7 @@ def test_ten_thousand_removals_from_priority_lanes_leave_no_memory_behind() -> N
     assert len(queue.lanes.lanes[7]) <= 66
     assert len(queue.lanes.high.records) <= 66
     assert len(queue.lanes.order) <= 66
-    assert queue.counters() == {7: 1}
+    assert queue.counts_by_priority() == {7: 1}
     assert queue.pop() is kept
 
 

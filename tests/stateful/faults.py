@@ -284,8 +284,8 @@ MUTATIONS = (
     Mutation(
         "held key freed with its job",
         "engines/memory/shard/unique_keys.py",
-        r"if not is_held\(record\.dedup_policy\) and self\.owners\.get\(key\) is record",
-        "if self.owners.get(key) is record",
+        r"if not is_held\(record\.dedup_policy\) and self\.holders\.get\(key\) is record",
+        "if self.holders.get(key) is record",
     ),
     Mutation(
         "custom id of a finished job not retired",
@@ -417,8 +417,8 @@ MUTATIONS = (
     Mutation(
         "a verb looks at the listener before it adds the event",
         "engines/runtime/subscriptions.py",
-        r"if len\(items\) < easy:((\n.*){4})\n +#.*\n.*\n +box\.ring\(\)",
-        r"if box.awake and len(items) < easy:\1",
+        r"if len\(items\) < lock_free_below:((\n.*){4})\n +#.*\n.*\n +box\.ring\(\)",
+        r"if box.awake and len(items) < lock_free_below:\1",
         ("tests/threads/test_listener_failures.py",),
     ),
     Mutation(
@@ -622,7 +622,7 @@ MUTATIONS = (
     Mutation(
         "a cancelled run is not charged",
         "engines/memory/ops/workers.py",
-        r"now, charged=row\)",
+        r"now, attempt_row=row\)",
         "now)",
     ),
     Mutation(

@@ -110,7 +110,7 @@ class WatchRules(Base):
         task = next(task for task in self.manager._loop._tasks if task.name == "clean-up")
         state.cleanup_due.arm(self.model.now)
         for _ in range(ROUNDS):
-            task.run(self.clock, sturdy=False)
+            task.run(self.clock, catch_all=False)
             if state.cleanup_due.due_ms > self.model.now:
                 break
         else:

@@ -922,7 +922,7 @@ def cleaned_up(world: World) -> None:
     cleanup = next(task for task in world.manager._loop._tasks if task.name == "clean-up")
     state.cleanup_due.arm(world.clock.timeline_ms())
     while state.cleanup_due.due_ms <= world.clock.timeline_ms():
-        cleanup.run(world.clock, sturdy=False)
+        cleanup.run(world.clock, catch_all=False)
     sweep_deadlines(world.manager)
 
 

@@ -184,7 +184,7 @@ def line_between_a_newcomer_and_the_end_of_its_predecessor() -> int:
         state = world.manager._state
         live = [r for r in state.index.values() if r.state < 2]  # neither active nor finished
         both = [record for record in live if record.unique_key == "k"]
-        owner = state.queues["q"].unique_keys.owners["k"]
+        owner = state.queues["q"].unique_keys.holders["k"]
         world.manager.close()
         if len(both) == 2 and owner is both[1]:
             return at

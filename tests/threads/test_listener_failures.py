@@ -134,7 +134,7 @@ def test_a_listener_that_got_every_event_ends_without_a_warning(
 def test_a_close_does_not_wait_for_a_listener_that_never_returns_and_warns(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.model.events.PATIENCE", 0.05)
+    monkeypatch.setattr("bunqueue_py.model.events.CLOSE_TIMEOUT", 0.05)
     release, began = threading.Event(), threading.Event()
 
     def stuck(event: JobEvent) -> None:

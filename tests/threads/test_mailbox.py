@@ -62,7 +62,7 @@ def test_an_event_added_while_the_reader_falls_asleep_is_delivered() -> None:
 def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
     got: list[int] = []
     box = events_module.Mailbox("test", got.append, lambda: 0)
-    box._bell.release()  # as an exception leaves it that lands between bell and flag
+    box._wakeup.release()  # as an exception leaves it that lands between bell and flag
     box.offer(1)
     assert box.awake
     box.start()
@@ -78,7 +78,7 @@ def test_a_reader_that_falls_asleep_while_a_call_adds_an_event_is_woken(
     class Sleepy(deque[Any]):
         def append(self, item: Any) -> None:
             box.awake = False  # it saw nothing, and sleeps
-            box._bell.acquire(False)
+            box._wakeup.acquire(False)
             super().append(item)
 
     monkeypatch.setattr(events_module, "deque", Sleepy)
@@ -94,7 +94,7 @@ def test_a_reader_that_falls_asleep_while_a_call_adds_an_event_is_woken(
             found = verb()
             assert len(box.items) > before
             assert box.awake
-            assert not box._bell.locked()
+            assert not box._wakeup.locked()
             return found
 
         rung(lambda: manager.push("q"))

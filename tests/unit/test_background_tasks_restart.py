@@ -30,9 +30,9 @@ def test_expired_keys_are_free_after_a_crash_and_the_others_held(tmp_path: Path)
         crash(h, path)
         assert not queue.add("n", deduplication=Deduplication("short")).duplicate
         keys = h.manager._state.queues["q"].unique_keys
-        assert sorted(keys.owners) == ["long", "short"]
+        assert sorted(keys.holders) == ["long", "short"]
         h.advance(seconds=3600)
-        assert sorted(keys.owners) == ["short"], "its job lives"
+        assert sorted(keys.holders) == ["short"], "its job lives"
 
 
 def test_expired_limits_stay_deleted_after_a_crash(tmp_path: Path) -> None:

@@ -349,9 +349,9 @@ def test_a_hundred_thousand_changes_leave_no_memory_behind(
     assert len(ready.heap) <= 50 * 1.25 + 65
     assert len(ready.arrived) <= 50 * 1.5 + 65
     assert len(ready.lane.records) <= 50 * 1.25 + 65
-    assert len(ready.counters()) <= 7
+    assert len(ready.counts_by_priority()) <= 7
     assert len(delayed.members) == len(delayed.plain) + len(delayed.prioritized) == 50
-    assert len(delayed.counters) <= 9
+    assert len(delayed.by_priority) <= 9
     assert len(manager._state.options._made) < 10
     assert queue.counts().total == len(queue.get_jobs(limit=1000)) == 100
 

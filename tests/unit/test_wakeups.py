@@ -73,13 +73,13 @@ def test_an_interrupted_change_of_the_alarm_still_wakes_its_thread() -> None:
         return alarm, lambda: alarm.set(500)
 
     for alarm in steps_of(make):
-        assert rings(alarm._bell) or alarm.due_ms > 500
+        assert rings(alarm._wakeup) or alarm.due_ms > 500
         assert not alarm._lock.locked()
         alarm.set(400)
-        assert rings(alarm._bell)
+        assert rings(alarm._wakeup)
         alarm.sleep(SystemClock())
         alarm.set(300)
-        assert rings(alarm._bell), "and at the next moment too"
+        assert rings(alarm._wakeup), "and at the next moment too"
 
 
 def test_an_interrupted_event_does_not_block_the_next_ones() -> None:
@@ -88,9 +88,9 @@ def test_an_interrupted_event_does_not_block_the_next_ones() -> None:
         return mailbox, lambda: mailbox.offer(1)
 
     for mailbox in steps_of(make):
-        assert rings(mailbox._bell) or not mailbox.awake
+        assert rings(mailbox._wakeup) or not mailbox.awake
         mailbox.offer(2)
-        assert rings(mailbox._bell)
+        assert rings(mailbox._wakeup)
 
 
 def test_an_interrupted_mark_still_wakes_the_writer() -> None:
@@ -183,8 +183,8 @@ def test_a_delayed_wake_up_does_not_leave_a_listener_asleep() -> None:
             second.set()
 
     box = Mailbox("held-up", deliver, SystemClock().timeline_ms)
-    bell: Any = Bell(box._bell, lambda: received == [1] and not box.awake)
-    box._bell = bell
+    bell: Any = Bell(box._wakeup, lambda: received == [1] and not box.awake)
+    box._wakeup = bell
     box.start()
     box.offer(1)
     box.offer(2)

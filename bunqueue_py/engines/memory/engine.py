@@ -1,4 +1,4 @@
-"""`MemoryEngine`: keeps jobs in the memory of this process, and runs the background tasks."""
+"""`MemoryEngine`: keeps jobs in the memory of this process, and runs the maintenance tasks."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
         self.checks = MemoryChecks(state)
         state.dependencies.apply_effects = partial(dependencies.apply_effects, state)
         self._worker_numbers = count(1)
-        #: the processes that have joined this one
+        #: returns the ids of the processes that are connected to this one
         self.joined: Callable[[], tuple[int, ...]] = lambda: ()
         self.retry = self._add_tasks()
         self.is_in_memory = storage is None
@@ -111,7 +111,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
             setattr(self, name, MethodType(function, self.state))
 
     def _add_tasks(self) -> RetryPolicy:
-        """Adds the background tasks to their loop; returns how failed tasks are tried again."""
+        """Adds the maintenance tasks to their loop; returns the retry policy for failed tasks."""
         state, loop, checks = self.state, self.loop, self.checks
         periods = state.periods
         retry = RetryPolicy(
@@ -167,10 +167,10 @@ class MemoryEngine(EngineBase, MemoryOperations):
         loop.after_run_ahead = cleanup.consider
         return retry
 
-    # -- life --------------------------------------------------------------------------------
+    # -- -- lifecycle-------------------------------------------------------------------------------
 
     def open(self) -> None:
-        """Starts the storage's writer, and the background tasks if the storage had jobs."""
+        """Starts the storage's writer, and the maintenance tasks if the storage had jobs."""
         state = self.state
         if state.storage is not None:
             self.start_writing()
@@ -197,7 +197,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
             )
 
     def make_inert(self) -> None:
-        """Makes it refuse all calls; see `Engine.is_inert`."""
+        """Makes the engine refuse all calls; see `Engine.is_inert`."""
         for shard in self.state.shards.shards:
             shard.status = INERT
 
@@ -206,7 +206,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
             self.state.shards.shards[0].refuse()
 
     def begin_to_close(self) -> None:
-        """No call waits for an outage to end."""
+        """Does nothing, because no call of this engine waits for an outage to end."""
 
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
         ended = True
@@ -295,22 +295,22 @@ class MemoryEngine(EngineBase, MemoryOperations):
     def next_due(self) -> int | None:
         self.check_open()
         state = self.state
-        moments = [state.schedules.next_ms(state.now(), state.wall())]
+        times_ms = [state.schedules.next_ms(state.now(), state.wall())]
         for shard in state.shards.shards:
             with shard.lock:
-                moments.append(shard.deadlines.next_ms())
+                times_ms.append(shard.deadlines.next_ms())
                 now, wall = state.now(), state.wall()
-                moments += [queue.next_due(now, wall) for queue in shard.queues.values()]
-        return min((m for m in moments if m is not None), default=None)
+                times_ms += [queue.next_due(now, wall) for queue in shard.queues.values()]
+        return min((m for m in times_ms if m is not None), default=None)
 
     def health(self) -> HealthReport:
         forks.notice()
         self.check_open()
         behind = self.loop.behind_ms(self.clock.timeline_ms()) if self.runs_threads else 0
-        known = self.checks.problems()
+        problems = self.checks.problems()
         if isinstance(self.state.storage, SqliteStorage):
-            known += self.state.storage.problems()
-        report = health_report(self.state, behind, known)
+            problems += self.state.storage.problems()
+        report = health_report(self.state, behind, problems)
         return replace(report, owner=os.getpid(), joined=self.joined())
 
     def backup(self, path: PathInput) -> None:
@@ -321,12 +321,12 @@ class MemoryEngine(EngineBase, MemoryOperations):
         storage.flush()
         return storage.verify()
 
-    def _sqlite_storage(self, verb: str) -> SqliteStorage:
+    def _sqlite_storage(self, operation: str) -> SqliteStorage:
         self.check_open()
         storage = self.state.storage
         if not isinstance(storage, SqliteStorage):
             raise ValidationError(
-                f"{verb}() requires a file, but this manager has none: open it as "
+                f"{operation}() requires a file, but this manager has none: open it as "
                 'QueueManager("jobs.db")'
             )
         return storage

@@ -25,6 +25,32 @@ from bunqueue_py.model.figures import (
 from bunqueue_py.model.job import COMPLETED
 
 
+def worker_infos(state: State) -> list[WorkerInfo]:
+    return [_worker_info(state, entry) for entry in state.workers.entries()]
+
+
+def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
+    now, status = state.now(), entry.status
+    seen_ms = entry.seen_ms(now)
+    queue = state.queues.get(entry.queue)
+    runs = [] if queue is None else held_by(queue, status.name)
+    return WorkerInfo(
+        id=entry.id,
+        name=status.name,
+        queues=(entry.queue,),
+        concurrency=status.concurrency,
+        host=entry.host,
+        pid=entry.pid,
+        active=status.active,
+        processed=status.processed,
+        failed=status.failed,
+        started_at=ms_to_datetime(entry.started_ms),
+        last_seen=ms_to_datetime(seen_ms),
+        stale=now - seen_ms >= state.periods.worker_stale_after,
+        job_ids=tuple(run.record.id for run in runs if run.begun),
+    )
+
+
 def _lasts(state: State, run: RunningHandler) -> bool:
     record = state.index.get(run.job_id)
     if record is None:
@@ -33,34 +59,8 @@ def _lasts(state: State, run: RunningHandler) -> bool:
     return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
 
 
-def worker_infos(state: State) -> list[WorkerInfo]:
-    return [_worker_info(state, entry) for entry in state.workers.entries()]
-
-
-def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
-    now, card = state.now(), entry.status
-    seen_ms = entry.seen_ms(now)
-    queue = state.queues.get(entry.queue)
-    runs = [] if queue is None else held_by(queue, card.name)
-    return WorkerInfo(
-        id=entry.id,
-        name=card.name,
-        queues=(entry.queue,),
-        concurrency=card.concurrency,
-        host=entry.host,
-        pid=entry.pid,
-        active=card.active,
-        processed=card.processed,
-        failed=card.failed,
-        started_at=ms_to_datetime(entry.started_ms),
-        last_seen=ms_to_datetime(seen_ms),
-        stale=now - seen_ms >= state.periods.worker_stale_after,
-        job_ids=tuple(run.record.id for run in runs if run.begun),
-    )
-
-
 def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthReport:
-    """What `health()` returns. `behind_ms`: how late the scheduler's next pass is; `known`: the
+    """What `health()` returns. `behind_ms`: how late the next maintenance pass is; `known`: the
     problems that the checks have found and that still exist."""
     overdue = overdue_runs(state, state.now(), partial(_lasts, state))
     schedulers = [
@@ -81,13 +81,13 @@ def _storage_status(state: State) -> StorageStatus:
     storage = state.storage
     if storage is None:
         return StorageStatus(persistent=False)
-    found = storage.health()
+    health = storage.health()
     return StorageStatus(
         persistent=storage.persistent,
-        failing_since=optional_datetime(found.failing_since_ms),
-        error=None if found.error is None else str(found.error),
-        rows_waiting=found.rows_waiting,
-        lag=found.lag_ms / 1000,
+        failing_since=optional_datetime(health.failing_since_ms),
+        error=None if health.error is None else str(health.error),
+        rows_waiting=health.rows_waiting,
+        lag=health.lag_ms / 1000,
     )
 
 
@@ -108,14 +108,14 @@ class MemoryChecks(Checks):
         for shard in state.shards.shards:
             with shard.lock:
                 pass  # waits for a thread that publishes an event and has not seen that
-        again_here, self._again = self._again, {}
+        to_check, self._again = self._again, {}
         seen, self._seen = self._seen, {}
         for name, queue in list(state.queues.items()):
             self._seen[name] = number = queue.event_seq
             if seen.pop(name, None) != number:
-                again_here[name] = None
+                to_check[name] = None
         # what is left in `seen` are queues that were deleted
-        return list(again_here | dict.fromkeys(seen))
+        return list(to_check | dict.fromkeys(seen))
 
     def _read_queue(self, name: str) -> QueueLoad | None:
         state = self._state

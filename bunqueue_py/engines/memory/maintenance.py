@@ -1,7 +1,8 @@
-"""The background tasks of a manager.
+"""The maintenance tasks of a manager.
 
-A task is a function that does one bounded pass and returns a `PassResult`: how much it did, and
-when it is due next. The `next_...` function beside it tells the latter without a pass.
+A maintenance task is a function that does one bounded pass and returns a `PassResult`: how much it
+did, and when it is due next. The `next_...` function beside it returns that time without running a
+pass.
 """
 
 from __future__ import annotations
@@ -35,12 +36,12 @@ MAX_BATCHES = 16
 
 
 class LatePasses:
-    """Decides what a late pass may do. Used by the scheduler's thread alone.
+    """Decides what a late pass may do. Used only by the maintenance thread.
 
     A pass that comes late shows that the process was frozen. Its workers were frozen too, and could
     not renew their leases: so the pass gives active jobs more time instead of taking them away. It
-    does so for a few late passes in a row. A pass on time ends the row only a period after the last
-    late one: the pass that directly follows a late one is always on time.
+    does so for a few late passes in a row. A pass on time resets that count only a period after the
+    last late one, because the pass that directly follows a late one is always on time.
     """
 
     def __init__(self, period_ms: int = STALL_CHECK_MS) -> None:
@@ -181,7 +182,7 @@ def finish_drain(state: State) -> PassResult:
     """Applies the pending effects of ended jobs on their dependents, if no other thread does.
 
     Normally the thread that ended a job does this. An exception such as Ctrl-C may interrupt it: a
-    thread that is at the same effect for `dependency_fallback` counts as gone.
+    thread that stays on the same effect for `dependency_fallback` counts as interrupted.
     """
     if not state.dependencies.pending:
         return PassResult(0, None)
@@ -196,13 +197,13 @@ def finish_drain(state: State) -> PassResult:
 
 CONFIRM_MS = 1_000
 """How long a worker that was found silent may still give a sign of life. If the whole process was
-frozen, its workers were too, and need a moment."""
+frozen, its workers were too, and need time to recover."""
 STALE_RECHECK_MS = 5_000
 """A stale worker is looked at this often, to notice when it is back."""
 
 
 def watch_workers(state: State) -> None:
-    """Schedules `check_workers` for the moment at which a worker could be stale."""
+    """Schedules `check_workers` for the time at which a worker could be stale."""
     state.workers_due.arm(state.now() + state.periods.worker_stale_after)
 
 
@@ -218,16 +219,16 @@ def check_workers(state: State) -> PassResult:
     """Checks every worker that holds jobs or was found dead.
 
     One that has been silent for `worker_stale_after`, and still is a second later, is reported as
-    stale. After `worker_removed_after` it is removed, and its jobs go back to their queue without a
-    charged attempt.
+    stale. After `worker_removed_after` it is removed, and its jobs are requeued without using an
+    attempt.
     """
-    done, moments = 0, []
+    done, times_ms = 0, []
     for entry in state.workers.entries():
         changed, due = _check_worker(state, entry)
         done += changed
         if due is not None:
-            moments.append(due)
-    return PassResult(done, min(moments, default=None))
+            times_ms.append(due)
+    return PassResult(done, min(times_ms, default=None))
 
 
 def _check_worker(state: State, entry: WorkerEntry) -> tuple[int, int | None]:
@@ -251,7 +252,8 @@ def _check_worker(state: State, entry: WorkerEntry) -> tuple[int, int | None]:
             return 0, entry.suspected_ms + CONFIRM_MS
         workers.worker_silent(state, entry, now)
     assert entry.stale_ms is not None
-    # also counted from when it was found silent: after a freeze of the process every worker is
+    # also counted from when it was found silent: after a freeze of the process, all workers seem to
+    # have been silent for long
     grace = periods.worker_removed_after - periods.worker_stale_after
     left = max(periods.worker_removed_after - silent, entry.suspected_ms + grace - now)
     if left > 0:
@@ -271,19 +273,19 @@ def store_counts(state: State) -> PassResult:
     """Marks the per-minute counts of queues for storage, once the second in which they changed is
     over. Due again as long as some are left."""
     done = 0
-    moments: list[int] = []
+    times_ms: list[int] = []
     for shard in state.shards.shards:
         later: dict[QueueState, None] = {}
         while shard.unsaved_counters:
-            done += _store_some_counts(state, shard, later, moments)
+            done += _store_some_counts(state, shard, later, times_ms)
         if later:
             with shard.lock:
                 shard.unsaved_counters.update(later)
-    return PassResult(done, min(moments, default=None))
+    return PassResult(done, min(times_ms, default=None))
 
 
 def _store_some_counts(
-    state: State, shard: Shard, later: dict[QueueState, None], moments: list[int]
+    state: State, shard: Shard, later: dict[QueueState, None], times_ms: list[int]
 ) -> int:
     done = 0
     with shard.lock, changing(state, shard):
@@ -295,7 +297,7 @@ def _store_some_counts(
                 done += 1
             else:
                 later[queue] = None
-                moments.append(due)
+                times_ms.append(due)
     return done
 
 
@@ -309,11 +311,11 @@ MAX_STEPS = 64
 
 
 class Cleanup:
-    """Deletes stale entries, expired settings and empty queues, in small steps. Used by the
-    scheduler's thread alone.
+    """Deletes stale entries, expired settings and empty queues, in small steps. Used only by the
+    maintenance thread.
 
     It is scheduled when something was removed, when a setting expires, and by `consider` after
-    deadlines were judged. As long as nothing happens in a manager, it does not run.
+    deadlines were checked. As long as nothing happens in a manager, it does not run.
     """
 
     def __init__(self, state: State, let_others_run: Callable[[], None] = keep_running) -> None:
@@ -402,8 +404,9 @@ class Cleanup:
                 again = [name for name, tidied in left if tidied.again]
 
     def _drop_strays(self) -> Iterator[int]:
-        """Deletes index entries of jobs that are gone. Only an exception at a bad moment can leave
-        one. So this looks for them only if the number of jobs is wrong twice in a row."""
+        """Deletes index entries of jobs that are gone. Only an exception in the middle of an
+        operation can leave one. So this looks for them only if the number of jobs is wrong twice in
+        a row."""
         state = self._state
         queues = list(state.queues.values())
         stray = len(state.index) - sum(q.admitted - q.departed for q in queues)
@@ -421,7 +424,8 @@ class Cleanup:
         """Deletes queues that have been empty and without settings for `empty_queue_after`."""
         state, after = self._state, self._state.periods.empty_queue_after
         if after is None or file_keeps_completed(state) or not cleanup.can_delete_queues():
-            # if `is_kept`, the file may hold jobs of a queue that looks empty in memory
+            # if the file keeps completed jobs, it may hold jobs of a queue that looks empty in
+            # memory
             return
         for shard in state.shards.shards:
             for name in list(shard.queues):
@@ -431,6 +435,6 @@ class Cleanup:
                 self._come_back_at(next_ms)
                 yield gone
 
-    def _come_back_at(self, moment_ms: int | None) -> None:
-        if moment_ms is not None and (self._next_ms is None or moment_ms < self._next_ms):
-            self._next_ms = moment_ms
+    def _come_back_at(self, time_ms: int | None) -> None:
+        if time_ms is not None and (self._next_ms is None or time_ms < self._next_ms):
+            self._next_ms = time_ms

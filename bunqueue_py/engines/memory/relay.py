@@ -1,10 +1,10 @@
 """`Relay`: moves committed jobs from outboxes into the queue.
 
-SQLite does not tell of commits. So each write to an outbox is announced, and the relay reads the
-table until it sees that row. It deletes rows only when the writes have paused, since a second
-writer can make transactions of the application fail. Where even that would make them fail,
-it leaves the rows for the application's next add to delete. With nothing left to do, it has no
-thread.
+SQLite does not report commits to other connections. So each write to an outbox is announced, and
+the relay reads the table until it sees that row. It deletes rows only when the writes have paused,
+since a second writer can make transactions of the application fail. Where even that would make them
+fail, it leaves the rows for the application's next add to delete. With nothing left to do, it has
+no thread.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ PAUSE_MS = 1_000
 MAX_RECEIPTS = 10_000
 RETRY_MS = 5_000
 """After this time, rows that were refused and databases that failed are tried again."""
-_PATIENCE_S = 2.0
+_BUSY_TIMEOUT_S = 2.0
 """How long a caller that needs the committed rows now waits for a locked database."""
 _UNKNOWN = "a row that was written before the start"
 
@@ -38,7 +38,7 @@ class _Watch:
     """A database that may have rows to take or to delete."""
 
     database: str
-    #: The id of the row that was written last, and the last of these whose transaction has ended.
+    #: The id of the row that was written last, and the last such id whose transaction has ended.
     #: There is one writer at a time, so all earlier transactions have ended too.
     written: str = _UNKNOWN
     ended: str | None = None
@@ -59,11 +59,11 @@ class _Watch:
 
     @property
     def awaits_commit(self) -> bool:
-        """Whether new rows may appear at any moment."""
+        """Whether new rows may appear at any time."""
         return self.ended != self.written
 
     def problems(self) -> dict[str, str | None]:
-        """What keeps its jobs from the queue, by the key of the fault."""
+        """Why its jobs cannot be enqueued, by the key of the fault."""
         name, error, rows = f"the outbox in {self.database!r}", None, None
         if self.error is not None:
             error = f"{name} cannot be emptied: {self.error}"
@@ -85,7 +85,7 @@ def _is_deleted(path: str) -> bool:
 
 
 class Relay:
-    """Takes the rows of one engine. Without threads, `step` does that."""
+    """Enqueues the outbox rows for one engine: on a thread, or without threads in `step`."""
 
     def __init__(self, state: State, *, threaded: bool) -> None:
         self._state = state
@@ -115,7 +115,7 @@ class Relay:
         """The part of `start` that needs no thread, for an engine that is not open yet."""
         for database in list(self._state.outboxes.databases):
             with suppress(DatabaseLocked, StorageError):
-                self._take(_Watch(database), _PATIENCE_S / 10)
+                self._take(_Watch(database), _BUSY_TIMEOUT_S / 10)
 
     def watch(self, database: str, row_id: str) -> None:
         """A transaction that is still open has written that row."""
@@ -144,10 +144,10 @@ class Relay:
 
     def take_committed(self) -> None:
         """Takes the rows that are committed now. Raises `StorageError` for a database that stays
-        locked; `health()` tells of other errors."""
+        locked; `health()` reports other errors."""
         for watch in list(self._watches.values()):
             try:
-                self._take_now(watch, _PATIENCE_S)
+                self._take_now(watch, _BUSY_TIMEOUT_S)
             except DatabaseLocked as error:
                 raise StorageError(
                     f"jobs may wait in the outbox in {watch.database!r}, which is locked: this "
@@ -159,14 +159,14 @@ class Relay:
         for watch in list(self._watches.values()):
             try:
                 # the caller's own transaction may hold the lock, and make many more lookups
-                self._take_now(watch, 0 if watch.stays_locked else _PATIENCE_S)
+                self._take_now(watch, 0 if watch.stays_locked else _BUSY_TIMEOUT_S)
             except DatabaseLocked:
                 watch.stays_locked = True
 
-    def _take_now(self, watch: _Watch, patience_s: float) -> None:
+    def _take_now(self, watch: _Watch, timeout_s: float) -> None:
         if watch.awaits_commit:
-            with suppress(StorageError):  # the next step meets it too, and reports it
-                self._take(watch, patience_s)
+            with suppress(StorageError):  # the next step gets the same error, and reports it
+                self._take(watch, timeout_s)
             self._report(watch)
 
     def _report(self, watch: _Watch) -> None:
@@ -210,7 +210,7 @@ class Relay:
             self.step()
 
     def step(self) -> int:
-        """Does what is due for each database. Returns how many jobs came in."""
+        """Does what is due for each database. Returns how many jobs were added."""
         if not self._watches:
             return 0
         return sum(self._look_at(watch) for watch in list(self._watches.values()))
@@ -250,14 +250,14 @@ class Relay:
                 del self._watches[watch.database]
         return taken
 
-    def _take(self, watch: _Watch, patience_s: float, *, anew: bool = False) -> int:
-        """Takes the new rows, or tries all `anew`. Returns how many jobs came in."""
+    def _take(self, watch: _Watch, timeout_s: float, *, anew: bool = False) -> int:
+        """Enqueues the new rows; with `anew`, all rows. Returns how many jobs were added."""
         taken = 0
         with self._taking:
             refused = {} if anew else watch.refused
             if anew:
                 watch.last_number, watch.retry_ms = 0, self._state.now() + RETRY_MS
-            while rows := read_rows(watch.database, watch.last_number, patience_s):
+            while rows := read_rows(watch.database, watch.last_number, timeout_s):
                 for row in rows:
                     try:
                         taken += self._take_row(watch.database, row)
@@ -307,6 +307,6 @@ class Relay:
             return True
         if now < watch.written_ms + PAUSE_MS:
             return False
-        # only the lock can tell of a rollback; it is released without a commit
+        # only getting the write lock reveals a rollback; the lock is released without a commit
         lock_and_delete(watch.database, ())
         return True

@@ -1,4 +1,4 @@
-"""`State`: all data of one engine. The functions that change it are the verbs in `ops`."""
+"""`State`: all data of one engine. The functions that change it are in `ops`."""
 
 from __future__ import annotations
 
@@ -69,8 +69,8 @@ class State(Context):
 
 
 def _dict_with_hashes() -> dict[Any, Any]:
-    """An empty dict that stores the hashes of its keys, as CPython does once a key was no text.
-    Otherwise it reads every key when it grows: a quarter of a second for a million jobs."""
+    """An empty dict that stores the hashes of its keys, as CPython does once a key was not a
+    string. Otherwise it reads every key when it grows: a quarter of a second for a million jobs."""
     made = {0: 0}
     del made[0]
     return made

@@ -67,14 +67,14 @@ _Number = TypeVar("_Number", int, float)
 def manager_stats(state: State) -> ManagerStats:
     check_open(state)
     memory: Counter[str] = Counter()
-    found: list[_QueueNumbers] = []
+    per_queue: list[_QueueNumbers] = []
     for shard in state.shards.shards:
-        found += _read_shard(state, shard, memory)
-    queues = {numbers[0]: _queue_stats(numbers) for numbers in found}
+        per_queue += _read_shard(state, shard, memory)
+    queues = {numbers[0]: _queue_stats(numbers) for numbers in per_queue}
     sums = _sums(
-        [numbers[2] for numbers in found], len(COUNTED) + len(Totals._fields) + len(_SIZES)
+        [numbers[2] for numbers in per_queue], len(COUNTED) + len(Totals._fields) + len(_SIZES)
     )
-    rates = _sums([numbers[3] for numbers in found], len(Throughput._fields))
+    rates = _sums([numbers[3] for numbers in per_queue], len(Throughput._fields))
     sizes = dict(zip(_SIZES, sums[_TOTALS_END:], strict=True))
     for name in ("active", "completed", "failed"):
         sizes[_COLLECTION_OF_STATE[name]] = sums[COUNTED.index(name)]
@@ -110,10 +110,10 @@ def _read_shard(state: State, shard: Shard, memory: Counter[str]) -> Iterator[_Q
         with shard.lock:
             check_status(state, shard)
             now, wall = state.now(), state.wall()
-            found = [
+            batch = [
                 _read_queue(queue, now, wall) for queue in queues[start : start + QUEUES_AT_ONCE]
             ]
-        yield from found
+        yield from batch
 
 
 def _read_queue(queue: QueueState, now: int, wall: int) -> _QueueNumbers:
@@ -133,7 +133,7 @@ def _read_queue(queue: QueueState, now: int, wall: int) -> _QueueNumbers:
         size,
         delayed,
         len(queue.custom_ids),
-        len(queue.unique_keys.owners),
+        len(queue.unique_keys.holders),
         len(queue.waiters.line),
         0 if groups is None else len(groups.by_name),
         0 if counters is None else len(counters.closed),
@@ -142,8 +142,8 @@ def _read_queue(queue: QueueState, now: int, wall: int) -> _QueueNumbers:
     return queue.name, queue.paused, counts + totals + sizes, rates
 
 
-def _queue_stats(found: _QueueNumbers) -> QueueStats:
-    _, paused, numbers, rates = found
+def _queue_stats(queue_numbers: _QueueNumbers) -> QueueStats:
+    _, paused, numbers, rates = queue_numbers
     counts = _new(JobCounts)
     # the constructor of a frozen dataclass takes twice as long
     _set(counts, "__dict__", dict(zip(COUNTED, numbers, strict=False)))

@@ -38,16 +38,16 @@ _log = logging.getLogger("bunqueue_py.webhooks")
 MAX_DELIVERIES = 1_000
 
 QueuedTry = tuple[int, int, int, WebhookDelivery]
-"""When it is due, a running number, which try of the delivery it is, and the delivery."""
+"""When it is due, a running number, which attempt of the delivery it is, and the delivery."""
 
 
 class DeliveryQueue:
     """At most 1,000 deliveries that wait to be sent. Further ones are dropped, counted and logged.
 
-    `wanted(hook_id)` is asked before each try: deliveries to a webhook that was disabled or removed
-    are deleted, since they would keep senders from the others. `send(delivery)` returns an error or
-    `None`. `ended(delivery, error)` is called after the last try. These run on a sender's thread,
-    or in `step` where there are no threads, and never under the lock.
+    `wanted(hook_id)` is asked before each attempt: deliveries to a webhook that was disabled or
+    removed are deleted, since they would keep senders from the others. `send(delivery)` returns an
+    error or `None`. `ended(delivery, error)` is called after the last attempt. These run on a
+    sender's thread, or in `step` where there are no threads, and never under the lock.
     """
 
     def __init__(
@@ -66,7 +66,8 @@ class DeliveryQueue:
         self._threaded = threaded
         self._lock = make_lock("webhook outbox", LEAF)
         self._due: list[QueuedTry] = []
-        #: how many tries of each webhook are running, and what waits for one of these to end
+        #: how many attempts of each webhook are running, and the attempts that wait for one of
+        #: these to end
         self._busy: Counter[str] = Counter()
         self._held_back: dict[str, deque[QueuedTry]] = {}
         self._numbers = count(1)
@@ -81,7 +82,7 @@ class DeliveryQueue:
         return len(self._due) + sum(map(len, self._held_back.values()))
 
     def put(self, delivery: WebhookDelivery) -> None:
-        """Queues the first try of a delivery."""
+        """Queues the first attempt of a delivery."""
         with self._lock:
             full = len(self) >= MAX_DELIVERIES
             if full or self._closing:
@@ -116,7 +117,7 @@ class DeliveryQueue:
             self._threads.append(thread)
 
     def step(self) -> int:
-        """Makes the tries that are due on the calling thread; returns how many."""
+        """Makes the attempts that are due on the calling thread; returns how many."""
         made = 0
         while (item := self._next()) is not None:
             try:
@@ -127,7 +128,7 @@ class DeliveryQueue:
         return made
 
     def _next(self) -> tuple[int, WebhookDelivery] | None:
-        """The next try that is due and whose webhook has a sender left."""
+        """The next attempt that is due and whose webhook has a sender left."""
         with self._lock:
             return self._take_due()
 
@@ -142,7 +143,8 @@ class DeliveryQueue:
         return None
 
     def _release(self, hook_id: str) -> None:
-        """Ends a try of that webhook. If another one was held back for it, that is due again."""
+        """Ends an attempt of that webhook. If another one was held back for it, that is due
+        again."""
         with self._lock:
             self._busy[hook_id] -= 1
             if not self._busy[hook_id]:
@@ -169,34 +171,34 @@ class DeliveryQueue:
     def _run(self) -> None:
         while True:
             self.step()
-            bell = threading.Lock()
-            bell.acquire()
+            wakeup = threading.Lock()
+            wakeup.acquire()
             with self._lock:
                 if self._closing:
                     return
                 now = self._clock.timeline_ms()
                 wait_ms = max(0, self._due[0][0] - now) if self._due else None
                 if wait_ms != 0:
-                    self._idle.append(bell)
+                    self._idle.append(wakeup)
             if wait_ms == 0:
                 continue
-            self._clock.wait(bell, wait_ms)
+            self._clock.wait(wakeup, wait_ms)
             with self._lock:
-                if bell in self._idle:
-                    self._idle.remove(bell)
+                if wakeup in self._idle:
+                    self._idle.remove(wakeup)
 
     def close(self, timeout: float | None = None) -> bool:
-        """Takes no more deliveries. First tries that wait are still made, for 5 s at most; retries
+        """Takes no more deliveries. Pending first attempts are still made, for 5 s at most; retries
         are not. Returns whether the threads have ended in time."""
         with self._lock:
             first = not self._closing
-            # a retry is later than now, a first try is not
+            # a retry is later than now, a first attempt is not
             now = self._clock.timeline_ms()
             given_up = sum(item[0] > now for item in self._due)
             self._due = sorted(item for item in self._due if item[0] <= now)
             self._closing = True
-            for bell in self._idle:
-                bell.release()
+            for wakeup in self._idle:
+                wakeup.release()
             self._idle.clear()
             threads = list(self._threads)
         if not self._threaded and first:
@@ -280,7 +282,7 @@ class MemoryWebhooks(SendingWebhooks):
             self._store(hook_id)
 
     def _store(self, hook_id: str) -> None:
-        """Has the file store the webhook as it is now, or delete it."""
+        """Marks the webhook's current state, or its deletion, for the file."""
         shard = self._state.shards.shards[0]
         with shard.lock, changing(self._state, shard):
             # read under the lock, so that the last mark is the last change
@@ -320,14 +322,14 @@ class MemoryWebhooks(SendingWebhooks):
             carried = {"reason": WEBHOOK_DISABLED, "error": text}
             self._state.events.publish_health(self._state.now(), carried)
 
-    # -- life --------------------------------------------------------------------------------
+    # -- -- lifecycle-------------------------------------------------------------------------------
 
     def step(self) -> int:
-        """Makes the tries that are due on this thread; for `background=False`."""
+        """Makes the attempts that are due on this thread; for `background=False`."""
         return 0 if self._threaded else self._outbox.step()
 
     def close(self, timeout: float | None = None) -> bool:
-        """Sends the deliveries that wait for their first try, then ends the threads; returns
+        """Sends the deliveries that wait for their first attempt, then ends the threads; returns
         whether they ended in time."""
         self._shared.close(timeout)
         return self._outbox.close(timeout)

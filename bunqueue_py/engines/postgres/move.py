@@ -367,7 +367,7 @@ def _log_lines(state: State) -> Iterator[Row]:
 
 def _keys(state: State, now: int) -> Iterator[Row]:
     for queue in state.queues.values():
-        for key, record in queue.unique_keys.owners.items():
+        for key, record in queue.unique_keys.holders.items():
             if policy_applies(record, now):
                 _, ttl_ms, _, held, until_ms = dedup_row(key, record.dedup_policy)
                 yield {

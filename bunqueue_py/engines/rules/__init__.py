@@ -1,1 +1,1 @@
-"""The rules that all engines have in common. They get a `Context`, and never the jobs."""
+"""The rules that all engines share. They get a `Context`, and never the engine's jobs."""

@@ -21,15 +21,52 @@ from bunqueue_py.model.options import MAX_BATCH, JobSpec, PerJobOptions
 from bunqueue_py.serializers import too_large_error
 
 
+class BatchDependencies(NamedTuple):
+    """How the jobs of one batch depend on each other. `order` is the order in which they must be
+    admitted. `outside` has the ids of the dependencies that are not in the batch."""
+
+    order: Sequence[int]
+    outside: list[str]
+
+
+def draft(
+    context: Context, queue: Any, name: str, data: Any, options: dict[str, Any]
+) -> tuple[JobRecord, PerJobOptions | None]:
+    """Makes a record that is in no index yet. Everything that can be checked without a lock has
+    been checked."""
+    cache, per_job = context.options, None
+    shared, priority = cache.default, 0
+    if options:
+        shared, priority, per_job, custom_id, key, dedup = cache.resolve(options, context.wall)
+        if shared.repeat is not None:
+            shared, per_job = first_run(context, shared, per_job, dedup)
+    try:
+        name = cache.names[name]
+    except (KeyError, TypeError):
+        name = cache.name(name)
+    dumps, new_id = context.dumps, context.new_id
+    encoded = dumps(data)
+    if encoded.__class__ is not bytes:
+        raise not_bytes_error(context, encoded)
+    if len(encoded) > context.max_data_bytes:
+        raise too_large_error("data", len(encoded), context.max_data_bytes)
+    record = JobRecord(new_id(), queue, name, shared, priority, encoded)
+    if per_job is not None:
+        record.custom_id, record.unique_key, record.dedup_policy = custom_id, key, dedup
+        if per_job.depends_on:
+            per_job = context.resolve_dependencies(per_job)
+    return record, per_job
+
+
 def draft_batch(
     context: Context, queue: Any, specs: Iterable[JobSpec | tuple[str, Any]]
 ) -> tuple[list[tuple[JobRecord, PerJobOptions | None]], BatchDependencies | None]:
-    """Makes the records of a whole batch, and the order in which they must come in if some depend
-    on others. Errors name the entry, as `jobs[i]`."""
+    """Makes the records of a whole batch, and the order in which they must be admitted if some
+    depend on others. Errors name the entry, as `jobs[i]`."""
     drafts: list[tuple[JobRecord, PerJobOptions | None]] = []
-    given = read_past(MAX_BATCH, specs, "jobs")
+    entries = read_past(MAX_BATCH, specs, "jobs")
     linked = False
-    for i, spec in enumerate(given):
+    for i, spec in enumerate(entries):
         if i == MAX_BATCH:
             raise ValidationError(f"a batch takes at most {MAX_BATCH:,} jobs")
         try:
@@ -52,44 +89,7 @@ def draft_batch(
             raise SerializationError(f"jobs[{i}]: {error}", path=error.path) from error
         except TypeError as error:
             raise TypeError(f"jobs[{i}]: {error}") from error
-    return drafts, _link_batch(drafts, given) if linked else None
-
-
-def draft(
-    context: Context, queue: Any, name: str, data: Any, options: dict[str, Any]
-) -> tuple[JobRecord, PerJobOptions | None]:
-    """Makes a record that is in no index yet. Everything that can be checked without a lock has
-    been checked."""
-    cache, per_job = context.options, None
-    shared, priority = cache.default, 0
-    if options:
-        shared, priority, per_job, custom_id, key, terms = cache.resolve(options, context.wall)
-        if shared.repeat is not None:
-            shared, per_job = first_run(context, shared, per_job, terms)
-    try:
-        name = cache.names[name]
-    except (KeyError, TypeError):
-        name = cache.name(name)
-    dumps, new_id = context.dumps, context.new_id
-    encoded = dumps(data)
-    if encoded.__class__ is not bytes:
-        raise not_bytes_error(context, encoded)
-    if len(encoded) > context.max_data_bytes:
-        raise too_large_error("data", len(encoded), context.max_data_bytes)
-    record = JobRecord(new_id(), queue, name, shared, priority, encoded)
-    if per_job is not None:
-        record.custom_id, record.unique_key, record.dedup_policy = custom_id, key, terms
-        if per_job.depends_on:
-            per_job = context.resolve_dependencies(per_job)
-    return record, per_job
-
-
-class BatchDependencies(NamedTuple):
-    """How the jobs of one batch depend on each other. `order` is the order in which they must come
-    in. `outside` has the ids of the dependencies that are not in the batch."""
-
-    order: Sequence[int]
-    outside: list[str]
+    return drafts, _link_batch(drafts, entries) if linked else None
 
 
 def link_dependencies(record: JobRecord, per_job: PerJobOptions) -> list[str]:
@@ -110,9 +110,9 @@ def _link_batch(
     Raises `FlowError` for a cycle, `ValidationError` for a spec that is not in the batch."""
     places: dict[int, int] = {}
     for i, spec in enumerate(specs):
-        for known in (spec, spec.origin if isinstance(spec, JobSpec) else None):
-            if known is not None and places.setdefault(id(known), i) != i:
-                places[id(known)] = -1
+        for alias in (spec, spec.origin if isinstance(spec, JobSpec) else None):
+            if alias is not None and places.setdefault(id(alias), i) != i:
+                places[id(alias)] = -1
     before: list[list[int]] = []
     outside: list[str] = []
     for i, (record, per_job) in enumerate(drafts):
@@ -147,7 +147,8 @@ def _link_named(record: JobRecord, per_job: PerJobOptions, named: dict[int, str]
 
 def _sorted_by_dependency(before: list[list[int]]) -> Sequence[int]:
     """Sorts the indexes so that each comes after those in `before[i]`, and otherwise keeps their
-    order. Raises `FlowError` for a cycle."""
+    order: the smallest free index is always next, which `links.dependencies_first` does not
+    guarantee. Raises `FlowError` for a cycle."""
     if all(all(place < i for place in places) for i, places in enumerate(before)):
         return range(len(before))
     left = [len(places) for places in before]

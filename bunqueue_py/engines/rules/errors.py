@@ -1,4 +1,4 @@
-"""Errors and failure texts that all engines word alike."""
+"""Errors and failure messages that are the same in all engines."""
 
 from __future__ import annotations
 
@@ -17,6 +17,16 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.types import FailureReason
 
+CHILDLESS = Failure(
+    FailureReason.UNRECOVERABLE,
+    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
+    "run forever; call add_child() first",
+)
+
+
+def cancel_text(why: str | None) -> str:
+    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
+
 
 def not_found_error(job_id: str) -> JobNotFoundError:
     return JobNotFoundError(
@@ -32,22 +42,11 @@ def not_issued_error(job_id: str) -> LockError:
     )
 
 
-CHILDLESS = Failure(
-    FailureReason.UNRECOVERABLE,
-    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
-    "run forever; call add_child() first",
-)
-
-
 def active_jobs_error(queue_name: str, active: int) -> JobStateError:
     return JobStateError(
         f"queue {queue_name!r} has {active} active jobs; wait for them, "
         "close its workers, or obliterate(force=True)"
     )
-
-
-def cancel_text(why: str | None) -> str:
-    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
 
 
 def looked_up_error(job_id: str) -> LockError:

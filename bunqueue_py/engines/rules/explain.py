@@ -1,4 +1,4 @@
-"""Why a wait has not ended, in words. Engines supply the facts."""
+"""Explanations of why a wait has not ended, for error messages. Engines supply the facts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Limit(NamedTuple):
 
 
 class Caller(NamedTuple):
-    """Who waits: the job whose handler it is, and the event loop that it blocks."""
+    """The waiting caller: the job whose handler it is, and the event loop that it blocks."""
 
     job: JobSnapshot | None
     loop: object | None
@@ -55,7 +55,8 @@ class Caller(NamedTuple):
         runs: bool,
     ) -> str | None:
         """How the caller itself keeps the job (`None`: the queue) from being finished, if it does.
-        `owners` has that job's owner if it is active. `runs`: the caller's own run lasts."""
+        `owners` has that job's lock owner if it is active. `runs`: the caller's own run is still
+        active."""
         if self.loop is not None and workers and all(w.loop is self.loop for w in workers):
             return (
                 f"the caller blocks the event loop that the worker of queue {queue!r} runs on: "
@@ -124,31 +125,31 @@ def describe_obstacles(
 ) -> list[str]:
     """What keeps a pending job from being started. `pulled`: a caller waits in a pull. `group`: the
     name of the job's group, whether that is paused, and its limit."""
-    found, now = [], context.now()
+    obstacles, now = [], context.now()
     if not workers and not pulled:
         text = f"no worker runs for queue {queue!r}"
         if context.workers.waits_for_start(queue):
             text += ", though one was made: start() it, or use it in a `with` block"
-        found.append(text)
+        obstacles.append(text)
     if paused:
-        found.append(f"queue {queue!r} is paused")
+        obstacles.append(f"queue {queue!r} is paused")
     elif workers and all(worker.paused for worker in workers):
-        found.append("its worker is paused" if len(workers) == 1 else "its workers are paused")
-    found += _describe_limit("the queue", limit, now)
+        obstacles.append("its worker is paused" if len(workers) == 1 else "its workers are paused")
+    obstacles += _describe_limit("the queue", limit, now)
     if group is not None:
         name, group_paused, group_limit = group
         if group_paused:
-            found.append(f"its group {name!r} is paused")
-        found += _describe_limit(f"its group {name!r}", group_limit, now)
+            obstacles.append(f"its group {name!r} is paused")
+        obstacles += _describe_limit(f"its group {name!r}", group_limit, now)
     opens = [worker.opens_ms for worker in workers]
     if opens and None not in opens:
         subject = "its worker is" if len(workers) == 1 else "its workers are"
         wait = min(ms for ms in opens if ms is not None) - now
-        found.append(f"{subject} limited, and nothing starts for {_in_seconds(wait)}")
-    if workers and not found and all(worker.busy >= worker.concurrency for worker in workers):
+        obstacles.append(f"{subject} limited, and nothing starts for {_in_seconds(wait)}")
+    if workers and not obstacles and all(worker.busy >= worker.concurrency for worker in workers):
         slots = sum(worker.concurrency for worker in workers)
-        found.append(f"every slot of the queue's workers is taken ({slots:,})")
-    return found
+        obstacles.append(f"every slot of the queue's workers is taken ({slots:,})")
+    return obstacles
 
 
 def _describe_limit(what: str, limit: Limit, now: int) -> list[str]:

@@ -74,7 +74,7 @@ def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
         _link_children(flow, all_links, plan.roots, parent_id, None)
     for i in flow.special:
         if per_job_options[i].depends_on:
-            links = all_links.get(i) or all_links.setdefault(i, _own_links(records[i]))
+            links = all_links.get(i) or all_links.setdefault(i, _unshared_links(records[i]))
             for job_id in outside_dependencies(flow, i):
                 links.add(job_id, per_job_options[i].on_dependency_failure, child=False)
     if chain:
@@ -86,8 +86,8 @@ def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
         records[i].need_extras().links = links
 
 
-def _own_links(record: JobRecord) -> Links:
-    """Links for this record alone, with the parent that it has."""
+def _unshared_links(record: JobRecord) -> Links:
+    """Returns unshared links for the record, with the same parent."""
     links = links_of(record)
     return Links() if links is None else Links(links.parent_id, links.on_failure)
 
@@ -106,14 +106,14 @@ def _link_children(
     edges: dict[str, int] = {} if links is None else links.edges
     for number in children:
         record, text = records[number], nodes[number].on_failure
-        known = common.get(text)
-        if known is None:
-            known = common[text] = _shared_link(parent_id, checked_policy(text))
-        code, record.extras = known
+        shared = common.get(text)
+        if shared is None:
+            shared = common[text] = _shared_link(parent_id, checked_policy(text))
+        code, record.extras = shared
         edges[record.id] = code
-        per_job = all_links.get(number)
-        if per_job is not None:
-            per_job.parent_id, per_job.on_failure = parent_id, policy_of(code)
+        child_links = all_links.get(number)
+        if child_links is not None:
+            child_links.parent_id, child_links.on_failure = parent_id, policy_of(code)
     if links is not None:
         links.unmet = len(edges)
 

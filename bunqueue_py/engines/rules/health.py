@@ -1,6 +1,4 @@
-"""How a manager is doing: the report that `health()` returns, and the checks that publish `health`
-events.
-"""
+"""The report that `health()` returns, and the checks that publish `health` events."""
 
 from __future__ import annotations
 
@@ -34,7 +32,7 @@ def overdue_runs(
     context: Context, now: int, lasts: Callable[[RunningHandler], bool]
 ) -> list[OverdueRun]:
     """The handlers that still run although their deliveries have ended. Holds no lock."""
-    found = []
+    overdue = []
     for entry in context.workers.entries():
         for run in entry.status.running():
             if lasts(run):
@@ -42,8 +40,8 @@ def overdue_runs(
             # a handler that is just about to report its end has not run for that long
             ran = now - (run.started_ms or entry.started_ms)
             if ran >= (run.lease_ms if run.timeout_ms is None else run.timeout_ms):
-                found.append(OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms))
-    return found
+                overdue.append(OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms))
+    return overdue
 
 
 def report_from(
@@ -54,17 +52,17 @@ def report_from(
     behind_ms: int,
     known: Iterable[str],
 ) -> HealthReport:
-    """Puts the problems of what an engine has found into words."""
+    """Builds the report from an engine's findings. `known`: further problems, as texts."""
     tasks = tuple(map(_task_health, context.tasks.all()))
     late = tuple(
         OverdueHandler(
-            found.job_id,
-            found.entry.queue,
-            found.entry.status.name,
-            optional_datetime(found.started_ms),
-            None if found.timeout_ms is None else found.timeout_ms / 1000,
+            run.job_id,
+            run.entry.queue,
+            run.entry.status.name,
+            optional_datetime(run.started_ms),
+            None if run.timeout_ms is None else run.timeout_ms / 1000,
         )
-        for found in overdue
+        for run in overdue
     )
     problems = [
         f"maintenance task {task.name!r} fails: {task.error}"
@@ -152,14 +150,14 @@ class Checks(ABC):
 
     It runs only while someone listens for `health` events, and looks only at queues in which
     something has happened or is about to. `touch` may be called under a shard's lock; everything
-    else runs on the scheduler's thread.
+    else runs on the maintenance thread.
     """
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self.due = DueTime(context.alarm)
         context.events.watcher = self
-        #: `events.health_changes` when the notes below were begun
+        #: the value of `events.health_changes` when the fields below were last cleared
         self._health_changes = context.events.health_changes
         #: the problems that were published, each with its text
         self.open: dict[Problem, str] = {}
@@ -189,7 +187,7 @@ class Checks(ABC):
         return list(self.open.values()) if current else []
 
     def _has_listener(self) -> bool:
-        """Whether there is a listener. Clears the notes that were made for earlier ones."""
+        """Whether there is a listener. Clears the state that was kept for earlier listeners."""
         events = self._context.events
         if self._health_changes != events.health_changes:
             self._health_changes = events.health_changes
@@ -200,7 +198,7 @@ class Checks(ABC):
     # -- calls from the task loop ------------------------------------------------------------
 
     def pass_began(self, late_ms: int) -> None:
-        """A pass of the scheduler begins, `late_ms` after it was due."""
+        """A maintenance pass begins, `late_ms` after it was due."""
         periods = self._context.periods
         if not self._has_listener():
             return
@@ -212,7 +210,7 @@ class Checks(ABC):
             self._end("scheduler_late", "")
 
     def task_changed(self, name: str, error: str | None) -> None:
-        """The circuit of a background task has opened, with its last error, or closed (`None`)."""
+        """The circuit of a maintenance task has opened, with its last error, or closed (`None`)."""
         if not self._has_listener():
             return
         if error is None:
@@ -232,26 +230,26 @@ class Checks(ABC):
         context, now = self._context, self._context.now()
         soon = now + context.periods.check_interval
         names = self._queues_to_check()
-        moments: list[int | None] = []
+        times_ms: list[int | None] = []
         queues: dict[str, QueueLoad] = {}
         for name in names:
-            figures = self._read_queue(name)
-            if figures is None:
+            load = self._read_queue(name)
+            if load is None:
                 self._forget_queue(name)
                 continue
-            queues[name] = figures
-            self._check_size(name, figures)
-            again = [self._check_idle(name, figures, now)]
-            if figures.next_ms is not None and not figures.ready:
+            queues[name] = load
+            self._check_size(name, load)
+            again = [self._check_idle(name, load, now)]
+            if load.next_ms is not None and not load.ready:
                 # a delayed job becomes ready without an event
-                again.append(max(figures.next_ms, soon))
-            if any(moment is not None for moment in again):
+                again.append(max(load.next_ms, soon))
+            if any(time_ms is not None for time_ms in again):
                 self._again[name] = None
-                moments += again
-        moments.append(self._check_workers(queues, now, soon))
-        moments.append(self._check_listeners(soon))
-        moments.append(self._check_handlers(now, soon))
-        return len(names), min((m for m in moments if m is not None), default=None)
+                times_ms += again
+        times_ms.append(self._check_workers(queues, now, soon))
+        times_ms.append(self._check_listeners(soon))
+        times_ms.append(self._check_handlers(now, soon))
+        return len(names), min((m for m in times_ms if m is not None), default=None)
 
     @abstractmethod
     def overdue(self, now: int) -> list[OverdueRun]:
@@ -293,7 +291,7 @@ class Checks(ABC):
             return now + left
         text = f"queue {name!r} has {queue.ready:,} ready jobs, and none has started since"
         self._begin(*problem, text, count=queue.ready)
-        # its end comes with an event
+        # an event will trigger the round that sees it end
         return None
 
     def _check_workers(self, queues: dict[str, QueueLoad], now: int, soon: int) -> int | None:
@@ -319,8 +317,8 @@ class Checks(ABC):
                 name = entry.status.name
                 text = f"worker {name!r} has no free slot, and {queue.ready:,} jobs are waiting"
                 self._begin(*problem, text, count=queue.ready)
-        known = self.open.keys() | self._since.keys()
-        for problem in [p for p in known if p[0] == "worker_saturated" and p not in here]:
+        tracked = self.open.keys() | self._since.keys()
+        for problem in [p for p in tracked if p[0] == "worker_saturated" and p not in here]:
             self._since.pop(problem, None)
             self._end(*problem)
         return due
@@ -333,17 +331,17 @@ class Checks(ABC):
             if backlog > bound:
                 text = f"listener {name!r} is {backlog:,} events behind"
                 self._begin("listener_behind", name, text, count=backlog)
-        known = [problem for problem in self.open if problem[0] == "listener_behind"]
-        for problem in known:
+        tracked = [problem for problem in self.open if problem[0] == "listener_behind"]
+        for problem in tracked:
             if behind.get(problem[1], 0) <= bound * NORMAL_SHARE:
                 self._end(*problem)
-        return soon if known else None
+        return soon if tracked else None
 
     def _check_handlers(self, now: int, soon: int) -> int | None:
         """A handler still runs long after its run has ended. Returns when to look again."""
-        found = {run.job_id: run for run in self.overdue(now)}
+        overdue = {run.job_id: run for run in self.overdue(now)}
         after = self._context.periods.handler_overdue_after
-        for job_id, run in found.items():
+        for job_id, run in overdue.items():
             since = self._since.setdefault(("handler_overdue", job_id), now)
             if now - since >= after:
                 text = (
@@ -351,10 +349,12 @@ class Checks(ABC):
                     "although its run has ended"
                 )
                 self._begin("handler_overdue", job_id, text)
-        for problem in [p for p in self._since if p[0] == "handler_overdue" and p[1] not in found]:
+        for problem in [
+            p for p in self._since if p[0] == "handler_overdue" and p[1] not in overdue
+        ]:
             del self._since[problem]
             self._end(*problem)
-        return soon if found else None
+        return soon if overdue else None
 
     # -- events ------------------------------------------------------------------------------
 

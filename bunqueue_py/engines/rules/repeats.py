@@ -25,63 +25,66 @@ _log = logging.getLogger("bunqueue_py.schedules")
 
 
 def first_run(
-    context: Context, options: Options, per_job: PerJobOptions | None, terms: AnyDedupPolicy
+    context: Context, options: Options, per_job: PerJobOptions | None, dedup: AnyDedupPolicy
 ) -> tuple[Options, PerJobOptions | None]:
-    """The options of a new job with `repeat`, with its first run planned. Raises `ValidationError`,
-    also for a key that outlives its job: the next run would be a duplicate."""
+    """The options of a new job with `repeat`, with its first run scheduled. Raises
+    `ValidationError`, also for a key that outlives its job: the next run would be a duplicate."""
     plan = options.repeat
     assert plan is not None
-    if is_held(terms):
+    if is_held(dedup):
         raise ValidationError(
             "repeat cannot be combined with hold='ttl': the next run would be a duplicate of the "
             "last"
         )
     now, wall = context.now(), context.wall()
-    given = ONLY_NAMES if per_job is None else per_job
-    moment = wall + given.delay_ms if given.run_at_wall_ms is None else given.run_at_wall_ms
-    if plan.start_ms is not None and moment < plan.start_ms:
-        moment = plan.start_ms
-        per_job = given._replace(delay_ms=0, run_at_wall_ms=moment)
-    if plan.end_ms is not None and moment > plan.end_ms:
+    requested = ONLY_NAMES if per_job is None else per_job
+    time_ms = (
+        wall + requested.delay_ms if requested.run_at_wall_ms is None else requested.run_at_wall_ms
+    )
+    if plan.start_ms is not None and time_ms < plan.start_ms:
+        time_ms = plan.start_ms
+        per_job = requested._replace(delay_ms=0, run_at_wall_ms=time_ms)
+    if plan.end_ms is not None and time_ms > plan.end_ms:
         raise ValidationError("repeat: end must not be before the first run")
-    moment = max(moment, wall)
-    planned = moment if plan.timing.by_wall else now + moment - wall
+    time_ms = max(time_ms, wall)
+    planned = time_ms if plan.timing.by_wall else now + time_ms - wall
     return replace(options, repeat=plan._replace(run=1, planned_ms=planned)), per_job
 
 
 def next_run(
     context: Context, record: JobRecord, now: int, later: Callable[[Callable[[], None]], object]
 ) -> tuple[JobRecord, PerJobOptions] | None:
-    """The job that follows one with `repeat`, if any. `later` makes a call when no lock is held."""
+    """The job that follows one with `repeat`, if any. `later` defers a call until no lock is
+    held."""
     plan = record.options.repeat
     assert plan is not None
     if plan.limit is not None and plan.run >= plan.limit:
         return None
     wall = context.wall()
     try:
-        moment = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
+        time_ms = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
     except (CronError, ValidationError) as error:
         text = f"job {record.id} no longer repeats: {error}"
         later(lambda: _log.error("%s", text))
         return None
-    if moment is None:
+    if time_ms is None:
         return None
     by_wall = plan.timing.by_wall
-    if plan.end_ms is not None and (moment if by_wall else wall + moment - now) > plan.end_ms:
+    if plan.end_ms is not None and (time_ms if by_wall else wall + time_ms - now) > plan.end_ms:
         return None
-    options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=moment))
+    options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=time_ms))
     successor = JobRecord(
         context.new_id(), record.queue, record.name, options, record.priority, record.data
     )
     successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
-    terms = record.dedup_policy
+    dedup = record.dedup_policy
     successor.dedup_policy = (
-        DedupPolicy(terms.ttl_ms, terms.mode) if isinstance(terms, DedupPolicy) else terms
+        DedupPolicy(dedup.ttl_ms, dedup.mode) if isinstance(dedup, DedupPolicy) else dedup
     )
     extras = record.extras
     per_job = PerJobOptions(
-        0 if by_wall else moment - now,
-        moment if by_wall else None,
+        0 if by_wall else time_ms - now,
+        time_ms if by_wall else None,
         () if extras is None else extras.tags,
         None if extras is None else extras.group,
     )

@@ -36,7 +36,8 @@ MAX_COUNTED = 100
 
 
 class Template(NamedTuple):
-    """What every job of a scheduler is made from. Without `own` it has no id, key or terms."""
+    """What every job of a scheduler is made from. Without `per_job` it has no custom id, key or
+    deduplication policy."""
 
     name: str
     data: bytes
@@ -63,14 +64,14 @@ def define_schedule(
         raise ValidationError(f"job must be a JobSpec, not {shown(job)}")
     try:
         name = context.options.name(job.name)
-        given = _resolve_options(context, job.options)
+        resolved = _resolve_options(context, job.options)
         parts = option_parts(job.options)
         data = encode(context, job.data, "data", bound)
     except ValidationError as error:
         raise ValidationError(f"job: {error}") from error
     except SerializationError as error:
         raise SerializationError(f"job: {error}", path=error.path) from error
-    return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *given)
+    return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *resolved)
 
 
 def template_of(context: Context, definition: Definition) -> Template:
@@ -78,14 +79,43 @@ def template_of(context: Context, definition: Definition) -> Template:
     options = options_of(definition.options)
     if "tags" in options:
         options = {**options, "tags": StoredTags(options["tags"])}
-    given = _resolve_options(context, options)
-    return Template(context.options.name(definition.name), definition.data, *given)
+    resolved = _resolve_options(context, options)
+    return Template(context.options.name(definition.name), definition.data, *resolved)
 
 
 def _resolve_options(
     context: Context, options: dict[str, Any]
 ) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyDedupPolicy]:
     return context.options.resolve(dict(options), context.wall)
+
+
+def scheduled_record(
+    job_id: str, queue: Any, template: Template
+) -> tuple[JobRecord, PerJobOptions | None]:
+    name, data, options, priority, per_job, custom_id, key, dedup = template
+    record = JobRecord(job_id, queue, name, options, priority, data)
+    if per_job is None:
+        return record, None
+    record.custom_id, record.unique_key = custom_id, key
+    # each job needs a policy object of its own, because that has its expiry time
+    record.dedup_policy = (
+        DedupPolicy(dedup.ttl_ms, dedup.mode, dedup.held)
+        if isinstance(dedup, DedupPolicy)
+        else dedup
+    )
+    return record, per_job
+
+
+def first_progress(definition: Definition, now: int) -> Progress:
+    timing = definition.timing
+    first = timing.next_ms(now)
+    if not definition.immediately:
+        return Progress(first)
+    second = None if first is None or not timing.by_wall else timing.next_ms(first)
+    if first is not None and second is not None and (first - now) * 2 < second - first:
+        # the next scheduled run is so near that the immediate run replaces it
+        return Progress(now, first)
+    return Progress(now, now)
 
 
 def changed_progress(
@@ -99,8 +129,8 @@ def changed_progress(
         planned = first.planned_ms
         by_wall = timing.by_wall or before.by_wall
         if last is not None and last <= now and not (definition.immediately or by_wall):
-            # keeps the phase. A moment ahead of now comes from the wall clock, of a cron expression
-            # that the scheduler had before
+            # keep the phase. A `last` in the future is a wall-clock time, left by an earlier cron
+            # expression
             planned = timing.following(last, now)
         progress = progress._replace(planned_ms=planned, resume_ms=first.resume_ms)
     elif progress.planned_ms is None:
@@ -121,21 +151,9 @@ def _unless_stopped(definition: Definition, progress: Progress) -> Progress:
     return progress
 
 
-def first_progress(definition: Definition, now: int) -> Progress:
-    timing = definition.timing
-    first = timing.next_ms(now)
-    if not definition.immediately:
-        return Progress(first)
-    second = None if first is None or not timing.by_wall else timing.next_ms(first)
-    if first is not None and second is not None and (first - now) * 2 < second - first:
-        # the next planned run is so near that the run of now takes its place
-        return Progress(now, first)
-    return Progress(now, now)
-
-
 class Firing(NamedTuple):
-    """What a scheduler does at its time. `missed`: the number of planned times without a job, from
-    `planned_ms` on. `fires`: whether a job comes in. `next_ms`: the next planned time."""
+    """What a scheduler does at its time. `missed`: the number of scheduled times without a job,
+    from `planned_ms` on. `fires`: whether a job is added. `next_ms`: the next scheduled time."""
 
     planned_ms: int
     missed: int
@@ -146,7 +164,7 @@ class Firing(NamedTuple):
 def plan_firing(
     definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
 ) -> Firing | None:
-    """What the scheduler does at that moment of its clock; `None` if its time has not come."""
+    """What the scheduler does at that time of its clock; `None` if its time has not come."""
     timing, planned, resume = definition.timing, progress.planned_ms, progress.resume_ms
     if planned is None or planned > clock:
         return None
@@ -154,26 +172,9 @@ def plan_firing(
     begin = planned if resume is None else resume
     first = planned if missed else timing.next_ms(begin)
     if not missed and (first is None or first > clock):
-        # in time, which is the usual case: `first` is the next planned time
+        # in time, which is the usual case: `first` is the next scheduled time
         return tuple.__new__(Firing, (planned, 0, True, first))
     assert first is not None
     count = timing.count(first, clock, max_counted)
     next_ms = timing.following(begin, clock)
     return Firing(planned, count, not missed or definition.catch_up, next_ms)
-
-
-def scheduled_record(
-    job_id: str, queue: Any, template: Template
-) -> tuple[JobRecord, PerJobOptions | None]:
-    name, data, options, priority, per_job, custom_id, key, terms = template
-    record = JobRecord(job_id, queue, name, options, priority, data)
-    if per_job is None:
-        return record, None
-    record.custom_id, record.unique_key = custom_id, key
-    # each job needs terms of its own, since they have moments
-    record.dedup_policy = (
-        DedupPolicy(terms.ttl_ms, terms.mode, terms.held)
-        if isinstance(terms, DedupPolicy)
-        else terms
-    )
-    return record, per_job

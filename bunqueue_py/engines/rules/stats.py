@@ -32,10 +32,10 @@ def listener_stats(context: Context) -> ListenerStats:
     return ListenerStats(len(each), sum(one.backlog for one in each), context.events.lost, each)
 
 
-def latency_of(found: Distribution) -> Latency:
-    count = found.count
-    mean = found.total / count if count else 0.0
-    return Latency(count, mean, *(found.quantile(share) for share in (0.5, 0.95, 0.99)))
+def latency_of(times: Distribution) -> Latency:
+    count = times.count
+    mean = times.total / count if count else 0.0
+    return Latency(count, mean, *(times.quantile(share) for share in (0.5, 0.95, 0.99)))
 
 
 def summed(queues: list[QueueStats]) -> QueueStats:
@@ -52,10 +52,10 @@ def time_distributions(context: Context, runs: Iterable[RunTimes]) -> dict[str, 
     """The measured times by name; empty if `measure_times` is off. `runs` must not change."""
     if context.timings is None:
         return {}
-    found = context.timings.read()
+    by_name = context.timings.read()
     pairs = [
         [(h.counts_with(each.at_once), h.total) for h in (each.waits, each.runs)] for each in runs
     ]
     for i, name in enumerate(("wait", "run")):
-        found[name] = distribution((pair[i] for pair in pairs), 0.001, WAIT_BUCKETS)
-    return found
+        by_name[name] = distribution((pair[i] for pair in pairs), 0.001, WAIT_BUCKETS)
+    return by_name

@@ -1,4 +1,4 @@
-"""When each background task is due, and how its passes ended."""
+"""When each maintenance task is due, and how its passes ended."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ NEVER = 1 << 62
 
 
 class Alarm:
-    """The next moment at which a loop of background tasks must run, and the sleep of its thread.
+    """The next time at which a loop of maintenance tasks must run. Its thread sleeps on this.
 
-    Any thread may move the moment earlier. What is due already is set to the present, never to the
-    past: how late a pass comes tells how long the process was frozen.
+    Any thread may move the time earlier. Work that is already due sets the present time, never a
+    past one, because the lateness of a pass shows how long the process was frozen.
 
-    `due_ms` may be read without the lock, to skip a needless `set`. `needs_start` says that a
-    moment is set and the thread does not run yet: callers then call `start`, with no lock held.
-    `sleeps` is False where one thread does everything: then there is no thread to wake, and no lock
-    is needed.
+    `due_ms` may be read without the lock, to skip a needless `set`. `needs_start` says that a time
+    is set and the thread does not run yet: callers then call `start`, with no lock held. `sleeps`
+    is False where one thread does everything: then there is no thread to wake, and no lock is
+    needed.
     """
 
-    __slots__ = ("_bell", "_lock", "_rung", "due_ms", "needs_start", "served", "sleeps", "start")
+    __slots__ = ("_wakeup", "_lock", "_rung", "due_ms", "needs_start", "served", "sleeps", "start")
 
     def __init__(self) -> None:
         self._lock = make_lock("alarm", LEAF)
-        self._bell = threading.Lock()
-        self._bell.acquire()
+        self._wakeup = threading.Lock()
+        self._wakeup.acquire()
         self._rung = False
         self.due_ms = NEVER
         self.served = True
@@ -39,53 +39,53 @@ class Alarm:
         self.start: Callable[[], None] = lambda: None
 
     def set(self, due_ms: int) -> None:
-        """Moves the moment to `due_ms` if that is earlier, and wakes the thread."""
+        """Moves the time to `due_ms` if that is earlier, and wakes the thread."""
         if not self.sleeps:
             if due_ms < self.due_ms:
                 self.due_ms = due_ms
             return
         with self._lock:
             if due_ms < self.due_ms:
-                # in this order: an exception in between must not move the moment without waking the
-                # thread, which reads the moment only when this lock is free
+                # in this order: an exception in between must not move the time without waking the
+                # thread, which reads the time only when this lock is free
                 self._ring()
                 self.due_ms = due_ms
                 self.needs_start = not self.served
 
     def move(self, due_ms: int) -> None:
-        """Sets the moment, whether earlier or later. Only where no thread sleeps until it."""
+        """Sets the time, whether earlier or later. Only where no thread sleeps until it."""
         self.due_ms = due_ms
 
     def ring(self) -> None:
-        """Wakes the thread, whatever the moment."""
+        """Wakes the thread, whatever the time."""
         with self._lock:
             self._ring()
 
     def clear(self) -> None:
-        """Begins a pass: the moment is what `set` gets from now on."""
+        """Begins a pass: the time is what `set` gets from now on."""
         with self._lock:
             self.due_ms = NEVER
 
     def sleep(self, clock: Clock) -> None:
-        """Blocks until the moment has come, or was moved earlier."""
+        """Blocks until the time has come, or was moved earlier."""
         due = self.due_ms
-        clock.wait(self._bell, None if due >= NEVER else max(0, due - clock.timeline_ms()))
+        clock.wait(self._wakeup, None if due >= NEVER else max(0, due - clock.timeline_ms()))
         with self._lock:
             if self._rung:
-                # if the wait ended by time, the bell may still be free: take it back
-                self._bell.acquire(False)
+                # if the wait timed out, `_wakeup` may still be released: acquire it again
+                self._wakeup.acquire(False)
                 self._rung = False
 
     def _ring(self) -> None:
         if not self._rung:
             # in this order, for the same reason: an exception in between only wakes it once more
-            if self._bell.locked():
-                self._bell.release()
+            if self._wakeup.locked():
+                self._wakeup.release()
             self._rung = True
 
 
 class DueTime:
-    """When one background task is due. Until it is armed, the task costs nothing.
+    """When one maintenance task is due. Until it is armed, the task costs nothing.
 
     `arm` may be called under a shard's lock. If the loop's thread does not run yet, the caller
     starts it with `Alarm.start`, with no lock held.
@@ -99,7 +99,7 @@ class DueTime:
         self.due_ms = NEVER
 
     def arm(self, due_ms: int) -> None:
-        """Makes the task run at that moment, or earlier if it was armed for earlier."""
+        """Makes the task run at that time, or earlier if it was armed for earlier."""
         if due_ms >= self.due_ms:
             return
         with self._lock:
@@ -119,9 +119,9 @@ class DueTime:
 
 @dataclass(slots=True)
 class TaskStats:
-    """The passes of one background task; times in ms of the timeline. `failures` counts all that
-    failed, `in_a_row` those since the last success. `open_since_ms` is when its circuit opened,
-    `None` while it is closed."""
+    """The passes of one maintenance task; times are timeline milliseconds. `failures` counts all
+    that failed, `in_a_row` those since the last success. `open_since_ms` is when its circuit
+    opened, `None` while it is closed."""
 
     name: str
     runs: int = 0
@@ -142,7 +142,7 @@ class TaskStats:
 
 
 class TaskRegistry:
-    """The statistics of all background tasks, in the order in which the tasks were added."""
+    """The statistics of all maintenance tasks, in the order in which the tasks were added."""
 
     def __init__(self, circuit_failures: int) -> None:
         self._circuit_failures = circuit_failures

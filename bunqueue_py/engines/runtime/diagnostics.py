@@ -1,4 +1,4 @@
-"""What a manager logs and measures of its jobs: failed runs, and the time of push, pull and ack."""
+"""The logging of failed runs, and the measured durations of calls and runs."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class FailureLog:
         failure: Failure,
         wait_ms: int | None,
     ) -> None:
-        """Logs one failure. `attempt`: its number and the maximum, `None` if no run was charged;
+        """Logs one failure. `attempt`: its number and the maximum, `None` if no attempt was used;
         `wait_ms`: the time until the next one, `None` if there is none."""
         final = wait_ms is None
         level = logging.ERROR if final else logging.WARNING
@@ -64,7 +64,7 @@ class FailureLog:
         if wait_ms is None:
             after = f"\n{as_text(failure.stack)}" if failure.stack else ""
         else:
-            # the text of a group says nothing about what went wrong
+            # the message of an exception group does not say what went wrong
             if members := group_members(failure.stack):
                 text += f" [{one_line('; '.join(members))}]"
             wait = f"{wait_ms / 1000:g} s" if wait_ms < 60_000 else time_span(wait_ms / 1000)
@@ -73,7 +73,13 @@ class FailureLog:
             _log,
             level,
             "queue %r: job %r (%s) failed%s%s: %s%s",
-            *(queue, name, job_id, " permanently" if final else "", which, text, after),
+            queue,
+            name,
+            job_id,
+            " permanently" if final else "",
+            which,
+            text,
+            after,
             extra={"queue": queue, "job_id": job_id},
         )
 
@@ -113,9 +119,14 @@ class FailureLog:
             _log,
             logging.ERROR if final else logging.WARNING,
             "%s more failures in the last minute, %s of them permanent: %s",
-            *(f"{number:,}", f"{final:,}" if final else "none", ", ".join(named)),
+            f"{number:,}",
+            f"{final:,}" if final else "none",
+            ", ".join(named),
         )
         return number
+
+
+# -- measured durations ----------------------------------------------------------------------------
 
 
 UNIT_NS = 6_250

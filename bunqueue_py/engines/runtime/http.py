@@ -2,7 +2,7 @@
 `webhooks`).
 
 It connects to the very address that was checked, and does not look the name up again. It follows no
-redirect, uses no proxy, and reads only the head of the answer.
+redirect, uses no proxy, and reads only the head of the response.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class RefusedAddressError(Exception):
 
 
 class _Deadline:
-    """The moment at which a request must have ended."""
+    """The time at which a request must have ended."""
 
     def __init__(self, elapsed_ns: Callable[[], int], seconds: float) -> None:
         self._elapsed_ns = elapsed_ns
@@ -78,12 +78,12 @@ class _HttpsSocket(ssl.SSLSocket):
 def addresses_of(host: str, port: int, resolve: Resolve) -> list[Any]:
     """The addresses of the host, in the form of `getaddrinfo`. Raises `OSError`."""
     try:
-        found = resolve(host, port, 0, socket.SOCK_STREAM)
+        addresses = resolve(host, port, 0, socket.SOCK_STREAM)
     except UnicodeError as error:
         raise OSError(f"{host} cannot be looked up: {error}") from None
-    if not found:
+    if not addresses:
         raise OSError(f"{host} has no address")
-    return found
+    return addresses
 
 
 class _CheckedConnection:
@@ -96,17 +96,17 @@ class _CheckedConnection:
     port: int
 
     def _new_conn(self) -> socket.socket:
-        found = addresses_of(self.host, self.port, self.resolve)
+        addresses = addresses_of(self.host, self.port, self.resolve)
         if not self.allow_private:
-            refused = refused_addresses(self.host, (str(entry[4][0]) for entry in found))
+            refused = refused_addresses(self.host, (str(entry[4][0]) for entry in addresses))
             if refused is not None:
                 raise RefusedAddressError(refused)
         problem: OSError = OSError("no address")
-        for number, (family, kind, proto, _, address) in enumerate(found, 1):
+        for number, (family, kind, proto, _, address) in enumerate(addresses, 1):
             sock = _HttpSocket(family, kind, proto)
             try:
                 left = self.deadline.left()
-                sock.settimeout(left if number == len(found) else min(NEXT_ADDRESS, left / 2))
+                sock.settimeout(left if number == len(addresses) else min(NEXT_ADDRESS, left / 2))
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 sock.connect(address)
                 sock.settimeout(self.deadline.left())
@@ -149,7 +149,7 @@ def post(
     resolve: Resolve,
     allow_private: bool,
 ) -> int:
-    """Posts the body and returns the status of the answer. Everything but the lookup of the name
+    """Posts the body and returns the status of the response. Everything but the lookup of the name
     must be done within `timeout` seconds. Raises one of `PROBLEMS`."""
     deadline = _Deadline(elapsed_ns, timeout)
     connection: Any

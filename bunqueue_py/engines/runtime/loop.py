@@ -1,6 +1,5 @@
-"""The loop that runs background tasks on one thread. It sleeps until a task is due, and deals with
-tasks that fail.
-"""
+"""The loop that runs maintenance tasks on one thread. It sleeps until a task is due, and deals with
+tasks that fail."""
 
 from __future__ import annotations
 
@@ -16,10 +15,11 @@ from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded
 
+_log = logging.getLogger("bunqueue_py.tasks")
 MIN_WORK_NS = 1_000_000
 """A pass works at least this long before it pauses."""
 MAX_WORK_NS = 5 * MIN_WORK_NS
-"""And at most this long: then Python hands the interpreter to another thread anyway."""
+"""A pass works at most this long, because Python then switches to another thread anyway."""
 PAUSE_MS = 1
 """Length of a pause if no other thread wants the interpreter."""
 BUSY_PAUSE_MS = 5
@@ -69,9 +69,6 @@ class LetOthersRun:
 
 def keep_running() -> None:
     """Replaces `LetOthersRun` where the caller runs the passes on its own thread."""
-
-
-_log = logging.getLogger("bunqueue_py.tasks")
 
 
 class PassResult(NamedTuple):
@@ -124,9 +121,9 @@ class BackgroundTask:
         self.stats = self._registry.add(name)
         self._last_error: type[BaseException] | None = None
 
-    def run(self, clock: Clock, late_ms: int = 0, *, sturdy: bool = True) -> PassResult:
+    def run(self, clock: Clock, late_ms: int = 0, *, catch_all: bool = True) -> PassResult:
         """Runs one pass if it is due. Logs what it raises, so that the other tasks go on. Unless
-        `sturdy`, exceptions such as `KeyboardInterrupt` are raised to the caller."""
+        `catch_all` is set, exceptions such as `KeyboardInterrupt` are raised to the caller."""
         now = clock.timeline_ms()
         if now < self.not_before:
             return PassResult(0, self.not_before)
@@ -141,7 +138,7 @@ class BackgroundTask:
         except ManagerClosedError:
             return PassResult(0, None)
         except BaseException as error:  # a broken task must not end the loop of the others
-            if not sturdy and not isinstance(error, Exception):
+            if not catch_all and not isinstance(error, Exception):
                 if self.due_time is not None:
                     self.due_time.arm(now)
                 raise
@@ -191,7 +188,7 @@ class TaskLoop:
     """Runs tasks when its alarm is due.
 
     If `threaded`, it does so on one thread named `bunqueue-<name>`, which starts when it is first
-    needed. Otherwise the owner calls `run_pass`, or, between calls in which nothing but time has
+    needed. Otherwise the engine calls `run_pass`, or, between calls in which nothing but time has
     passed, the faster `look_ahead` and `run_ahead`.
     """
 
@@ -264,7 +261,7 @@ class TaskLoop:
             raise
 
     def run_pass(self) -> int:
-        """Runs all tasks that are due; sets the alarm to the earliest moment at which one is next.
+        """Runs all tasks that are due; sets the alarm to the earliest time at which one is next.
         Returns how much they did."""
         clock, late_ms = self._clock, self.late_ms
         self._alarm.clear()
@@ -278,7 +275,7 @@ class TaskLoop:
                     if due_time.due_ms < earliest:
                         earliest = due_time.due_ms
                     continue
-                result = task.run(clock, late_ms, sturdy=self._threaded)
+                result = task.run(clock, late_ms, catch_all=self._threaded)
                 done += result.done
                 due = result.next_due
                 if due is not None and due < earliest:
@@ -292,7 +289,7 @@ class TaskLoop:
         return done
 
     def look_ahead(self) -> int:
-        """Sets the alarm to the earliest moment at which there is something to do, and returns it.
+        """Sets the alarm to the earliest time at which there is something to do, and returns it.
         That may be later than it was: the alarm also rings for jobs that have ended since. Call it
         when nothing is due now and no other thread acts."""
         earliest = NEVER
@@ -329,7 +326,7 @@ class TaskLoop:
             for task in self._untimed:
                 ahead = task.ahead_ms
                 if ahead <= now:
-                    due = task.run(clock, sturdy=False).next_due
+                    due = task.run(clock, catch_all=False).next_due
                     ahead = NEVER if due is None else due
                 elif not task.not_before:
                     # counted as a pass that found nothing to do, as most passes do
@@ -339,7 +336,7 @@ class TaskLoop:
             if first <= now:
                 for task in self._tasks:
                     if task.due_time is not None:
-                        due = task.run(clock, sturdy=False).next_due
+                        due = task.run(clock, catch_all=False).next_due
                         if due is not None:
                             alarm.set(due)
             self.after_run_ahead()

@@ -1,4 +1,4 @@
-"""Who gets events: the subscriptions of listeners in this process, and webhooks."""
+"""The event subscriptions of listeners in this process, and the registry of webhooks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class EventSource(Protocol):
 
 
 Publisher = Callable[["EventSource", "str | None", int, "dict[str, Any] | None"], None]
-"""Publishes an event of one type, given its queue, job id, moment and data."""
+"""Publishes an event of one type, given its queue, job id, time and data."""
 
 
 class HealthWatcher(Protocol):
@@ -104,14 +104,16 @@ class Subscriptions:
             for kind in EVENT_TYPES if entry[1] is None else entry[1]:
                 by_type.setdefault(kind, []).append(entry)
         receivers = {
-            kind: tuple((queue, box.offer) for queue, _, box in found)
-            for kind, found in by_type.items()
+            kind: tuple((queue, box.offer) for queue, _, box in wanted)
+            for kind, wanted in by_type.items()
         }
-        publishers = {kind: self._publish_to_all(kind, found) for kind, found in receivers.items()}
-        for kind, found in by_type.items():
-            if len(found) != 1 or self._touch_pending:
+        publishers = {
+            kind: self._publish_to_all(kind, wanted) for kind, wanted in receivers.items()
+        }
+        for kind, wanted in by_type.items():
+            if len(wanted) != 1 or self._touch_pending:
                 continue
-            queue, _, box = found[0]
+            queue, _, box = wanted[0]
             if isinstance(box, EventMailbox):
                 publishers[kind] = _publish_to_one(kind, queue, box, publishers[kind])
             elif isinstance(box, Mailbox) and box.keep is not None and queue is None:
@@ -136,8 +138,9 @@ class Subscriptions:
                 if (queue is None or queue == source.name) and offer(event):
                     self._has_losses = True
             if self._has_losses:
-                # logged after the shard's lock is released, since log handlers are foreign code.
-                # The listener cannot log it: it may be in a call that never returns
+                # logged after the shard's lock is released, since log handlers are the
+                # application's code. The listener cannot log it: it may be in a call that never
+                # returns
                 self._has_losses = False
                 source.shard.after.append(self.report)
 
@@ -178,8 +181,8 @@ class Subscriptions:
 
     def buffers(self) -> list[Inbox]:
         """The buffers in which events wait for listeners, each once."""
-        found = [mailbox.buffer for mailbox in self.mailboxes()]
-        return list({id(buffer): buffer for buffer in found if buffer is not None}.values())
+        buffers = [mailbox.buffer for mailbox in self.mailboxes()]
+        return list({id(buffer): buffer for buffer in buffers if buffer is not None}.values())
 
     @property
     def lost(self) -> int:
@@ -241,12 +244,12 @@ def _publish_to_one(
 ) -> Publisher:
     """Publishes to a single listener, of one queue or all. It is `Mailbox.offer` inlined: every job
     pays for this."""
-    items, easy, append = box.items, box.easy, box.items.append
+    items, lock_free_below, append = box.items, box.lock_free_below, box.items.append
 
     def publish(
         source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
     ) -> None:
-        if len(items) < easy:
+        if len(items) < lock_free_below:
             name = source.name
             source.event_seq = number = source.event_seq + 1
             if queue is None or queue == name:
@@ -262,6 +265,8 @@ def _publish_to_one(
 
 # -- webhooks --------------------------------------------------------------------------------------
 
+WEBHOOK_KIND = "webhook"
+"""The kind of the rows that a file keeps of webhooks."""
 MAX_FAILURES = 20
 """After this many failed deliveries in a row a webhook is disabled."""
 
@@ -306,10 +311,6 @@ class Hook:
             "headers": dict(spec.headers),
             "enabled": self.enabled,
         }
-
-
-WEBHOOK_KIND = "webhook"
-"""The kind of the rows that a file keeps of webhooks."""
 
 
 class WebhookRegistry:

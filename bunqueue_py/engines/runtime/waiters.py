@@ -10,6 +10,8 @@ from itertools import islice
 
 from bunqueue_py.types import ANY, GroupChoice
 
+LONGEST_S = 60.0
+
 
 class Waiter:
     """A waiting thread. It blocks on a plain lock, which `wake` releases. Can be used again."""
@@ -92,14 +94,11 @@ class Waiters:
             waiter.wake()
             self.leave(waiter)
 
-    def due(self, moment_ms: int) -> None:
-        """Wakes the first waiter, to set a new timer, if a job is due at `moment_ms` before its
+    def due(self, time_ms: int) -> None:
+        """Wakes the first waiter, to set a new timer, if a job is due at `time_ms` before its
         timer."""
-        if self.line and (self.timer_ms is None or moment_ms < self.timer_ms):
+        if self.line and (self.timer_ms is None or time_ms < self.timer_ms):
             self.wake(1)
-
-
-LONGEST_S = 60.0
 
 
 class LoopWaiter(Waiter):

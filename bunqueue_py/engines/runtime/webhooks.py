@@ -1,5 +1,4 @@
-"""`manager.webhooks`: posts events to other programs over HTTP, from a few threads with a bounded
-queue."""
+"""`manager.webhooks`: its interface, and the signing and posting of events over HTTP."""
 
 from __future__ import annotations
 
@@ -37,27 +36,25 @@ TRIES = 3
 FIRST_RETRY_MS = 1_000
 CLOSE_MS = 5_000
 """How long `close` goes on sending at most."""
+TIMEOUT = 10.0
+"""The timeout of one attempt, in seconds."""
+MAX_DATA = 256 * 1024
+"""Characters of JSON that `data` may have in a body."""
+_NAMES = {kind: name for name, kind in WEBHOOK_EVENTS.items()}
 
 
 def wait_after(attempt: int) -> int | None:
-    """The milliseconds from that failed try to the next; `None` after the last."""
+    """The milliseconds from that failed attempt to the next; `None` after the last."""
     return FIRST_RETRY_MS << (attempt - 1) if attempt < TRIES else None
 
 
 class WebhookDelivery(NamedTuple):
-    """One event for one webhook. `id` is the same in every try."""
+    """One event for one webhook. `id` is the same in every attempt."""
 
     id: str
     hook_id: str
     event: str
     body: bytes
-
-
-TIMEOUT = 10.0
-"""Seconds for one try."""
-MAX_DATA = 256 * 1024
-"""Characters of JSON that `data` may have in a body."""
-_NAMES = {kind: name for name, kind in WEBHOOK_EVENTS.items()}
 
 
 class Webhooks(ABC):
@@ -148,8 +145,8 @@ class SendingWebhooks(Webhooks):
             target = checked_target(url)
             # a name that cannot be resolved now is checked when a delivery connects to it
             with suppress(OSError):
-                found = http.addresses_of(target.host, target.port, self._resolve)
-                refused = refused_addresses(target.host, (str(entry[4][0]) for entry in found))
+                addresses = http.addresses_of(target.host, target.port, self._resolve)
+                refused = refused_addresses(target.host, (str(entry[4][0]) for entry in addresses))
                 if refused is not None:
                     raise ValidationError(f"url is refused: {refused}")
         hook_id = self._context.new_id()
@@ -170,9 +167,9 @@ class SendingWebhooks(Webhooks):
     def disable(self, hook_id: str | Webhook) -> bool:
         return self._set(hook_id, False)
 
-    def _set(self, given: str | Webhook, enabled: bool) -> bool:
+    def _set(self, hook: str | Webhook, enabled: bool) -> bool:
         self._check_open()
-        hook_id = checked_webhook_id(given)
+        hook_id = checked_webhook_id(hook)
         changed = self._set_enabled(hook_id, enabled)
         if changed is None:
             raise ValidationError(f"there is no webhook {hook_id!r}")
@@ -180,13 +177,13 @@ class SendingWebhooks(Webhooks):
 
     def test(self, hook_id: str | Webhook) -> WebhookTest:
         self._check_open()
-        found = checked_webhook_id(hook_id)
-        if self._spec(found) is None:
-            raise ValidationError(f"there is no webhook {found!r}")
+        checked_id = checked_webhook_id(hook_id)
+        if self._spec(checked_id) is None:
+            raise ValidationError(f"there is no webhook {checked_id!r}")
         body = _body("webhook.test", self._context.now(), None, None, {})
         check_no_lock_held()
         status, error = self._post(
-            WebhookDelivery(self._context.new_id(), found, "webhook.test", body)
+            WebhookDelivery(self._context.new_id(), checked_id, "webhook.test", body)
         )
         return WebhookTest(error is None, status, error)
 
@@ -199,7 +196,8 @@ class SendingWebhooks(Webhooks):
         )
 
     def _post(self, delivery: WebhookDelivery) -> tuple[int | None, str | None]:
-        """Makes one try. Returns the status of the answer, and an error unless it succeeded."""
+        """Makes one attempt. Returns the status of the response, and an error unless it
+        succeeded."""
         from bunqueue_py.engines.runtime import http
 
         spec = self._spec(delivery.hook_id)
@@ -222,8 +220,8 @@ class SendingWebhooks(Webhooks):
             defaults["webhook-signature"] = standard_signature(
                 spec.secret, delivery.id, defaults["webhook-timestamp"], delivery.body
             )
-        given = {name.lower() for name in headers}
-        headers |= {name: text for name, text in defaults.items() if name.lower() not in given}
+        taken = {name.lower() for name in headers}
+        headers |= {name: text for name, text in defaults.items() if name.lower() not in taken}
         try:
             status = http.post(
                 checked_target(spec.url),

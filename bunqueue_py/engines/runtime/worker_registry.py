@@ -1,4 +1,4 @@
-"""The workers of a manager: who they are, what they have done, and when they were last seen."""
+"""The workers of a manager: their names, their counters, and when they were last seen."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class WorkerStatus(Protocol):
 
     @property
     def name(self) -> str:
-        """The name of the worker, which also owns the jobs that it holds."""
+        """The name of the worker, which is also the lock owner of its jobs."""
 
     @property
     def concurrency(self) -> int:

@@ -1,14 +1,18 @@
-"""The verbs: functions that read or change jobs and queues. Their first argument is the `State`.
+"""The functions that read or change jobs and queues. Their first argument is the `State`.
 
-A verb checks and encodes its arguments, takes the lock of a shard, refuses what it must before its
-first change (`sections.changing`), makes its changes, releases the lock, and waits for the storage
-if there is one.
+An operation checks and encodes its arguments, takes the lock of a shard, raises any error before
+its first change (`locking.changing`), makes its changes, releases the lock, and waits for the
+storage if there is one. The operations are documented in `engines.operations`.
 
-- A job's way: `push`, `admit`, `pull`, `run_end`, `finish`; `expiry` if a deadline passes.
-- What users do: `change` for single jobs, `control` for queues, `dead_letters`, `flows`,
-  `schedule`, `query`, `wait`. What workers report: `workers`.
-- Jobs that depend on others: `dependents` notes the end of a job, `dependencies` acts on it.
-- Storage: `effects` marks changes, `persist` hands them over and restores them after a restart,
-  `archive` finds completed jobs that only the file has.
-- Upkeep: `sections` (locks and repairs), `cleanup`, `tally` (counts by the minute).
+- A job's life cycle: `push`, `admit`, `pull`, `ack`, `finish`; `expiry` if a deadline passes.
+
+- Calls from users: `change` for single jobs, `control` for queues, `dead_letters`, `flows`,
+  `schedule`, `query`, `search`, `wait`, `outbox`. Calls from workers: `workers`.
+
+- Dependencies: `dependents` records the end of a job, `dependencies` updates its dependents.
+
+- Storage: `marks` marks changes to be written, `persist` passes them to the writer and restores
+  them after a restart, `archive` reads completed jobs that are only in the file.
+
+- Support: `locking`, `rebuild` (repairs a shard), `notify` (events), `cleanup`, `counters`.
 """

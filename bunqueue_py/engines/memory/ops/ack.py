@@ -1,4 +1,4 @@
-"""The end of a run: its job is completed, fails, is given back, or waits for its children.
+"""The end of a run: its job is completed, fails, is requeued, or waits for its children.
 
 After a crash, the start of a recovered job is on disk before its handler runs. So a job that kills
 its process each time runs out of attempts.
@@ -55,8 +55,7 @@ ALREADY_ENDED = Outcome(False, "already_finalized")
 
 
 def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Outcome:
-    """Completes the job if the token is that of its delivery (see `check_token`). For a durable
-    job, waits until that is on disk; raises `StorageError` with `accepted` if that fails."""
+    """For a durable job, waits until the completion is on disk."""
     record = state.index.get(job_id)
     if record is None:
         check_open(state)
@@ -162,7 +161,7 @@ def check_token(record: JobRecord, token: str | None, *, late_ack: bool) -> Outc
     """Why a report of a run with this token is refused; `None` if it is accepted.
 
     No token is needed if the job was pulled without a lock. With `late_ack`, a run that was
-    declared lost may still complete its job while that is pending. Otherwise the answer tells
+    declared lost may still complete its job while that is pending. Otherwise the outcome says
     whether the token has lost its lock or was never issued.
     """
     if record.state == REMOVED:
@@ -193,8 +192,8 @@ def outcome_or_lock_error(record: JobRecord, refused: Outcome) -> Outcome:
 
 
 class RetryDecision(NamedTuple):
-    """What follows a failed run: another one at `retry_at_ms`, or `None` and the reason why the job
-    has failed."""
+    """What follows a failed run: a retry at `retry_at_ms` or, if that is `None`, a permanent
+    failure for `reason`."""
 
     retry_at_ms: int | None
     reason: FailureReason
@@ -222,7 +221,7 @@ def fail(
     delivery = record.delivery
     wait_ms = 0
     if delivery is not None and token in (delivery.token, None):
-        # outside the lock, because a custom back-off is code of the application
+        # outside the lock, because a custom back-off is application code
         wait_ms = wait_before_retry(state, record, error)
     reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
     if undecodable_of(error) == job_id:
@@ -252,8 +251,8 @@ def fail(
 
 
 def wait_before_retry(state: State, record: JobRecord, error: BaseException | str) -> int:
-    """The back-off after the current run, in milliseconds. It may call code of the application, so
-    no lock may be held. The number of the attempt cannot change while the delivery lasts."""
+    """The back-off after the current run, in milliseconds. It may call application code, so no lock
+    may be held. The number of the attempt cannot change while the delivery lasts."""
     attempt = record.attempts_made + 1
     if attempt >= record.options.attempts:
         return 0
@@ -263,13 +262,13 @@ def wait_before_retry(state: State, record: JobRecord, error: BaseException | st
 def decide_retry(
     record: JobRecord, row: AttemptRow, wait_ms: int, now: int, *, lost: bool
 ) -> RetryDecision:
-    """Decides what follows the attempt of that row. Changes nothing."""
+    """Decides whether the job is retried after the attempt in `row`. Changes nothing."""
     cause = row.failure.reason
     if cause in (FailureReason.UNRECOVERABLE, FailureReason.UNDECODABLE):
         return RetryDecision(None, cause)
     if row.attempt >= record.options.attempts:
-        # a job whose last run timed out or was lost says so; after a plain error the reason is that
-        # no attempts are left
+        # a timeout or a lost run stays the reason; after a plain error the reason is that no
+        # attempts are left
         plain = cause is FailureReason.UNKNOWN
         return RetryDecision(None, FailureReason.MAX_ATTEMPTS_EXCEEDED if plain else cause)
     stalls = (0 if record.extras is None else record.extras.stall_count) + lost
@@ -290,24 +289,24 @@ def fail_run(
     lost: bool = False,
     error_type: str | None = None,
 ) -> RetryDecision:
-    """Ends the failed run of an active job: plans a retry, or fails the job for good. The shard's
-    lock is held. `lost`: the run was declared lost."""
+    """Ends the failed run of an active job: schedules a retry, or fails the job permanently. The
+    shard's lock is held. `lost`: the run was declared lost."""
     whole = failure
     failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
     row = record.attempt_row(failure, now, error_type)
     decision = decide_retry(record, row, wait_ms, now, lost=lost)
     if decision.retry_at_ms is None:
         whole = whole._replace(reason=decision.reason)
-        fail_permanently(state, queue, record, whole, now, charged=row, lost=lost)
+        fail_permanently(state, queue, record, whole, now, attempt_row=row, lost=lost)
         return decision
     if queue.shard.times is not None:
         note_run(queue.shard.times, record, now)
     interrupt(queue.shard, record.delivery, cancel_reason(failure))
     queue.leave_active(record, now)
-    record.requeue(decision.retry_at_ms, now, "retrying", charged=row, lost=lost)
+    record.requeue(decision.retry_at_ms, now, "retrying", attempt_row=row, lost=lost)
     ready = queue.place(record, now)
     mark(queue, record)
-    log_failure(state, queue, record, whole, charged=row, wait_ms=decision.retry_at_ms - now)
+    log_failure(state, queue, record, whole, attempt_row=row, wait_ms=decision.retry_at_ms - now)
     if state.events.any:
         carried = {
             "error": failure.error,
@@ -335,15 +334,15 @@ def wake_for_job(
                 queue.waiters.due(due)
 
 
-# -- runs that charge no attempt -------------------------------------------------------------------
+# -- runs that do not count as attempts ------------------------------------------------------------
 
 
 def requeue_run(
     state: State, queue: QueueState, record: JobRecord, now: int, delay_ms: int, *, started: bool
 ) -> None:
-    """Makes an active job pending again, without charging an attempt. The shard's lock is held.
-    `started`: its handler had started. If not, the job keeps the start time of its run before, if
-    any."""
+    """Requeues an active job; the run does not count as an attempt. The shard's lock is held.
+    `started`: its handler had started. Otherwise the job keeps the start time of its previous run,
+    if any."""
     delivery = record.delivery
     queue.leave_active(record, now)
     interrupt(queue.shard, delivery, LOCK_LOST)
@@ -353,7 +352,7 @@ def requeue_run(
         record.started_ms = getattr(delivery, "before_ms", None)
         if record.options.ttl_ms is not None and record.started_ms is None:
             queue.shard.deadlines.push(ttl_due(record), TTL, record)
-            # a ttl that has run out already must not look like a delay of the scheduler
+            # an expired ttl must not look like a late maintenance pass
             state.alarm.set(max(ttl_due(record), now))
     ready = queue.place(record, now, seq)
     mark(queue, record)
@@ -365,8 +364,8 @@ def requeue_run(
 def requeue_unstarted(
     state: State, queue: QueueState, items: Sequence[tuple[str, str | None]]
 ) -> None:
-    """Gives back jobs of one queue, by id and token, whose handlers have not started. Holds the
-    lock once for all, so that no worker can take a later one before an earlier one is back."""
+    """Requeues jobs of one queue, by id and token, whose handlers have not started. Holds the lock
+    once for all, so that no worker can take a later one before an earlier one is back."""
     shard = queue.shard
     with queue.lock, changing(state, shard):
         now = state.now()
@@ -383,14 +382,14 @@ def requeue_unstarted(
 
 
 CRASH_GUARD_MS = 60_000
-"""For how long after a crash recovered jobs are guarded. A process that has lived that long was not
-killed by the jobs that it ran first."""
+"""For this long after a crash, the start of a recovered job is saved before its handler runs. A
+process that survives this long was not killed by the first jobs that it ran."""
 
 
 def hand_over(state: State, queue: QueueState, views: Sequence[Job]) -> None:
     """Called without a lock before jobs are returned from a pull, if there is a storage. In the
     first minute after a crash, waits until the start of recovered jobs is on disk. If the disk
-    fails, gives the jobs back and raises `StorageError`."""
+    fails, requeues the jobs and raises `StorageError`."""
     shard, storage = queue.shard, state.storage
     assert storage is not None
     until = shard.guard_until_ms

@@ -1,6 +1,5 @@
-"""Admission: a new record gets its place, or is a duplicate of an existing job. Also who owns a
-deduplication key, and the next run of a job that repeats.
-"""
+"""Admission: a new record is placed in its queue, unless it duplicates an existing job. Also the
+operations on deduplication keys, and the next run of a repeating job."""
 
 from __future__ import annotations
 
@@ -53,8 +52,8 @@ def admit(
     """Puts the record into its place and announces it, or finds the job that has its custom id or
     key. Returns that job and its state, for `state.snapshot`. Called under the shard's lock.
 
-    `own` is `None` for most jobs. `done_on_file`: see `begin_waiting`. `fresh`: all jobs that this
-    one depends on came in just now, in the same unit.
+    `per_job` is `None` for most jobs. `done_on_file`: see `begin_waiting`. `fresh`: all jobs that
+    this one depends on were admitted just now, under the same lock.
     """
     record.created_ms = record.run_at_ms = record.entered_ms = now
     ready, failure, shard = True, None, queue.shard
@@ -64,7 +63,7 @@ def admit(
         state.index[record.id] = record
         queue.ready.add_new(record, seq)
     else:
-        holder = _apply_own(state, queue, record, per_job, now)
+        holder = _apply_per_job_options(state, queue, record, per_job, now)
         if holder is not None:
             return holder, _report_duplicate(state, queue, holder, now)
         queue.admitted += 1
@@ -85,7 +84,7 @@ def admit(
             record.block(now, new=True)
             queue.block(record)
         else:
-            # a moment in the past has its place before the jobs that are here
+            # a job with a `run_at` in the past goes before the jobs that are already waiting
             ready = queue.place(record, now, in_order=record.run_at_ms >= now)
     if ready:
         job_state = _PRIORITIZED if record.priority > 0 else _WAITING
@@ -98,9 +97,9 @@ def admit(
         shard.deadlines.push(due, TTL, record)
         if due < state.alarm.due_ms:
             state.alarm.set(due)
-    tell = state.events.pushed
-    if tell is not None:
-        tell(
+    publish = state.events.pushed
+    if publish is not None:
+        publish(
             queue,
             record.id,
             now,
@@ -122,7 +121,7 @@ def admit(
 
 
 def _report_duplicate(state: State, queue: QueueState, holder: JobRecord, now: int) -> JobState:
-    # the duplicate may have extended the time for which it holds its key
+    # the duplicate may have extended the time for which the holder keeps its key
     if holder.state != REMOVED:
         mark(queue, holder)
     else:
@@ -132,20 +131,20 @@ def _report_duplicate(state: State, queue: QueueState, holder: JobRecord, now: i
     return queue.state_of(holder, now, state.wall())
 
 
-def _apply_own(
+def _apply_per_job_options(
     state: State, queue: QueueState, record: JobRecord, per_job: PerJobOptions, now: int
 ) -> JobRecord | None:
-    """Copies the job's own options to the record. Returns the live job that has its custom id or
-    key instead, if there is one. A finished job with the same custom id is deleted."""
+    """Copies the per-job options to the record. Returns the live job that has its custom id or key
+    instead, if there is one. A finished job with the same custom id is deleted."""
     holder = None
     if record.custom_id is not None:
         holder = queue.custom_ids.get(record.custom_id)
         if holder is not None and holder.state <= ACTIVE:
             return holder
     if record.unique_key is not None:
-        owner = queue.unique_keys.find_duplicate(record, now)
-        if owner is not None:
-            return owner
+        key_holder = queue.unique_keys.find_duplicate(record, now)
+        if key_holder is not None:
+            return key_holder
     if holder is not None:
         delete_record(state, queue, holder, remember=True)
     if per_job.tags:
@@ -157,7 +156,7 @@ def _apply_own(
     if per_job.run_at_wall_ms is not None:
         late_ms = state.wall() - per_job.run_at_wall_ms
         if late_ms >= 0:
-            # what is due already gets its place on the timeline
+            # a time that has already passed is converted from the wall clock to the timeline
             record.run_at_ms = max(0, now - late_ms)
         else:
             record.run_at_ms = per_job.run_at_wall_ms
@@ -178,7 +177,7 @@ def admission_error(
     now: int,
     done_on_file: frozenset[str] = NOTHING,
 ) -> BunqueueError | None:
-    """Why the job must be refused for what is in the queue now: a full group, an unknown
+    """Why the job must be refused given the queue's current contents: a full group, an unknown
     dependency, or a job that it cannot replace. Changes nothing."""
     refused: BunqueueError | None = None
     if per_job.group_limit is not None:
@@ -186,7 +185,7 @@ def admission_error(
     if refused is None and per_job.depends_on:
         refused = unknown_dependency_error(state, queue, record, now, done_on_file)
     if refused is None and state.dependencies.dependents:
-        refused = irreplaceable_owner_error(state, queue, record, now)
+        refused = irreplaceable_holder_error(state, queue, record, now)
     return refused
 
 
@@ -203,7 +202,7 @@ def group_full_error(
     if _is_duplicate(queue, record, now):
         return None
     if record.unique_key is not None:
-        prior = queue.unique_keys.owner(record.unique_key, now)
+        prior = queue.unique_keys.holder(record.unique_key, now)
         if prior is not None and prior.state < ACTIVE and _group_name(prior) == per_job.group:
             return None
     return GroupFullError(
@@ -239,14 +238,14 @@ def first_unknown_error(
     return None
 
 
-def irreplaceable_owner_error(
+def irreplaceable_holder_error(
     state: State, queue: QueueState, record: JobRecord, now: int
 ) -> DuplicateJobError | None:
     """The error of a job that would replace another (`mode="replace"`) which depends on others, or
     on which others depend."""
     if record.unique_key is None or _is_duplicate(queue, record, now):
         return None
-    prior = queue.unique_keys.owner(record.unique_key, now)
+    prior = queue.unique_keys.holder(record.unique_key, now)
     if prior is None or prior.state >= ACTIVE:
         return None
     links = links_of(prior)
@@ -281,10 +280,10 @@ def complete_and_repeat(
 ) -> None:
     """Completes a job with `repeat`, and admits its next run."""
     # first, because a job that completes may be deleted at once, with its payload
-    found = next_run(state, record, now, queue.shard.after.append)
+    following = next_run(state, record, now, queue.shard.after.append)
     complete(state, queue, record, data, now)
-    if found is not None:
-        successor, per_job = found
+    if following is not None:
+        successor, per_job = following
         admit(state, queue, successor, per_job, now)
 
 
@@ -298,7 +297,7 @@ def key_owner(state: State, queue_name: str, key: str) -> str | None:
         return None
     with queue.lock:
         check_status(state, queue.shard)
-        record = queue.unique_keys.owner(key, state.now())
+        record = queue.unique_keys.holder(key, state.now())
         return None if record is None else record.id
 
 
@@ -310,18 +309,18 @@ def release_key(state: State, queue_name: str, key: str) -> bool:
     shard = queue.shard
     with queue.lock, changing(state, shard):
         now = state.now()
-        owner = queue.unique_keys.owners.get(key)
+        holder = queue.unique_keys.holders.get(key)
         taken = queue.unique_keys.release(key, now)
-        if owner is not None and owner.state != REMOVED:
-            mark(queue, owner)
+        if holder is not None and holder.state != REMOVED:
+            mark(queue, holder)
     return taken
 
 
 def take_key(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
-    """Makes the record, which is in the index, the owner of its deduplication key. A pending owner
-    is deleted only after that: an exception in between leaves two jobs, of which the rebuild
+    """Makes the record, which is in the index, the holder of its deduplication key. A pending
+    holder is deleted only after that: an exception in between leaves two jobs, of which the rebuild
     deletes the older, and never none."""
-    prior = queue.unique_keys.owners.get(key_of(record))
+    prior = queue.unique_keys.holders.get(key_of(record))
     replaced = queue.unique_keys.take(record, now)
     if prior is not None and prior.state == ACTIVE and prior is not record:
         # it goes on running without its key
@@ -331,7 +330,7 @@ def take_key(state: State, queue: QueueState, record: JobRecord, now: int) -> No
 
 
 def refuse_taken_key(queue: QueueState, record: JobRecord, now: int) -> None:
-    """Raises `DuplicateJobError` if another live job owns the record's key."""
+    """Raises `DuplicateJobError` if another live job holds the record's key."""
     other = key_conflict(queue, record, now)
     if other is not None:
         key = record.unique_key

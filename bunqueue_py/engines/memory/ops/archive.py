@@ -1,4 +1,4 @@
-"""Completed jobs that only the file has. With `keep_completed=None`, memory keeps the newest and
+"""Completed jobs that are only in the file. With `keep_completed=None`, memory keeps the newest and
 leaves the others to the file.
 
 Functions that read the disk are called without a lock.
@@ -66,8 +66,8 @@ def leave_to_file(queue: QueueState, record: JobRecord) -> None:
 
 
 def read_archived_job(state: State, job_id: str) -> JobRow | None:
-    """The row of a completed job that only the file has, with its data. `None` if there is none, or
-    if memory has it."""
+    """The row of a completed job that is only in the file, with its data. `None` if there is none,
+    or if memory has it."""
     storage = state.storage
     if storage is None or not file_keeps_completed(state):
         return None
@@ -91,9 +91,9 @@ def read_kept_result(state: State, job_id: str) -> bytes | None:
         return None
     # first the marks, then what the writer has, then the disk: a result moves in this direction
     for shard in state.shards.shards:
-        found = None if shard.dirty is None else shard.dirty.inline.get(job_id)
-        if found is not None:
-            return found
+        result = None if shard.dirty is None else shard.dirty.inline.get(job_id)
+        if result is not None:
+            return result
     marked = newest_mark(state, job_id)
     if marked is not None:
         dirty, row = marked
@@ -102,9 +102,9 @@ def read_kept_result(state: State, job_id: str) -> bytes | None:
         if row[RESULT] is not None:
             return row[RESULT]
         if row[RESULT_SIZE] > INLINE_BYTES:
-            found = dirty.results.get(job_id)
-            if found is not None:
-                return found
+            result = dirty.results.get(job_id)
+            if result is not None:
+                return result
     return storage.read_result(job_id)
 
 
@@ -116,10 +116,10 @@ def archived_snapshot(state: State, row: JobRow) -> Job:
 def fetch_archived_job(
     state: State, job_id: str, queue_name: str | None
 ) -> tuple[JobRecord, QueueState] | None:
-    """Reads a job that only the file has, and returns its record and queue. `None` if there is none
-    (in the queue, if a name is given). `return_to_memory` makes it a job in memory again.
-    `state.recalling` is held from here to the end of the verb, so that no other thread brings it
-    back or deletes it."""
+    """Reads a job that is only in the file, and returns its record and queue. `None` if there is
+    none (in the queue, if a name is given). `return_to_memory` makes it a job in memory again.
+    `state.recalling` is held from here to the end of the operation, so that no other thread brings
+    it back or deletes it."""
     row = read_archived_job(state, job_id)
     if row is None or (queue_name is not None and row[QUEUE] != queue_name):
         return None
@@ -128,8 +128,8 @@ def fetch_archived_job(
 
 
 def return_to_memory(state: State, queue: QueueState, record: JobRecord) -> None:
-    """Puts a fetched record back into the index, for a verb that changes its state before the lock
-    is released. The caller has set the gate."""
+    """Puts a fetched record back into the index, for an operation that changes its state before the
+    lock is released. The caller has set the shard's status to `BROKEN`."""
     queue.admitted += 1
     queue.admitted_shift -= 1  # it was added before
     state.index[record.id] = record
@@ -138,7 +138,7 @@ def return_to_memory(state: State, queue: QueueState, record: JobRecord) -> None
 def missing_job_error(
     state: State, job_id: str, queue_name: str | None
 ) -> JobNotFoundError | JobStateError:
-    """The error of a verb for live jobs if the job is not in memory."""
+    """The error of an operation for live jobs if the job is not in memory."""
     row = read_archived_job(state, job_id)
     if row is None or (queue_name is not None and row[QUEUE] != queue_name):
         return not_found_error(job_id)

@@ -1,4 +1,4 @@
-"""Changes to single jobs, or to many of one state: remove, retry, promote, discard, other data."""
+"""Changes to one job, or to all jobs in one state: remove, retry, promote, discard, update."""
 
 from __future__ import annotations
 
@@ -43,6 +43,7 @@ from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING, J
 from bunqueue_py.types import FailureReason, JobState
 
 _BATCH = 250
+_DISCARDED = Failure(FailureReason.DISCARDED, "discarded while it was pending")
 
 
 def refusal_of_retry(state: State, queue: QueueState, record: JobRecord, now: int) -> str | None:
@@ -99,7 +100,7 @@ def revive(
         if record.result_size >= 0:
             state.results.drop(record.id)
     queue.counted.pop(record.id, None)
-    # first, because a rebuild must find that the live job may have its key
+    # before `revive`, so that a rebuild finds the live job entitled to its key
     begin_policy(record, now)
     record.revive(now, automatic=automatic, delay_ms=delay_ms)
     if aged:
@@ -174,10 +175,10 @@ def _retry_record(state: State, queue: QueueState, record: JobRecord, *, fetched
 
 
 def _do_with_record(
-    state: State, job_id: str, queue_name: str | None, verb: Callable[..., bool]
+    state: State, job_id: str, queue_name: str | None, operation: Callable[..., bool]
 ) -> None:
-    """Calls the verb for the record with that id. If only the file has the job, reads it from there
-    first. The verb returns False if the record has left memory meanwhile. Raises
+    """Calls the operation for the record with that id. If only the file has the job, reads it from
+    there first. The operation returns False if the record has left memory meanwhile. Raises
     `JobNotFoundError`."""
     check_open(state)
     while True:
@@ -185,13 +186,13 @@ def _do_with_record(
         if record is not None:
             if queue_name is not None and record.queue.name != queue_name:
                 raise not_found_error(job_id)
-            if verb(state, record.queue, record, fetched=False):
+            if operation(state, record.queue, record, fetched=False):
                 break
         if archive.file_keeps_completed(state):
             with state.recalling:
-                found = archive.fetch_archived_job(state, job_id, queue_name)
-                if found is not None:
-                    verb(state, found[1], found[0], fetched=True)
+                archived = archive.fetch_archived_job(state, job_id, queue_name)
+                if archived is not None:
+                    operation(state, archived[1], archived[0], fetched=True)
                     break
         if job_id not in state.index:
             raise not_found_error(job_id)
@@ -245,9 +246,6 @@ def retry_all(state: State, queue_name: str, job_state: JobState, limit: int | N
     if state.alarm.needs_start:
         state.alarm.start()
     return done
-
-
-_DISCARDED = Failure(FailureReason.DISCARDED, "discarded while it was pending")
 
 
 # -- jobs that wait --------------------------------------------------------------------------------
@@ -386,12 +384,12 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
 
 
 def _require_state(
-    state: State, queue: QueueState, record: JobRecord, most: int, what: str
+    state: State, queue: QueueState, record: JobRecord, last_allowed: int, what: str
 ) -> None:
     """Refuses a record whose state comes after `most` (pending < blocked < active < ...)."""
-    if record.state > most:
-        seen = queue.state_of(record, state.now(), state.wall())
+    if record.state > last_allowed:
+        job_state = queue.state_of(record, state.now(), state.wall())
         hint = "; retry() runs it again" if record.state in (COMPLETED, FAILED) else ""
         raise JobStateError(
-            f"job {record.id} is {seen} and cannot be {what}{hint}", job_id=record.id
+            f"job {record.id} is {job_state} and cannot be {what}{hint}", job_id=record.id
         )

@@ -31,25 +31,27 @@ ENTRIES_AT_ONCE = 512
 
 KEYS_AT_ONCE = 256
 QUEUES_AT_ONCE = 32
+_TRIM_BATCH = 256
+_PURGE_BATCH = 1000
 
 
 def clean_up_soon(state: State) -> None:
-    """Plans a clean-up within its interval. The caller makes sure that the scheduler runs."""
+    """Schedules a clean-up within its interval. The caller starts the maintenance thread."""
     state.cleanup_due.arm(state.now() + state.periods.cleanup_interval)
 
 
 def request_cleanup(state: State) -> None:
-    """Called without a lock after deletions: plans a clean-up."""
+    """Called without a lock after deletions: schedules a clean-up."""
     clean_up_soon(state)
     if state.alarm.needs_start:
         state.alarm.start()
 
 
-def request_cleanup_at(state: State, moment_ms: int | None) -> None:
-    """Plans a clean-up for the moment at which a setting ends (`None`: never). Called without a
-    lock."""
-    if moment_ms is not None and moment_ms > state.now():
-        state.cleanup_due.arm(moment_ms)
+def request_cleanup_at(state: State, time_ms: int | None) -> None:
+    """Schedules a clean-up for the time at which a setting expires (`None`: never). Called without
+    a lock."""
+    if time_ms is not None and time_ms > state.now():
+        state.cleanup_due.arm(time_ms)
         if state.alarm.needs_start:
             state.alarm.start()
 
@@ -83,7 +85,8 @@ def has_stale_heads(shard: Shard) -> bool:
 
 
 def push_heads(state: State, shard: Shard, names: Sequence[str], *, begin: bool) -> None:
-    """Rebuilds a part of that heap, with these queues. `begin` is for the first part."""
+    """Rebuilds the part of `shard.oldest_completed` for these queues. `begin`: it is the first
+    part."""
     with shard.lock, changing(state, shard):
         if begin:
             shard.oldest_completed.begin_rebuild()
@@ -94,7 +97,7 @@ def push_heads(state: State, shard: Shard, names: Sequence[str], *, begin: bool)
 
 
 def end_heads(state: State, shard: Shard) -> int:
-    """Ends the rebuild of that heap. Returns how many entries the old one had left."""
+    """Ends the rebuild of `shard.oldest_completed`. Returns how many entries the old heap had."""
     with shard.lock, changing(state, shard):
         before = shard.oldest_completed.end_rebuild()
     # after the release, because freeing a million entries takes time
@@ -117,32 +120,32 @@ def clean_up_queues(
 ) -> list[tuple[str, QueueCleanup]]:
     """Deletes expired keys, limits and groups of these queues: at most 256 keys and 256 groups of
     each."""
-    found: list[tuple[str, QueueCleanup]] = []
+    results: list[tuple[str, QueueCleanup]] = []
     with shard.lock, changing(state, shard):
         now = state.now()
         for name in names:
             queue = shard.queues.get(name)
             if queue is not None:
-                found.append((name, _clean_up_queue(queue, now)))
-    return found
+                results.append((name, _clean_up_queue(queue, now)))
+    return results
 
 
 def _clean_up_queue(queue: QueueState, now: int) -> QueueCleanup:
     keys = queue.unique_keys.delete_expired(now, KEYS_AT_ONCE)
-    done, moments = keys, [queue.unique_keys.next_ms()]
+    done, times_ms = keys, [queue.unique_keys.next_ms()]
     if queue.limits is not None:
         if queue.limits.is_idle(now):
             queue.limits = None
             mark_queue(queue)
             done += 1
         else:
-            moments.append(queue.limits.ends_ms())
+            times_ms.append(queue.limits.ends_ms())
     passed = 0
     if queue.groups is not None:
         _sweep_groups(queue.groups)
         passed = _delete_ended_groups(queue.groups, now)
-        moments.append(queue.groups.expiring[0][0] if queue.groups.expiring else None)
-    ahead = min((m for m in moments if m is not None and m > now), default=None)
+        times_ms.append(queue.groups.expiring[0][0] if queue.groups.expiring else None)
+    ahead = min((m for m in times_ms if m is not None and m > now), default=None)
     return QueueCleanup(done + passed, keys >= KEYS_AT_ONCE or passed >= KEYS_AT_ONCE, ahead)
 
 
@@ -157,13 +160,13 @@ def _delete_ended_groups(groups: Groups, now: int) -> int:
 
 
 def _sweep_groups(groups: Groups) -> None:
-    """Deletes stale moments of groups if there are more of them than groups."""
+    """Deletes stale entries from the heaps of `groups` if they far outnumber the groups."""
     most = SWEEP_AT + 2 * len(groups.by_name)
     if len(groups.timers) > most:
         groups.timers = [entry for entry in groups.timers if entry[2].timer_ms == entry[0]]
         heapify(groups.timers)
     if len(groups.expiring) > most:
-        # keeps the earliest moment of each existing group
+        # keeps the earliest time of each existing group
         first = {entry[2].name: entry for entry in sorted(groups.expiring, reverse=True)}
         groups.expiring = [e for e in first.values() if groups.by_name.get(e[2].name) is e[2]]
         heapify(groups.expiring)
@@ -201,8 +204,7 @@ def delete_unused_queue(
     `plan_queue_deletion` will tell).
 
     Another thread may have looked the queue up and be waiting for its lock. A job that it adds
-    would be lost. So the references to the queue are counted first;
-    `test_a_queue_that_a_call_is_about_to_use_is_not_deleted` checks this.
+    would be lost. So the references to the queue are counted first.
     """
     with shard.lock:
         queue = shard.queues.get(name)
@@ -210,19 +212,20 @@ def delete_unused_queue(
             return False, None
         now = state.now()
         if not is_unused(queue):
-            # there is no notice when its settings, keys or waiters have gone
+            # nothing reports when its settings, keys or waiters are gone, so the period starts
+            # again
             queue.empty_since_ms = now
         if queue.empty_since_ms + after > now:
             return False, queue.empty_since_ms + after
         shard.status = BROKEN
         # stale entries of deleted jobs refer to it too
         queue.clear()
-        known = _own_references(shard, queue)
+        expected = _own_references(shard, queue)
         del shard.queues[name]
         state.queues.pop(name, None)
-        stranger = object()
-        # `stranger` has only this frame's reference and that of the call
-        gone = sys.getrefcount(queue) <= known + sys.getrefcount(stranger)
+        baseline = object()
+        # `baseline` is referenced only by this frame and by the call
+        gone = sys.getrefcount(queue) <= expected + sys.getrefcount(baseline)
         if not gone:
             shard.queues[name] = queue
             state.queues[name] = queue
@@ -246,7 +249,7 @@ def _own_references(shard: Shard, queue: QueueState) -> int:
 
 
 def delete_strays(state: State, records: Sequence[JobRecord]) -> int:
-    """Deletes the records from the index that stand for no job any more; returns how many."""
+    """Deletes records of removed jobs that are still in the index; returns how many."""
     gone = 0
     for record in records:
         if record.state != REMOVED:
@@ -260,12 +263,12 @@ def delete_strays(state: State, records: Sequence[JobRecord]) -> int:
     return gone
 
 
-_TRIM_BATCH = 256
+# -- completed jobs beyond the limits --------------------------------------------------------------
 
 
 def trim_completed(state: State, let_others_run: Callable[[], None] | None = None) -> None:
     """Called without a lock after completions: deletes the oldest completed jobs until the limits
-    hold, with some room to spare. Each leaves a proof. Calls `let_others_run` between batches.
+    hold, with some room to spare. Each leaves a tombstone. Calls `let_others_run` between batches.
 
     Several threads may do this at once; each checks the limits before each batch. A lock that is
     tried without waiting could stay locked after an exception.
@@ -276,8 +279,8 @@ def trim_completed(state: State, let_others_run: Callable[[], None] | None = Non
     room = 0 if keep is None else min(keep // 50, 1000)
     while True:
         jobs, size = _excess(state, room)
-        moments = [(shard.oldest_completed.next_ms(), shard) for shard in state.shards.shards]
-        oldest = sorted((ms, shard.index) for ms, shard in moments if ms is not None)
+        times_ms = [(shard.oldest_completed.next_ms(), shard) for shard in state.shards.shards]
+        oldest = sorted((ms, shard.index) for ms, shard in times_ms if ms is not None)
         if not (jobs or size) or not oldest:
             return
         until = oldest[1][0] if len(oldest) > 1 else None
@@ -341,11 +344,8 @@ def _count_excess(
     return gone
 
 
-_PURGE_BATCH = 1000
-
-
 def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) -> list[str]:
-    """Deletes completed jobs of the queue that only the file has and that ended at `until_ms` or
+    """Deletes completed jobs of the queue that are only in the file and ended at `until_ms` or
     before: the oldest first, up to `limit`. Returns their ids. Works in batches and reads the disk
     without the lock."""
     gone: list[str] = []
@@ -354,15 +354,15 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
         return gone
     while len(gone) < limit:
         with state.recalling:
-            found = storage.completed_ids(queue.name, until_ms, at, _PURGE_BATCH)
-            if not found:
+            rows = storage.completed_ids(queue.name, until_ms, at, _PURGE_BATCH)
+            if not rows:
                 return gone
-            at = found[-1][:2]
+            at = rows[-1][:2]
             with queue.lock:
                 check_status(state, shard)
                 dirty = shard.dirty
                 assert dirty is not None
-                for ended_ms, _, job_id in found:
+                for ended_ms, _, job_id in rows:
                     if (
                         len(gone) < limit
                         and job_id not in state.index
@@ -377,7 +377,7 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
                         # values too
                         dirty.delete(job_id, INLINE_BYTES + 1, INLINE_BYTES + 1)
                         gone.append(job_id)
-        for _, _, job_id in found:
+        for _, _, job_id in rows:
             if job_id not in state.index and job_id not in state.dependencies.dependents:
                 state.results.drop(job_id)
         storage.wait_for_writer()
@@ -385,7 +385,7 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
 
 
 def _is_on_file(state: State, job_id: str) -> bool:
-    """Whether no unwritten mark says that the job was deleted."""
+    """Whether the job is still in the file: no unwritten mark says that it was deleted."""
     marked = newest_mark(state, job_id)
     if marked is not None:
         return marked[1] is not None

@@ -1,6 +1,4 @@
-"""What users do to a whole queue: pause, drain, clean and obliterate it, and limit it or its
-groups.
-"""
+"""Operations on a whole queue: pause, drain, clean, obliterate, and limits for it or its groups."""
 
 from __future__ import annotations
 
@@ -113,7 +111,8 @@ def _pending_batch(
 
 
 def obliterate(state: State, queue_name: str, *, force: bool) -> int:
-    """Deletes the jobs in memory under one lock, then in batches those that only the file has."""
+    """Deletes the jobs in memory under one lock, then in batches those that are only in the
+    file."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     with queue.lock, changing(state, shard):
@@ -138,13 +137,13 @@ _CLEAN_BATCH = 250
 
 
 def clean(state: State, queue_name: str, age_ms: int, job_state: JobState, limit: int) -> list[str]:
-    """Includes completed jobs that only the file has. Works in batches, like `drain`."""
+    """Includes completed jobs that are only in the file. Works in batches, like `drain`."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
     gone: list[str] = []
     bound: int | None = None
     if job_state is JobState.COMPLETED:
-        # jobs that only the file has ended before any that is in memory
+        # jobs that are only in the file finished before any job that is in memory
         bound = state.now() - age_ms
         gone = purge_from_file(state, queue, bound, limit)
     while True:
@@ -225,8 +224,8 @@ def cool_down(state: State, queue_name: str, group: str | None, duration_ms: int
 
 def set_group_paused(state: State, queue_name: str, group: str, paused: bool) -> None:
 
-    def change(found: Group, now: int) -> None:
-        found.paused = paused
+    def change(entry: Group, now: int) -> None:
+        entry.paused = paused
 
     _change_group(state, queue_name, group, change)
 
@@ -270,10 +269,10 @@ def group_of(state: State, queue_name: str, group: str) -> GroupView:
     queue = ensure_queue(state, queue_name)
     with queue.lock:
         check_status(state, queue.shard)
-        found = None if queue.groups is None else queue.groups.by_name.get(group)
-        if found is None:
+        entry = None if queue.groups is None else queue.groups.by_name.get(group)
+        if entry is None:
             return GroupView({}, 0, False)
-        return GroupView(found.pending(), found.active, found.paused)
+        return GroupView(entry.pending(), entry.active, entry.paused)
 
 
 def group_names(state: State, queue_name: str) -> list[str]:
@@ -290,7 +289,7 @@ def _change_limits(
     state: State, queue_name: str, group: str | None, change: Callable[[Limits, int], None]
 ) -> None:
     if group is not None:
-        _change_group(state, queue_name, group, lambda found, now: change(found.need_limits(), now))
+        _change_group(state, queue_name, group, lambda entry, now: change(entry.need_limits(), now))
         return
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
@@ -326,7 +325,7 @@ def _change_group(
 
 
 def _set_waiters_timer(state: State, queue: QueueState, now: int) -> None:
-    """Has the first waiter wake up for the next due moment, if there is one."""
+    """Makes the first waiter wake up when the next job is due, if there is one."""
     due = queue.next_due(now, state.wall())
     if due is not None:
         queue.waiters.due(due)

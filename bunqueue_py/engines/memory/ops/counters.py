@@ -1,6 +1,4 @@
-"""Counts ended jobs by the minute, and measures how long jobs waited and ran. Called under the
-shard's lock.
-"""
+"""Counts finished jobs per minute. Called under the shard's lock."""
 
 from __future__ import annotations
 
@@ -37,8 +35,8 @@ def keep_counters(queue: QueueState) -> None:
 
 def record_minute(state: State, queue: QueueState, now: int) -> None:
     """Called before a job is counted as ended, for the first one since `queue.counters_due_ms`.
-    Assigns the jobs that were counted since the last call to their minute, and plans the next mark
-    for the file."""
+    Assigns the jobs that were counted since the last call to their minute, and schedules the next
+    mark for the file."""
     counters, shard = queue.counters, queue.shard
     if counters is None:
         counters = queue.counters = MinuteCounters(totals_of(queue), now)

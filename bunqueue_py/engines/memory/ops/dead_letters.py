@@ -1,6 +1,5 @@
-"""Dead letters, which are jobs that failed for good: listed, retried and deleted, by users or at
-their deadlines.
-"""
+"""Dead letters, which are jobs that failed permanently. They are listed, retried and deleted, by
+users or at their deadlines."""
 
 from __future__ import annotations
 
@@ -32,7 +31,7 @@ from bunqueue_py.model.job import FAILED, JobRecord, dead_letter_info
 from bunqueue_py.model.search import CauseCount, count_causes
 from bunqueue_py.model.settings import ALL_DEAD_LETTERS, DeadLetterFilter, DlqSettings
 
-_LETTERS_AT_ONCE = 256
+_DEAD_LETTERS_AT_ONCE = 256
 
 
 # -- settings ------------------------------------------------------------------------------------
@@ -79,7 +78,7 @@ def list_dead_letters(
             records = islice(queue.dead.records.values(), offset, offset + limit)
             return [snapshot_now(state, queue, record) for record in records]
     views: list[Job] = []
-    for batch in _letter_batches(state, queue, wanted):
+    for batch in _dead_letter_batches(state, queue, wanted):
         with queue.lock:
             check_status(state, queue.shard)
             for record in batch:
@@ -103,9 +102,9 @@ def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
     check_open(state)
     reasons: Counter[str] = Counter()
     retriable = retried = 0
-    moments: list[int] = []
+    times_ms: list[int] = []
     queue = state.queues.get(queue_name)
-    for batch in () if queue is None else _letter_batches(state, queue):
+    for batch in () if queue is None else _dead_letter_batches(state, queue):
         assert queue is not None
         with queue.lock:
             check_status(state, queue.shard)
@@ -117,9 +116,9 @@ def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
                 reasons[str(extras.failure.reason)] += 1
                 retriable += dead_letter.next_retry_ms is not None
                 retried += extras.dlq_retries > 0
-                moments.append(dead_letter.since_ms)
+                times_ms.append(dead_letter.since_ms)
     return DeadLetterStats(
-        reasons, retriable, retried, min(moments, default=None), max(moments, default=None)
+        reasons, retriable, retried, min(times_ms, default=None), max(times_ms, default=None)
     )
 
 
@@ -129,18 +128,19 @@ def dead_letter_causes(state: State, queue_name: str, wanted: DeadLetterFilter) 
     queue = state.queues.get(queue_name)
     if queue is None:
         return []
-    return count_causes(chain.from_iterable(_letter_batches(state, queue, wanted)))
+    return count_causes(chain.from_iterable(_dead_letter_batches(state, queue, wanted)))
 
 
-def _letter_batches(
+def _dead_letter_batches(
     state: State, queue: QueueState, wanted: DeadLetterFilter = ALL_DEAD_LETTERS
 ) -> Iterator[list[JobRecord]]:
-    """The matching dead letters in lists of up to 256. Each may be gone when its turn comes."""
+    """The matching dead letters in lists of up to 256. A record may have been deleted by the time
+    it is used."""
     with queue.lock:
         check_status(state, queue.shard)
         records = list(queue.dead.records.values())
-    for i in range(0, len(records), _LETTERS_AT_ONCE):
-        batch = records[i : i + _LETTERS_AT_ONCE]
+    for i in range(0, len(records), _DEAD_LETTERS_AT_ONCE):
+        batch = records[i : i + _DEAD_LETTERS_AT_ONCE]
         if wanted != ALL_DEAD_LETTERS:
             batch = [record for record in batch if wanted.search.matches(record)]
             with queue.lock:
@@ -176,9 +176,11 @@ def retry_dead_letters(
     queue = state.queues.get(queue_name)
     if queue is None:
         return 0
-    records = in_retry_order(chain.from_iterable(_letter_batches(state, queue, wanted)))
+    records = in_retry_order(chain.from_iterable(_dead_letter_batches(state, queue, wanted)))
     total = len(records)
-    batches = (records[i : i + _LETTERS_AT_ONCE] for i in range(0, total, _LETTERS_AT_ONCE))
+    batches = (
+        records[i : i + _DEAD_LETTERS_AT_ONCE] for i in range(0, total, _DEAD_LETTERS_AT_ONCE)
+    )
     delays = (spread_ms * i // total for i in range(total))
     return sum(_retry_batch(state, queue, batch, wanted, delays) for batch in batches)
 
@@ -223,7 +225,8 @@ def purge_dead_letters(state: State, queue_name: str, wanted: DeadLetterFilter) 
     if queue is None:
         return 0
     gone = sum(
-        _purge_batch(state, queue, batch, wanted) for batch in _letter_batches(state, queue, wanted)
+        _purge_batch(state, queue, batch, wanted)
+        for batch in _dead_letter_batches(state, queue, wanted)
     )
     if gone and state.events.any:
         with queue.lock:

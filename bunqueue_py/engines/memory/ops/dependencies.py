@@ -1,9 +1,9 @@
 """Jobs that depend on other jobs: whether one must wait, when it gets ready, and what a failure
 does to it.
 
-No verb holds two shards for this. A job that begins to wait first registers, then looks at the
-other job. A job that ends notes that under its own shard's lock; `apply_effects` tells its
-dependents after the release, one shard at a time.
+No operation holds two shards for this. A job that begins to wait first registers, then looks at the
+other job. A job that ends notes that under its own shard's lock; `apply_effects` updates its
+dependents after the lock is released, one shard at a time.
 """
 
 from __future__ import annotations
@@ -74,12 +74,12 @@ _MAX_NESTED_ERROR = 1_000
 
 class DependencyStatus(NamedTuple):
     """The state of a dependency: `LIVE`, `DONE`, `DEAD` or `GONE`, its queue, and its error.
-    `left`: it was deleted, so that no retry can change this any more."""
+    `deleted`: the job no longer exists, so no retry can change its state."""
 
     kind: int
     queue: str = ""
     error: str = ""
-    left: bool = False
+    deleted: bool = False
 
 
 def dependency_status(state: State, job_id: str) -> DependencyStatus:
@@ -97,9 +97,9 @@ def dependency_status(state: State, job_id: str) -> DependencyStatus:
         tombstone = state.tombstones.get(job_id)
         if tombstone is not None:
             if tombstone.failure is None:
-                return DependencyStatus(DONE, tombstone.queue, left=True)
-            return DependencyStatus(DEAD, tombstone.queue, tombstone.failure.error, left=True)
-    return DependencyStatus(GONE, left=True)
+                return DependencyStatus(DONE, tombstone.queue, deleted=True)
+            return DependencyStatus(DEAD, tombstone.queue, tombstone.failure.error, deleted=True)
+    return DependencyStatus(GONE, deleted=True)
 
 
 # -- whether a job must wait -----------------------------------------------------------------------
@@ -115,14 +115,14 @@ def begin_waiting(
     state.dependencies.register(record.id, links.edges)
     failure = None
     for job_id in links.waited_for():
-        seen = (
+        status = (
             DependencyStatus(DONE) if job_id in done_on_file else dependency_status(state, job_id)
         )
-        if seen.kind == DONE:
+        if status.kind == DONE:
             links.settle(job_id, MET)
         # a dependency that failed before may have made the others optional
-        elif seen.kind != LIVE and status_of(links.edges[job_id]) == UNMET:
-            failure = failure or apply_failure_policy(links, job_id, seen)
+        elif status.kind != LIVE and status_of(links.edges[job_id]) == UNMET:
+            failure = failure or apply_failure_policy(links, job_id, status)
     for job_id, code in links.edges.items():
         if status_of(code) == MET:
             state.results.pin(job_id)
@@ -132,15 +132,15 @@ def begin_waiting(
     return failure
 
 
-def apply_failure_policy(links: Links, job_id: str, seen: DependencyStatus) -> Failure | None:
+def apply_failure_policy(links: Links, job_id: str, status: DependencyStatus) -> Failure | None:
     """Applies the dependent's policy for a failed dependency: changes the edges, or returns why the
     dependent must fail."""
     code = links.edges[job_id]
     policy = policy_of(code)
-    if policy == WAIT and not seen.left:
+    if policy == WAIT and not status.deleted:
         return None
     if policy in (FAIL, WAIT):
-        return dependency_failure(job_id, code, seen)
+        return dependency_failure(job_id, code, status)
     if policy == CONTINUE:
         links.continue_without(job_id)
     else:
@@ -148,14 +148,14 @@ def apply_failure_policy(links: Links, job_id: str, seen: DependencyStatus) -> F
     return None
 
 
-def dependency_failure(job_id: str, code: int, seen: DependencyStatus) -> Failure:
+def dependency_failure(job_id: str, code: int, status: DependencyStatus) -> Failure:
     """The failure of a job whose dependency failed or was deleted."""
     what = "child" if is_child(code) else "dependency"
-    where = f" of queue {seen.queue!r}" if seen.queue else ""
-    if seen.kind == GONE:
+    where = f" of queue {status.queue!r}" if status.queue else ""
+    if status.kind == GONE:
         text = f"{what} {job_id}{where} was removed before it had completed"
     else:
-        text = f"{what} {job_id}{where} failed: {_shortened(seen.error)}"
+        text = f"{what} {job_id}{where} failed: {_shortened(status.error)}"
     return Failure(FailureReason.DEPENDENCY_FAILED, text[:MAX_ERROR_CHARACTERS])
 
 
@@ -169,7 +169,8 @@ def _shortened(error: str) -> str:
 def settle_blocked(
     state: State, queue: QueueState, record: JobRecord, failure: Failure | None, now: int
 ) -> None:
-    """Called when the edges of a blocked record have changed: it fails, gets ready, or waits on."""
+    """Called when the edges of a blocked record have changed: the job fails, becomes ready, or
+    keeps waiting."""
     links = links_of(record)
     if failure is not None:
         fail_permanently(state, queue, record, failure, now)
@@ -184,14 +185,14 @@ def failed_dependency(state: State, links: Links) -> str | None:
         code = links.edges[job_id]
         if policy_of(code) not in (FAIL, WAIT):
             continue
-        seen = dependency_status(state, job_id)
+        status = dependency_status(state, job_id)
         what = "child" if is_child(code) else "dependency"
-        if seen.left and seen.kind != DONE:
+        if status.deleted and status.kind != DONE:
             return (
                 f"its {what} {job_id} was removed before it had completed; remove_dependency() "
                 "lets the job do without"
             )
-        if seen.kind == DEAD and policy_of(code) == FAIL:
+        if status.kind == DEAD and policy_of(code) == FAIL:
             return f"its {what} {job_id} has failed; retry that first"
     return None
 
@@ -202,7 +203,7 @@ def block_again(state: State, queue: QueueState, record: JobRecord, now: int) ->
     if links is None:
         return False
     if begin_waiting(state, record, links) is not None:
-        # the dependency failed after the check before this retry: looks again once the job waits
+        # the dependency failed after this retry was checked, so check again once the job is blocked
         note_effect(state, queue.shard, Effect(REVIEW_ALL, "", ""))
     mark_edges(queue, record, links)
     if not links.unmet:
@@ -212,7 +213,7 @@ def block_again(state: State, queue: QueueState, record: JobRecord, now: int) ->
     return True
 
 
-# -- telling dependents ----------------------------------------------------------------------------
+# -- updating dependents ---------------------------------------------------------------------------
 
 
 def apply_effects(state: State, *, force: bool = False) -> int:
@@ -222,8 +223,8 @@ def apply_effects(state: State, *, force: bool = False) -> int:
     dependencies = state.dependencies
     pending = dependencies.pending
     applied = 0
-    # A thread that notes an effect after the last check finds the turn free, or this loop sees the
-    # effect.
+    # A thread that adds an effect after the last check either gets the lock in `begin`, or this
+    # loop sees the effect.
     while pending and dependencies.begin(force=force):
         try:
             while pending:
@@ -236,7 +237,7 @@ def apply_effects(state: State, *, force: bool = False) -> int:
                         pending.popleft()
                 applied += len(effects)
         except ManagerClosedError:
-            # the file has the same ends of jobs, and the next open applies them
+            # the outcomes of the jobs are in the file, and the next open applies them
             return applied
         except BaseException:
             state.alarm.set(state.now() + state.periods.dependency_fallback)
@@ -267,13 +268,14 @@ def _apply_same_kind(state: State, effects: list[Effect]) -> None:
     elif effect.kind == REVIEW_ALL:
         review_all(state)
     else:
-        tell = _store_dependent_edge if effect.kind == RETRIED else _settle_unsuccessful
+        update = _store_dependent_edge if effect.kind == RETRIED else _settle_unsuccessful
         for job_id in state.dependencies.waiting_for(effect.job_id):
-            tell(state, job_id, effect)
+            update(state, job_id, effect)
 
 
 def _settle_completed(state: State, effects: list[Effect]) -> None:
-    """Tells the dependents of completed jobs, up to 64 of one shard with each hold of its lock."""
+    """Updates the dependents of completed jobs, up to 64 of one shard with each hold of its
+    lock."""
     index, waiting_for = state.index, state.dependencies.waiting_for
     met: dict[Shard, list[tuple[str, JobRecord]]] = {}
     for effect in effects:
@@ -298,7 +300,7 @@ def _settle_in_shard(state: State, shard: Shard, met: list[tuple[str, JobRecord]
 
 
 def _settle_unsuccessful(state: State, job_id: str, effect: Effect) -> None:
-    """Tells one dependent that the job failed for good or was deleted."""
+    """Updates one dependent of a job that failed permanently or was deleted."""
     record = state.index.get(job_id)
     if record is None:
         return
@@ -316,21 +318,22 @@ def _settle_failed(
     state: State, queue: QueueState, record: JobRecord, links: Links, effect: Effect
 ) -> None:
     other = effect.job_id
-    seen = dependency_status(state, other)
+    status = dependency_status(state, other)
     # if it was retried since, it may still complete; a dependent that runs already is not
     # interrupted
-    if status_of(links.edges[other]) != UNMET or seen.kind not in (DEAD, GONE):
+    if status_of(links.edges[other]) != UNMET or status.kind not in (DEAD, GONE):
         return
-    if seen.kind == GONE:
-        seen = seen._replace(queue=effect.queue)
-    failure = apply_failure_policy(links, other, seen)
+    if status.kind == GONE:
+        status = status._replace(queue=effect.queue)
+    failure = apply_failure_policy(links, other, status)
     if failure is None:
         store_edge(queue, record, links, other)
     settle_blocked(state, queue, record, failure, state.now())
 
 
 def _store_dependent_edge(state: State, job_id: str, effect: Effect) -> None:
-    """The other job had ended and runs again. For this dependent, that first end still counts."""
+    """The dependency had finished and was retried. For this dependent, the first outcome still
+    counts."""
     record = state.index.get(job_id)
     if record is None:
         return
@@ -343,7 +346,8 @@ def _store_dependent_edge(state: State, job_id: str, effect: Effect) -> None:
 
 
 def _update_tombstone(state: State, effect: Effect) -> None:
-    """Pins the proof of a deleted job while it has dependents, and unpins it when it has none."""
+    """Pins the tombstone of a deleted job while it has dependents, and unpins it when it has
+    none."""
     queue = state.queues.get(effect.queue)
     if queue is None:
         return
@@ -361,8 +365,8 @@ def _update_tombstone(state: State, effect: Effect) -> None:
 
 
 def review_all(state: State) -> None:
-    """Looks at the dependencies of every job that waits: after an interrupted verb, and when a file
-    is opened."""
+    """Looks at the dependencies of every job that waits: after an interrupted operation, and when a
+    file is opened."""
     # including blocked jobs without any dependency
     waiting: dict[str, list[str]] = {
         job_id: [] for queue in list(state.queues.values()) for job_id in list(queue.blocked)
@@ -399,15 +403,15 @@ def review(state: State, record: JobRecord, links: Links) -> Failure | None:
     for job_id, code in list(links.edges.items()):
         if status_of(code) not in (UNMET, SKIPPED):
             continue
-        seen = dependency_status(state, job_id)
-        if seen.kind == DONE:
+        status = dependency_status(state, job_id)
+        if status.kind == DONE:
             links.settle(job_id, MET)
         elif (
             record.state == BLOCKED
-            and seen.kind != LIVE
+            and status.kind != LIVE
             # a failure before may have made this one optional
             and status_of(links.edges[job_id]) == UNMET
         ):
-            failure = failure or apply_failure_policy(links, job_id, seen)
+            failure = failure or apply_failure_policy(links, job_id, status)
             store_edge(record.queue, record, links, job_id)
     return failure

@@ -1,6 +1,5 @@
-"""The end of a job, as its dependents see it. It is noted under the shard's lock, and applied by
-`apply_effects` (`dependencies.py`) after the release.
-"""
+"""The effects of a job's end on its dependents. They are recorded under the shard's lock, and
+applied by `dependencies.apply_effects` after the lock is released."""
 
 from __future__ import annotations
 
@@ -39,31 +38,31 @@ the lock. More are left to `apply_effects`, which releases the lock in between."
 def note_end(
     state: State, queue: QueueState, record: JobRecord, now: int
 ) -> Sequence[JobRecord] | None:
-    """The job has completed or failed for good: notes that for its dependents. A completed job
-    needs its own dependencies no more; a failed one may be retried.
+    """The job has completed or failed permanently: notes that for its dependents. A completed job
+    no longer needs its own dependencies; a failed one may be retried.
 
     If it has completed, and its dependents are few and in its own shard, returns them. The caller
     then makes them ready, which is faster.
     """
     job_id, dependencies = record.id, state.dependencies
     done = record.state == COMPLETED
-    here: Sequence[JobRecord] | None = None
-    known = dependencies.dependents.get(job_id)
-    if known is not None:
+    same_shard: Sequence[JobRecord] | None = None
+    dependent_ids = dependencies.dependents.get(job_id)
+    if dependent_ids is not None:
         if done and record.result_size >= 0:
             state.results.pin(job_id)
         if not done:
             pass
-        elif known.__class__ is str:
+        elif dependent_ids.__class__ is str:
             # the usual case, one dependent, without a call
-            waits = state.index.get(known)
-            if waits is None:
-                here = ()
-            elif waits.queue is queue or waits.queue.shard is queue.shard:
-                here = (waits,)
-        elif len(known) <= _MOST_AT_ONCE:
-            here = _dependents_in_shard(state, queue.shard, known)  # type: ignore[arg-type]
-        if here is None:
+            dependent = state.index.get(dependent_ids)
+            if dependent is None:
+                same_shard = ()
+            elif dependent.queue is queue or dependent.queue.shard is queue.shard:
+                same_shard = (dependent,)
+        elif len(dependent_ids) <= _MOST_AT_ONCE:
+            same_shard = _dependents_in_shard(state, queue.shard, dependent_ids)  # type: ignore[arg-type]
+        if same_shard is None:
             note_effect(
                 state, queue.shard, _effect((DONE if done else DEAD, job_id, queue.name)), now
             )
@@ -74,7 +73,7 @@ def note_end(
             release_edges(state, queue, record, links)
         if queue.shard.dirty is not None:
             mark_edges(queue, record, links)
-    return here
+    return same_shard
 
 
 def _dependents_in_shard(
@@ -82,8 +81,8 @@ def _dependents_in_shard(
 ) -> list[JobRecord] | None:
     """The records of those jobs, without deleted ones; `None` if one is in another shard."""
     # `tuple()` is one step of the interpreter, so it needs no lock
-    found = [state.index.get(job_id) for job_id in tuple(job_ids)]
-    records = [record for record in found if record is not None]
+    candidates = [state.index.get(job_id) for job_id in tuple(job_ids)]
+    records = [record for record in candidates if record is not None]
     return records if all(record.queue.shard is shard for record in records) else None
 
 
@@ -91,8 +90,8 @@ def note_deletion(
     state: State, queue: QueueState, record: JobRecord, was: int, *, on_file: bool
 ) -> bool:
     """The job is about to leave the index; `was` is its state. If it had finished and has
-    dependents, it leaves a proof for as long as they live; returns whether it did. `on_file`: the
-    file keeps the job and its edges."""
+    dependents, it leaves a tombstone for as long as they live; returns whether it did. `on_file`:
+    the file keeps the job and its edges."""
     links = links_of(record)
     if links is not None and not on_file:
         release_edges(state, queue, record, links)
@@ -116,12 +115,12 @@ def note_deletion(
 
 
 def note_effect(state: State, shard: Shard, effect: Effect, now: int | None = None) -> None:
-    """Notes an effect. It is applied when the shard's lock has been released."""
+    """Records an effect. It is applied when the shard's lock has been released."""
     dependencies = state.dependencies
     dependencies.pending.append(effect)
     if not shard.after or shard.after[-1] is not dependencies.apply_effects:
         shard.after.append(dependencies.apply_effects)  # type: ignore[arg-type]
-    # if the thread is interrupted before it applies the effect, the scheduler does it then
+    # if the thread is interrupted before it applies the effect, a maintenance task applies it
     due = (state.now() if now is None else now) + state.periods.dependency_fallback
     if due < state.alarm.due_ms:
         state.alarm.set(due)
@@ -150,7 +149,8 @@ def release_edges(state: State, queue: QueueState, record: JobRecord, links: Lin
 
 
 def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
-    """The job has no dependents any more: its result and proof may be deleted like any other."""
+    """The job has no dependents any more: its result and tombstone may be deleted like any
+    other."""
     results, tombstones = state.results, state.tombstones.pinned
     if tombstones and job_id in tombstones:
         note_effect(state, shard, Effect(FREED, job_id, tombstones[job_id].queue))
@@ -165,8 +165,8 @@ def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
 
 
 def pin_tombstone(state: State, queue: QueueState, job_id: str, tombstone: Tombstone) -> None:
-    """Keeps the proof, and the result if there is one, until `unpin_tombstone`; on disk too. The
-    lock of that queue's shard is held."""
+    """Keeps the tombstone, and the result if there is one, until `unpin_tombstone`; on disk too.
+    The lock of that queue's shard is held."""
     state.tombstones.pin(job_id, tombstone)
     dirty = queue.shard.dirty
     if dirty is not None:
@@ -178,13 +178,13 @@ def pin_tombstone(state: State, queue: QueueState, job_id: str, tombstone: Tombs
 
 
 def tombstone_body(tombstone: Tombstone, result: bytes | None) -> list[Any]:
-    """A proof in a form that JSON can hold."""
+    """A tombstone in a form that JSON can hold."""
     text = None if result is None else b2a_base64(result, newline=False).decode()
     return [tombstone.queue, tombstone.finished_ms, tombstone.has_result, tombstone.failure, text]
 
 
 def unpin_tombstone(state: State, queue: QueueState, job_id: str) -> None:
-    """The proof may be deleted like any other. The lock of that queue's shard is held."""
+    """The tombstone may be deleted like any other. The lock of that queue's shard is held."""
     state.tombstones.unpin(job_id)
     if queue.shard.dirty is not None:
         queue.shard.dirty.mark_metadata(TOMBSTONE_KIND, job_id, None)
@@ -199,8 +199,8 @@ def mark_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
 
 
 def store_edge(queue: QueueState, record: JobRecord, links: Links, job_id: str) -> None:
-    """Marks an edge with a status that a restart could not find out from the other job: it depends
-    on which job failed first, or the other job runs again."""
+    """Marks an edge whose status could not be derived from the dependency after a restart, because
+    it depends on which job failed first or the dependency was retried."""
     dirty = queue.shard.dirty
     if dirty is None or status_of(links.edges[job_id]) == UNMET:
         return
@@ -265,7 +265,7 @@ def unblock(
     now: int,
 ) -> None:
     """The blocked record waits for no other job any more: makes it ready, or delayed if it has a
-    delay. The caller has set the gate."""
+    delay. The caller has set the shard's status to `BROKEN`."""
     del queue.blocked[record.id]
     record.unblock(now)
     # in an empty queue it may use the fast lane, like a new job
@@ -274,8 +274,8 @@ def unblock(
     ready = queue.place(record, now, in_order=empty and queue.groups is None)
     mark(queue, record)
     if state.events.any:
-        seen = queue.state_of(record, now, state.wall())
-        emit(state, queue, "unblocked", record.id, now, {"state": str(seen)})
+        job_state = queue.state_of(record, now, state.wall())
+        emit(state, queue, "unblocked", record.id, now, {"state": str(job_state)})
     if queue.waiters.line and not queue.paused:
         if ready:
             queue.wake(1, now)

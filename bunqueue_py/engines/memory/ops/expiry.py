@@ -35,6 +35,8 @@ from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, 
 from bunqueue_py.model.settings import StallSettings
 from bunqueue_py.types import FailureReason
 
+DUE_AT_ONCE = 64
+
 
 def expire(state: State, queue: QueueState, record: JobRecord, now: int) -> bool:
     """Fails a pending job if its ttl ran out before its first start. Returns whether it did."""
@@ -53,19 +55,17 @@ def is_expired(record: JobRecord, now: int) -> bool:
     return now >= ttl_due(record)
 
 
-DUE_AT_ONCE = 64
-
-
 def apply_due_deadlines(
     state: State, shard: Shard, freezes: Sequence[Freeze] = ()
 ) -> tuple[int, bool]:
-    """Applies up to 64 deadlines of the shard that have passed. Leases that one of the freezes held
-    up get more time. Returns how many deadlines were checked, and whether there may be more."""
+    """Applies up to 64 deadlines of the shard that have passed. Leases that one of the freezes
+    delayed get more time. Returns how many deadlines were checked, and whether there may be
+    more."""
     due: list[Entry] = []
     try:
         looked, more = _collect_due(state, shard, due, freezes)
         if due:
-            # without the lock, because a custom back-off is code of the application
+            # without the lock, because a custom back-off is application code
             _apply_due(state, shard, [_plan_failure(state, entry) for entry in due])
     except BaseException:
         # puts them back; those that were applied already do no harm
@@ -80,7 +80,7 @@ def apply_due_deadlines(
 def _collect_due(
     state: State, shard: Shard, due: list[Entry], freezes: Sequence[Freeze]
 ) -> tuple[int, bool]:
-    """Takes up to 64 passed deadlines out of the heap, and appends those that still hold to `due`.
+    """Takes up to 64 passed deadlines out of the heap, and appends those that still apply to `due`.
     Returns how many were checked, and whether there may be more."""
     with shard.lock, changing(state, shard):
         now = state.now()
@@ -100,8 +100,7 @@ def _plan_failure(state: State, entry: Entry) -> tuple[Entry, int, Failure | Non
 
 
 def _has_moved(shard: Shard, entry: Entry, now: int, freezes: Sequence[Freeze]) -> bool:
-    """Whether the deadline has been moved to a later moment. It is then put back with that
-    moment."""
+    """Whether the deadline has been moved to a later time. It is then put back with that time."""
     _, _, kind, subject = entry
     if kind == LEASE and isinstance(subject, Delivery):
         expires = subject.expires_ms
@@ -212,7 +211,7 @@ def _delete_if_too_old(
         delete_record(state, record.queue, record, remember=True)
 
 
-# -- lost runs and delays --------------------------------------------------------------------------
+# -- lost runs and freezes -------------------------------------------------------------------------
 
 
 RUNS_AT_ONCE = 64
@@ -226,15 +225,15 @@ RENEWALS_PER_LEASE = 3
 
 
 class Freeze(NamedTuple):
-    """The process, or its threads that watch leases, stood still for `late_ms`, until
+    """The process, or its threads that watch leases, were frozen for `late_ms`, until
     `ended_ms`."""
 
     ended_ms: int
     late_ms: int
 
     def holds_up(self, lease_ms: int) -> bool:
-        """Whether it lasted longer than half the time between two heartbeats for such a lease. For
-        long leases, half of the stall check's period counts."""
+        """Whether the freeze lasted longer than half the time between two heartbeats of such a
+        lease. For long leases, the limit is half the period of the stall check."""
         return self.late_ms * 2 * RENEWALS_PER_LEASE > min(
             lease_ms, STALL_CHECK_MS * RENEWALS_PER_LEASE
         )
@@ -243,23 +242,23 @@ class Freeze(NamedTuple):
 def fail_lost_run(
     state: State, delivery: Delivery, failure: Failure, wait_ms: int, now: int
 ) -> None:
-    """Fails a run that is lost: its lease ran out, or it had none and sent no heartbeat. Charges
-    the attempt and a stall. The shard's lock is held, and the caller has checked that the delivery
-    is the current one."""
+    """Fails a run that is lost: its lease ran out, or it had none and sent no heartbeat. Counts as
+    an attempt and as a stall. The shard's lock is held, and the caller has checked that the
+    delivery is the current one."""
     record = delivery.record
     if state.events.any:
         emit(state, record.queue, "stalled", record.id, now, {"error": failure.error})
     fail_run(state, record.queue, record, failure, wait_ms, now, lost=True)
 
 
-def end_runs_of_process(state: State, is_its: Callable[[str], bool], why: str) -> int:
-    """Ends every run whose token `is_its`, because the process that held them has died. A run that
-    had begun is lost, as if its lock had expired; another goes back without a charged attempt.
-    Returns how many."""
+def end_runs_of_process(state: State, is_own_token: Callable[[str], bool], why: str) -> int:
+    """Ends every run whose token `is_own_token` accepts, because the process that held them has
+    died. A run that had begun is lost, as if its lock had expired. Other jobs are requeued without
+    using an attempt. Returns how many runs were ended."""
     ended = 0
     for queue in list(state.queues.values()):
         deliveries = [record.delivery for record in list(queue.active.values())]
-        held = [d for d in deliveries if d is not None and is_its(d.token)]
+        held = [d for d in deliveries if d is not None and is_own_token(d.token)]
         failure = Failure(FailureReason.STALLED, why)
         # before the lock is taken: a custom back-off is the application's code
         waits = [wait_before_retry(state, d.record, why) if d.begun else 0 for d in held]
@@ -280,7 +279,7 @@ def end_runs_of_process(state: State, is_its: Callable[[str], bool], why: str) -
 
 def has_time_left(shard: Shard, delivery: Delivery, now: int) -> bool:
     """Checks a run without a lock that may be lost. Returns True if it gets more time: until its
-    last heartbeat is too old, and then once more to answer. Its next check is then planned. The
+    last heartbeat is too old, and then once more to send one. Its next check is then scheduled. The
     shard's lock is held."""
     settings: StallSettings = delivery.record.queue.stalls
     if not settings.enabled or delivery.expires_ms is not None:
@@ -348,8 +347,8 @@ def extend_after_delay(state: State, late_ms: int, let_others_run: Callable[[], 
     their heartbeats were delayed too. No lease gets longer than a heartbeat now would make it, and
     each has at least 5 s left. Calls `let_others_run` between batches. Returns the number of runs.
 
-    Only the moments in the deliveries are changed; their deadlines follow when they are due. So an
-    exception in between does no harm.
+    Only the timestamps in the deliveries are changed; their deadlines follow when they are due. So
+    an exception in between does no harm.
     """
     moved = 0
     for shard in state.shards.shards:
@@ -381,8 +380,7 @@ def _extend_run(delivery: Delivery, late_ms: int, now: int) -> None:
         delivery.suspected_ms = None
     elif delivery.lease_ms is not None:
         moved = max(delivery.expires_ms + late_ms, floor)
-        # never to an earlier moment: a lease that was renewed since the delay may last longer
-        # already
+        # never to an earlier time: a lease that was renewed since the delay may last longer already
         delivery.expires_ms = max(delivery.expires_ms, min(moved, now + delivery.lease_ms))
     allowed = delivery.record.options.timeout_ms
     if delivery.timeout_ms is not None and allowed is not None:

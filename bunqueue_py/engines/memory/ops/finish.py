@@ -1,4 +1,4 @@
-"""How a job ends: completed, failed for good, or deleted. Called under its shard's lock."""
+"""How a job ends: completed, failed permanently, or deleted. Called under its shard's lock."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from bunqueue_py.types import JobState
 def complete(
     state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
 ) -> None:
-    """Completes the job with that encoded result, and tells all who wait for it."""
+    """Completes the job with that encoded result, and notifies all callers that wait for it."""
     job_id, shard = record.id, queue.shard
     size = -1
     if data is not None:
@@ -75,9 +75,9 @@ def complete(
             _apply_retention(state, queue, record, keep, now)
     if shard.watched:
         notify_watchers(queue, job_id, "completed", data)
-    tell = state.events.completed
-    if tell is not None:
-        tell(queue, job_id, now, None if data is None else {"result": data})
+    publish = state.events.completed
+    if publish is not None:
+        publish(queue, job_id, now, None if data is None else {"result": data})
     if queue.waiters.line and (queue.limits is not None or queue.groups is not None):
         queue.freed(now)
     if (queue.empty_waiters or state.events.empty is not None) and not queue.active:
@@ -93,20 +93,20 @@ def fail_permanently(
     failure: Failure,
     now: int,
     *,
-    charged: AttemptRow | None = None,
+    attempt_row: AttemptRow | None = None,
     lost: bool = False,
 ) -> None:
-    """Fails the job for good and makes it a dead letter. Every job that fails ends here. `charged`
-    is the row of the attempt in which it failed, if it was running."""
-    log_failure(state, queue, record, failure, charged=charged)
+    """Fails the job permanently and makes it a dead letter. Every job that fails ends here.
+    `attempt_row` is the row of the attempt in which it failed, if it was running."""
+    log_failure(state, queue, record, failure, attempt_row=attempt_row)
     failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
     if now >= queue.counters_due_ms:
         record_minute(state, queue, now)
-    if queue.shard.times is not None and charged is not None:
+    if queue.shard.times is not None and attempt_row is not None:
         note_run(queue.shard.times, record, now)
     interrupt(queue.shard, record.delivery, cancel_reason(failure))
     remove_from_place(queue, record, now)
-    record.fail(failure, now, charged=charged, lost=lost)
+    record.fail(failure, now, attempt_row=attempt_row, lost=lost)
     drop_ttl(queue, record)
     if record.unique_key is not None:
         queue.unique_keys.free(record)
@@ -129,8 +129,8 @@ def fail_permanently(
         due = queue.dead.add(record, queue.shard.deadlines)
         mark(queue, record)
         if due is not None and due < state.alarm.due_ms:
-            # a dead letter may already be past its age, which must not look like a delay of the
-            # scheduler
+            # a dead letter may already be past its age, which must not look like a late maintenance
+            # pass
             state.alarm.set(max(due, now))
         if state.events.any:
             emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
@@ -150,12 +150,12 @@ def log_failure(
     record: JobRecord,
     failure: Failure,
     *,
-    charged: AttemptRow | None,
+    attempt_row: AttemptRow | None,
     wait_ms: int | None = None,
 ) -> None:
     """Logs the failure once the shard's lock is released. `wait_ms`: until the next attempt; `None`
     if there is none."""
-    attempt = None if charged is None else (charged.attempt, record.options.attempts)
+    attempt = None if attempt_row is None else (attempt_row.attempt, record.options.attempts)
     details = queue.name, record.name, record.id, attempt, failure, wait_ms
     queue.shard.after.append(partial(state.failures.failed, *details))
 
@@ -175,7 +175,7 @@ def remove_from_place(queue: QueueState, record: JobRecord, now: int) -> None:
 
 def drop_ttl(queue: QueueState, record: JobRecord) -> None:
     """Counts the deadline for the job's ttl as stale. Call it only after the job has left its live
-    state: a sweep judges deadlines by the state, and would take this one for a valid one."""
+    state: a sweep checks deadlines against the state, and would keep this one."""
     if record.options.ttl_ms is not None and record.started_ms is None:
         queue.shard.deadlines.count_stale()
 
@@ -188,7 +188,7 @@ def delete_record(
     remember: bool,
     on_file: bool = False,
 ) -> None:
-    """Deletes the job from all indexes. `remember` leaves a proof of how a finished job ended;
+    """Deletes the job from all indexes. `remember` leaves a tombstone of how a finished job ended;
     otherwise its result is deleted too. `on_file`: the file keeps the job."""
     job_id, was, shard = record.id, record.state, queue.shard
     if on_file:
@@ -217,7 +217,7 @@ def delete_record(
     if state.dependencies.dependents or (extras is not None and extras.links is not None):
         needed = note_deletion(state, queue, record, was, on_file=on_file)
     if needed:
-        pass  # its dependents need the proof and the result
+        pass  # its dependents need the tombstone and the result
     elif remember and was > ACTIVE:
         failure = record.extras.failure if was == FAILED and record.extras is not None else None
         state.tombstones.put(
@@ -279,7 +279,7 @@ def has_retention_age(record: JobRecord) -> bool:
 
 
 def delete_oldest_completed(state: State, queue: QueueState, limit: int) -> None:
-    """Deletes the oldest `limit` completed jobs of the queue; each leaves a proof. If the file
+    """Deletes the oldest `limit` completed jobs of the queue; each leaves a tombstone. If the file
     keeps completed jobs, they stay there, except for those with a retention of their own."""
     kept = file_keeps_completed(state)
     for record in queue.completed.first(limit):
@@ -293,9 +293,9 @@ def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
     # true if all jobs have ended, like `queue.is_idle`, with fewer additions
     if queue.admitted - queue.departed != queue.completed.size + len(queue.dead.records):
         return
-    tell = state.events.empty
-    if tell is not None:
-        tell(queue, None, now, None)
+    publish = state.events.empty
+    if publish is not None:
+        publish(queue, None, now, None)
     if queue.empty_waiters:
         queue.wake_if_idle()
 
@@ -313,8 +313,8 @@ def remove_job(state: State, queue: QueueState, record: JobRecord, now: int) -> 
 def _apply_retention(
     state: State, queue: QueueState, record: JobRecord, keep: bool | Keep, now: int
 ) -> None:
-    """Plans the deletion of a finished job by age, and deletes the oldest ones beyond the number to
-    keep."""
+    """Schedules the deletion of a finished job by age, and deletes the oldest ones beyond the
+    number to keep."""
     assert isinstance(keep, Keep)
     if keep.age_ms is not None:
         queue.shard.deadlines.push(now + keep.age_ms, RETENTION, record)

@@ -1,6 +1,5 @@
-"""Flows: added over several queues, all of it or nothing; and what a job can ask about the jobs
-that it depends on.
-"""
+"""Flows, which are added atomically across several queues, and the operations on a job's
+dependencies."""
 
 from __future__ import annotations
 
@@ -222,9 +221,9 @@ def _refuse_parent(
     if parent_record.state == REMOVED:
         raise not_found_error(parent_record.id)
     if parent_record.state > ACTIVE:
-        seen = parent_record.queue.state_of(parent_record, state.now(), state.wall())
+        job_state = parent_record.queue.state_of(parent_record, state.now(), state.wall())
         raise JobStateError(
-            f"job {parent_record.id} is {seen} and takes no children any more",
+            f"job {parent_record.id} is {job_state} and takes no children any more",
             job_id=parent_record.id,
         )
     if parent.held:
@@ -259,11 +258,11 @@ def _level_of(state: State, record: JobRecord) -> int:
     while level < MAX_LEVELS:
         links = links_of(record)
         above = None if links is None or links.parent_id is None else links.parent_id
-        found = None if above is None or above in seen else state.index.get(above)
-        if found is None:
+        parent = None if above is None or above in seen else state.index.get(above)
+        if parent is None:
             break
-        seen.add(found.id)
-        record = found
+        seen.add(parent.id)
+        record = parent
         level += 1
     return level
 
@@ -293,7 +292,7 @@ def _admit_all(state: State, flow: FlowDraft, now: int, done_on_file: frozenset[
     """Admits the records in their order, in which each job comes after those that it depends on."""
     jobs = []
     for record, per_job in zip(flow.records, flow.per_job_options, strict=True):
-        # a job that depends only on others of the flow needs no look at existing jobs
+        # a job that depends only on others of the flow needs no check against existing jobs
         fresh = not per_job.depends_on
         job, job_state = admit(state, record.queue, record, per_job, now, done_on_file, fresh=fresh)
         jobs.append(state.snapshot(job, job_state, job is not record))
@@ -305,8 +304,8 @@ def _adopt_child(state: State, parent_record: JobRecord, child: JobRecord, now: 
     queue: QueueState = parent_record.queue
     extras = parent_record.need_extras()
     links = extras.links = Links() if extras.links is None else extras.links.owned()
-    tie = links_of(child)
-    links.add(child.id, 0 if tie is None else tie.on_failure, child=True)
+    child_links = links_of(child)
+    links.add(child.id, 0 if child_links is None else child_links.on_failure, child=True)
     state.dependencies.register(parent_record.id, (child.id,))
     if parent_record.state == PENDING:
         queue.unplace(parent_record, now)
@@ -330,29 +329,29 @@ def _remove_all(parent_record: JobRecord | None, records: Sequence[JobRecord]) -
                 parent_record.unblock(parent_record.entered_ms)
 
 
-# -- what a job asks about its dependencies --------------------------------------------------------
+# -- reading a job's dependencies ------------------------------------------------------------------
 
 
 def dependency_results(state: State, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
     """May read the disk."""
-    found: dict[str, Any] = {}
+    results: dict[str, Any] = {}
     stop = None if limit is None else offset + limit
     for other, code in islice(_edges_of(state, job_id), offset, stop):
         kind = dependency_status(state, other).kind
         # a dependency that completed and was retried since has no result, or will get another one
         if kind == DONE or (status_of(code) == MET and kind == GONE):
-            found[other] = _dependency_result(state, job_id, other)
-    return found
+            results[other] = _dependency_result(state, job_id, other)
+    return results
 
 
 def failed_dependencies(state: State, job_id: str) -> dict[str, str]:
-    found = {}
+    errors = {}
     for other, code in _edges_of(state, job_id):
         if status_of(code) in (UNMET, SKIPPED, FAILED_CHILD):
-            seen = dependency_status(state, other)
-            if seen.kind == DEAD or status_of(code) == FAILED_CHILD:
-                found[other] = seen.error
-    return found
+            status = dependency_status(state, other)
+            if status.kind == DEAD or status_of(code) == FAILED_CHILD:
+                errors[other] = status.error
+    return errors
 
 
 def ignored_failures(state: State, job_id: str) -> dict[str, str]:

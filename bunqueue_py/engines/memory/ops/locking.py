@@ -1,6 +1,5 @@
-"""What a verb does around its work under a shard's lock: it checks the gate, repairs the shard
-after an interrupted verb, and afterwards waits for the storage if it must.
-"""
+"""The steps around an operation's work under a shard's lock: checking the shard's status,
+rebuilding it after an interrupted operation, and waiting for the storage afterwards."""
 
 from __future__ import annotations
 
@@ -14,22 +13,23 @@ from bunqueue_py.model.job import JobRecord
 
 
 def check_status(state: State, shard: Shard) -> None:
-    """Called with the shard's lock held, before it is read. Raises `ManagerClosedError` if the
-    manager is closed, and rebuilds the shard if a verb was interrupted. The verbs that every job
-    needs test `shard.gate` first, to save the call."""
+    """Called with the shard's lock held, before the shard is read. Raises `ManagerClosedError` if
+    the manager is closed, and rebuilds the shard if an operation was interrupted. The operations
+    that every job needs test `shard.status` first, to save the call."""
     if shard.status:
         shard.refuse()
         rebuild(state, shard)
 
 
 class changing:
-    """`with queue.lock, changing(state, queue.shard):` is how a verb reads and changes a shard.
-    Refuses a closed manager, and rebuilds a shard that an interrupted verb left half changed.
+    """`with queue.lock, changing(state, queue.shard):` is how an operation reads and changes a
+    shard. Refuses a closed manager, and rebuilds a shard that an interrupted operation left half
+    changed.
 
-    A verb raises a `BunqueueError` only before its first change, so the shard is still whole then.
-    After any other exception (Ctrl-C, MemoryError) the gate stays `BROKEN`, and the next verb
-    rebuilds the shard. The lock is a `with` item of its own: taken in `__enter__`, it could stay
-    locked after an exception.
+    An operation raises a `BunqueueError` only before its first change, so the shard is still
+    consistent then. After any other exception (Ctrl-C, MemoryError) the status stays `BROKEN`, and
+    the next operation rebuilds the shard. The lock is a `with` item of its own: taken in
+    `__enter__`, it could stay locked after an exception.
     """
 
     __slots__ = ("_shard", "_state")
@@ -50,7 +50,7 @@ class changing:
 
 
 def check_open(state: State) -> None:
-    """Raises the error of a closed or forked manager. For verbs that have no shard to lock."""
+    """Raises the error of a closed or forked manager. For operations that have no shard to lock."""
     shard = state.shards.shards[0]
     if shard.status:
         shard.refuse()
@@ -68,8 +68,7 @@ def refuse_push(state: State, *, durable: bool) -> None:
 
 
 def wait_for_writer(state: State) -> None:
-    """Called without a lock after marks for the file: waits while the writer has too much to
-    write."""
+    """Called without a lock after changes were marked: waits while the writer is too far behind."""
     if state.storage is not None:
         state.storage.wait_for_writer()
 
@@ -93,8 +92,8 @@ def wait_for_commit(state: State, commit: int, job_id: str | None) -> None:
 
 
 def after_lock(state: State, shard: Shard) -> None:
-    """Called by every verb after it has released the lock: makes the calls that had to wait for
-    that, and starts the scheduler if there are deadlines."""
+    """Called by every operation after it has released the lock: makes the calls that were deferred
+    until then, and starts the maintenance thread if there are deadlines."""
     if shard.after:
         shard.call_after()
     if state.alarm.needs_start:
@@ -102,7 +101,7 @@ def after_lock(state: State, shard: Shard) -> None:
 
 
 def after_change(state: State, shard: Shard, commit: int = 0, job_id: str | None = None) -> None:
-    """`after_lock` and `wait_for_commit`, for verbs that have changed something."""
+    """`after_lock` and `wait_for_commit`, for operations that have changed something."""
     if shard.after or state.alarm.needs_start:
         after_lock(state, shard)
     if commit:

@@ -1,4 +1,4 @@
-"""Marks changes for the file, if there is one. Called under the shard's lock."""
+"""Marks changes to be written to the file, if there is one. Called under the shard's lock."""
 
 from __future__ import annotations
 
@@ -81,20 +81,20 @@ def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = Tr
 
 
 def mark_held_key(queue: QueueState, record: JobRecord) -> None:
-    """Marks the key that a deleted record still holds, if it does. `UniqueKeys` marks the end of
-    that."""
-    dirty, terms, key = queue.shard.dirty, record.dedup_policy, record.unique_key
-    if dirty is None or key is None or not isinstance(terms, DedupPolicy) or not terms.held:
+    """Marks the key that a deleted record still holds, if it does. `UniqueKeys` deletes the mark
+    when the key is freed."""
+    dirty, dedup, key = queue.shard.dirty, record.dedup_policy, record.unique_key
+    if dirty is None or key is None or not isinstance(dedup, DedupPolicy) or not dedup.held:
         return
-    if queue.unique_keys.owners.get(key) is record:
+    if queue.unique_keys.holders.get(key) is record:
         dirty.mark_metadata(
-            HELD_KEY_KIND, held_key_name(queue.name, key), held_key_body(record.id, terms)
+            HELD_KEY_KIND, held_key_name(queue.name, key), held_key_body(record.id, dedup)
         )
 
 
-def held_key_body(job_id: str, terms: DedupPolicy) -> list[object]:
+def held_key_body(job_id: str, dedup: DedupPolicy) -> list[object]:
     """The key of a deleted job in a form that JSON can hold."""
-    return [job_id, terms.ttl_ms, terms.mode, terms.until_ms]
+    return [job_id, dedup.ttl_ms, dedup.mode, dedup.until_ms]
 
 
 def mark_queue(queue: QueueState) -> None:
@@ -152,9 +152,9 @@ def mark_logs(state: State, shard: Shard) -> None:
                 mark_log_line(shard, job_id, line)
 
 
-def restore_logs(state: State, found: dict[str, list[LogLine]]) -> None:
+def restore_logs(state: State, logs: dict[str, list[LogLine]]) -> None:
     """Restores the logs from a file. Deletes the rows of jobs that are gone."""
-    for job_id, lines in sorted(found.items(), key=_last_written):
+    for job_id, lines in sorted(logs.items(), key=_last_written):
         record = state.index.get(job_id)
         lines.sort()
         # the newest lines, back to the first gap
@@ -181,7 +181,8 @@ def _row_name(job_id: str, number: int) -> str:
 
 
 def arm_schedule(state: State, schedule: Schedule, at_ms: int | None) -> None:
-    """Plans the next look at the scheduler, by the clock that its timing uses (`None`: never)."""
+    """Sets when the scheduler is checked next, on the clock that its timing uses (`None`:
+    never)."""
     due = state.schedules.arm(schedule, at_ms)
     if due is not None and due < state.alarm.due_ms:
         state.alarm.set(max(due, state.now()))
@@ -224,7 +225,7 @@ def mark_schedule_gone(queue: QueueState, schedule: Schedule) -> None:
 
 
 def rebuild_schedules(state: State, queue: QueueState) -> None:
-    """Plans and marks all schedulers of the queue again. Used after a rebuild."""
+    """Arms and marks all schedulers of the queue again. Used after a rebuild."""
     for schedule in state.schedules.of(queue.name):
         arm_schedule(state, schedule, schedule.progress.planned_ms)
         mark_schedule(state, queue, schedule)

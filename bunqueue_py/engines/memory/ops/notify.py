@@ -40,7 +40,7 @@ def cancel_reason(failure: Failure) -> str:
 
 
 def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
-    """The run has ended, but not because its handler returned: tells its `Cancellation` and its
+    """The run has ended, but not because its handler returned: notifies its `Cancellation` and its
     worker."""
     if delivery is None:
         return

@@ -1,7 +1,7 @@
-"""Jobs that come through an outbox: how a row describes them, and how they are added only once.
+"""Jobs that arrive through an outbox: reading them from a row, and adding them exactly once.
 
 A row's jobs and a receipt for the row reach the disk in one commit. The row is deleted after that,
-and the receipt last. So a row without a receipt was never taken, whenever a process dies.
+and the receipt last. So whenever a process dies, a row without a receipt has not been enqueued.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ def take_row(state: State, database: str, row_id: str, body: str) -> int:
     def add(held: Sequence[Shard]) -> None:
         job_id = row_id
         if row_id in state.index:
-            pass  # Ctrl-C has come between the jobs and the receipt
+            pass  # Ctrl-C interrupted an earlier call between the jobs and the receipt
         elif is_flow:
             add_drafts(state, _as_flow(jobs), None, None, held, done_on_file)
         else:
@@ -154,7 +154,7 @@ def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
 
 
 def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
-    """Those rows are deleted permanently."""
+    """Deletes the receipts of rows whose deletion from the outbox has been committed."""
     outboxes = state.outboxes
     # the application may still know a duplicate only by the id in its row
     for row_id in row_ids:

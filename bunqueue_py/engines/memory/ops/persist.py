@@ -1,6 +1,5 @@
-"""A manager and its storage: opens it and restores what it has, hands over what changes, and closes
-all shards in the end.
-"""
+"""The engine's use of its storage: opening it, restoring its contents, passing changes to the
+writer, and closing all shards at the end."""
 
 from __future__ import annotations
 
@@ -44,7 +43,7 @@ from bunqueue_py.engines.memory.ops.rebuild import (
     rebuild,
     rebuild_indexes,
 )
-from bunqueue_py.engines.memory.ops.schedule import progress_moments, restore_schedule
+from bunqueue_py.engines.memory.ops.schedule import progress_timestamps, restore_schedule
 from bunqueue_py.engines.memory.registries.outboxes import (
     ALIAS_KIND,
     DELETED_BY_ADDS,
@@ -95,9 +94,9 @@ _NO_REASON = Failure(FailureReason.UNKNOWN, "the storage does not tell why the j
 
 
 def collect(state: State, begin: BeginCommit) -> None:
-    """Hands all marks to the writer while all shards are locked, so that no unit is split: a verb
-    that changes several shards holds all their locks. Rebuilds the shards of interrupted verbs
-    first."""
+    """Hands all marks to the writer while all shards are locked, so that no operation is split
+    across commits: an operation that changes several shards holds all their locks. Rebuilds the
+    shards of interrupted operations first."""
 
     def collect_all(shards: Sequence[Shard]) -> None:
         for shard in shards:
@@ -162,7 +161,7 @@ def close_shards(state: State) -> None:
     def close(shards: Sequence[Shard]) -> None:
         for shard in shards:
             if shard.dirty is not None:
-                _give_back_jobs(state, shard)
+                _requeue_active_jobs(state, shard)
             _close_shard(shard)
 
     state.shards.holding_all(close)
@@ -170,9 +169,9 @@ def close_shards(state: State) -> None:
         shard.call_after()
 
 
-def _give_back_jobs(state: State, shard: Shard) -> None:
-    """Makes active jobs pending again without charging an attempt: a regular close loses no run.
-    The gate is not set: jobs that an exception leaves active are given back at the next open."""
+def _requeue_active_jobs(state: State, shard: Shard) -> None:
+    """Requeues the active jobs, so that a regular close does not use up an attempt. The status is
+    not set to `BROKEN`: jobs that an exception leaves active are requeued at the next open."""
     if shard.status == BROKEN:
         rebuild(state, shard)
     now = state.now()
@@ -213,19 +212,19 @@ def restore(
     before_recovery: Callable[[list[JobRecord]], None] = lambda lost: None,
 ) -> None:
     """Restores everything that the storage has. Runs that were under way are lost, or after a
-    regular close given back without charging an attempt. Marks what this changes. `before_recovery`
-    may take runs out of the list that go on in another process."""
+    regular close requeued without using an attempt. Marks what this changes. `before_recovery` may
+    remove from the list the runs that continue in another process."""
     now = state.now()
     held: list[tuple[str, Any]] = []
     logs: dict[str, list[LogLine]] = {}
     schedules: dict[str, dict[str, Any]] = {kind: {} for kind in SCHEDULE_KINDS}
-    ties = StoredDependencies()
+    dependencies = StoredDependencies()
     for kind, key, body in recovered.metadata:
         if kind == HELD_KEY_KIND:
             held.append((key, body))
         elif kind in (TOMBSTONE_KIND, EDGES_KIND):
             with _skip_unreadable(kind, key):
-                ties.take(kind, key, body)
+                dependencies.take(kind, key, body)
         elif kind == QUEUE_KIND:
             with _skip_unreadable(kind, key):
                 restore_settings(_queue_of(state, key), body)
@@ -259,9 +258,9 @@ def restore(
     lost: list[JobRecord] = []
     broken: list[StorageError] = []
     parts, latest = _restore_jobs(state, recovered.jobs, lost, broken)
-    shift = max(0, max(latest, *progress_moments(schedules[PROGRESS_KIND]), 0) - now)
+    shift = max(0, max(latest, *progress_timestamps(schedules[PROGRESS_KIND]), 0) - now)
     if shift:
-        _move_moments_back(state, shift)
+        _shift_timestamps_back(state, shift)
     for key, body in held:
         with _skip_unreadable(HELD_KEY_KIND, key):
             queue_name, _, name = key.partition("\0")
@@ -271,8 +270,8 @@ def restore(
         _give_delivery(state, record, now)
     for part in parts.values():
         hold_keys(part.others, now)
-        ties.fasten(state, part.others)
-    ties.keep_tombstones(state)
+        dependencies.attach_edges(state, part.others)
+    dependencies.keep_tombstones(state)
     _remember_starts(state, parts, now)
     for shard in state.shards.shards:
         with shard.lock:
@@ -304,15 +303,15 @@ def hold_keys(records: Iterable[JobRecord], now: int) -> None:
 def restore_held_key(
     state: State, queue: QueueState, key: str, body: Any, shift: int, now: int
 ) -> None:
-    """Restores a key whose job was deleted, or deletes its row if the time is over. Moments move
-    back by `shift`. Raises `ValueError` and the like for a row that makes no sense."""
+    """Restores a key whose job was deleted, or deletes its row if the time is over. Timestamps move
+    back by `shift`. Raises `ValueError` and the like for a row that is malformed."""
     job_id, ttl_ms, mode, until_ms = body
     checked_name(job_id, "job_id")
     checked_name(key, "key")
     checked_int(mode, "mode", SKIP, REPLACE)
-    for moment in (ttl_ms, until_ms):
-        if moment is not None:
-            checked_int(moment, "moment", 0, LIMIT - 1)
+    for time_ms in (ttl_ms, until_ms):
+        if time_ms is not None:
+            checked_int(time_ms, "moment", 0, LIMIT - 1)
     if until_ms is None or until_ms - shift <= now:
         if queue.shard.dirty is not None:
             queue.shard.dirty.mark_metadata(HELD_KEY_KIND, held_key_name(queue.name, key), None)
@@ -341,8 +340,8 @@ def _key_holder(
 
 
 class StoredDependencies:
-    """Stored edges with rows of their own, and proofs of deleted jobs, until the records are
-    there."""
+    """Holds the stored edges that have rows of their own, and the stored tombstones, until the job
+    records are restored."""
 
     __slots__ = ("edges", "tombstones")
 
@@ -351,14 +350,14 @@ class StoredDependencies:
         self.tombstones: dict[str, tuple[Tombstone, bytes | None]] = {}
 
     def take(self, kind: str, key: str, body: Any) -> None:
-        """Reads one row. Raises `ValueError` and the like for one that makes no sense."""
+        """Reads one row. Raises `ValueError` and the like for one that is malformed."""
         if kind == TOMBSTONE_KIND:
             self.tombstones[key] = _read_tombstone(body)
         else:
             job_id, _, number = key.partition("\0")
             self.edges.setdefault(job_id, []).append((number, read_chunk(body)))
 
-    def fasten(self, state: State, records: Iterable[JobRecord]) -> None:
+    def attach_edges(self, state: State, records: Iterable[JobRecord]) -> None:
         """Gives the records their edges, and registers those that have not completed with their
         dependencies."""
         for record in records:
@@ -371,8 +370,8 @@ class StoredDependencies:
                 state.dependencies.register(record.id, links.edges)
 
     def keep_tombstones(self, state: State) -> None:
-        """Pins the proofs of jobs with dependents. Deletes the rows of other proofs, and edges of
-        deleted jobs."""
+        """Pins the tombstones of jobs with dependents. Deletes the rows of other tombstones, and
+        edges of deleted jobs."""
         dirty = next(shard.dirty for shard in state.shards.shards)
         for job_id, (tombstone, result) in self.tombstones.items():
             if job_id in state.dependencies.dependents and job_id not in state.index:
@@ -400,7 +399,7 @@ def _read_tombstone(body: Any) -> tuple[Tombstone, bytes | None]:
         and has_result.__class__ is bool
         and (text is None or isinstance(text, str))
     ):
-        raise ValueError("a proof is queue, moment, result and failure")
+        raise ValueError("a tombstone has a queue, a timestamp, a result and a failure")
     if failure is not None:
         reason, error, stack = failure
         failure = Failure(FailureReason(reason), str(error), tuple(map(str, stack)))
@@ -410,10 +409,10 @@ def _read_tombstone(body: Any) -> tuple[Tombstone, bytes | None]:
 
 def _queue_of(state: State, name: str) -> QueueState:
     """The queue of that name, created if it is new. Raises `ValueError` for an invalid name."""
-    found = state.queues.get(name)
-    if found is None:
+    queue = state.queues.get(name)
+    if queue is None:
         checked_queue_name(name)
-    return found or state.shards.queue(state.queues, name, partial(begin_counting, state))
+    return queue or state.shards.queue(state.queues, name, partial(begin_counting, state))
 
 
 def _restore_jobs(
@@ -422,13 +421,13 @@ def _restore_jobs(
     lost: list[JobRecord],
     broken: list[StorageError],
 ) -> tuple[dict[str, RestoredQueue], int]:
-    """Puts the records into the index. Returns them by queue, and the latest moment in any of
+    """Puts the records into the index. Returns them by queue, and the latest time in any of
     them."""
     index = state.index
     parts: dict[str, RestoredQueue] = {}
-    latest = apart = 0
+    latest = outside_lane = 0
     name: str | None = None
-    found: RestoredQueue
+    restored: RestoredQueue
     queue: QueueState
     for row in rows:
         if row.__class__ is not tuple:
@@ -436,29 +435,29 @@ def _restore_jobs(
             broken.append(row)
             continue
         if row[QUEUE] != name:
-            known = parts.get(row[QUEUE])
-            if known is None:
+            part = parts.get(row[QUEUE])
+            if part is None:
                 try:
-                    known = RestoredQueue(_queue_of(state, row[QUEUE]))
+                    part = RestoredQueue(_queue_of(state, row[QUEUE]))
                 except ValueError as error:
                     _log.error("job %s is skipped: %s", row[ID], error)
                     continue
-                parts[row[QUEUE]] = known
-            name, found, queue = row[QUEUE], known, known.queue
+                parts[row[QUEUE]] = part
+            name, restored, queue = row[QUEUE], part, part.queue
         record = index[row[ID]] = record_from(row, queue)
         seq, run_at_ms, entered_ms, options = row[SEQ], row[RUN_AT], row[ENTERED], row[OPTIONS]
         if (
             record.state == PENDING
             and record.extras is None
-            and found.run_at_ms <= run_at_ms <= entered_ms
-            and found.entered_ms <= entered_ms
-            and found.seq < seq
+            and restored.run_at_ms <= run_at_ms <= entered_ms
+            and restored.entered_ms <= entered_ms
+            and restored.seq < seq
             and not record.priority
             and not options.lifo
         ):
-            record.key = found.seq = seq
-            found.run_at_ms, found.entered_ms = run_at_ms, entered_ms
-            found.line.append(record)
+            record.key = restored.seq = seq
+            restored.run_at_ms, restored.entered_ms = run_at_ms, entered_ms
+            restored.line.append(record)
             if (
                 options.is_plain
                 and record.custom_id is None
@@ -467,17 +466,17 @@ def _restore_jobs(
             ):
                 continue
         else:
-            apart += 1
+            outside_lane += 1
             latest = max(latest, entered_ms)
             record.key = departed_key(seq)
             if seq > queue.seq:
                 queue.seq = seq
             if record.state == PENDING:
-                if seq > found.seq:
-                    found.seq = seq
+                if seq > restored.seq:
+                    restored.seq = seq
                 else:
-                    found.mixed = True
-                found.strays += not record.priority
+                    restored.mixed = True
+                restored.strays += not record.priority
             elif record.state == ACTIVE:
                 lost.append(record)
             elif record.state == FAILED and (
@@ -485,24 +484,24 @@ def _restore_jobs(
             ):
                 # only in a damaged file: a dead letter always has a reason
                 record.need_extras().failure = _NO_REASON
-        found.others.append(record)
-    count = apart + sum(len(found.line) for found in parts.values())
-    for found in parts.values():
-        queue = found.queue
-        queue.seq = max(queue.seq, found.seq)
-        latest = max(latest, found.entered_ms)
+        restored.others.append(record)
+    count = outside_lane + sum(len(restored.line) for restored in parts.values())
+    for restored in parts.values():
+        queue = restored.queue
+        queue.seq = max(queue.seq, restored.seq)
+        latest = max(latest, restored.entered_ms)
         if count != len(index):
             # only a damaged file has an id twice
-            found.mixed = True
-        if found.mixed or found.strays * STRAY_SHARE > len(found.line):
-            found.dissolve()
-            found.others = [r for r in found.others if index[r.id] is r]
+            restored.mixed = True
+        if restored.mixed or restored.strays * STRAY_SHARE > len(restored.line):
+            restored.dissolve()
+            restored.others = [r for r in restored.others if index[r.id] is r]
     return parts, latest
 
 
-def _move_moments_back(state: State, shift: int) -> None:
-    """The wall clock is behind moments that were stored, and the timeline starts at the wall clock.
-    Moves every stored moment back, so that ready jobs stay ready and every wait keeps its
+def _shift_timestamps_back(state: State, shift: int) -> None:
+    """Called if the wall clock is earlier than stored timestamps, since the timeline starts at the
+    wall clock. Moves every stored time back, so that ready jobs stay ready and every wait keeps its
     length."""
     _log.warning(
         "the clock is %d ms earlier than at the last shutdown; timestamps are shifted back", shift
@@ -515,9 +514,9 @@ def _move_moments_back(state: State, shift: int) -> None:
         record.created_ms = max(0, record.created_ms - shift)
         if record.started_ms is not None:
             record.started_ms = max(0, record.started_ms - shift)
-        terms = record.dedup_policy
-        if isinstance(terms, DedupPolicy) and terms.until_ms:
-            terms.until_ms = max(1, terms.until_ms - shift)
+        dedup = record.dedup_policy
+        if isinstance(dedup, DedupPolicy) and dedup.until_ms:
+            dedup.until_ms = max(1, dedup.until_ms - shift)
         if extras is not None and extras.dead_letter is not None:
             extras.dead_letter.since_ms = max(0, extras.dead_letter.since_ms - shift)
         if extras is not None and extras.last_retry_ms is not None:
@@ -541,7 +540,7 @@ def _move_moments_back(state: State, shift: int) -> None:
 
 @contextmanager
 def _skip_unreadable(kind: str, key: str) -> Iterator[None]:
-    """Skips a row that makes no sense: logs it, and leaves it in the file."""
+    """Skips a row that is malformed: logs it, and leaves it in the file."""
     try:
         yield
     except (TypeError, ValueError, LookupError, AttributeError) as error:
@@ -549,21 +548,21 @@ def _skip_unreadable(kind: str, key: str) -> Iterator[None]:
 
 
 def _restore_schedules(
-    state: State, found: dict[str, dict[str, Any]], shift: int, *, clean: bool
+    state: State, bodies: dict[str, dict[str, Any]], shift: int, *, clean: bool
 ) -> None:
     schedules = state.schedules
-    # a process that died may not have done what was due in its last minute
+    # a process that died may not have fired the schedulers that were due in its last minute
     grace_ms = 0 if clean else LATE_MS
     schedules.missed_by_time = state.now() - grace_ms
     schedules.missed_by_wall = state.wall() - grace_ms
-    for name, body in found[SCHEDULE_KIND].items():
+    for name, body in bodies[SCHEDULE_KIND].items():
         with _skip_unreadable(SCHEDULE_KIND, name):
             queue_name, _, schedule_id = name.partition("\0")
             queue = _queue_of(state, queue_name)
-            come = found[PROGRESS_KIND].get(name)
+            progress_body = bodies[PROGRESS_KIND].get(name)
             with queue.lock:
-                restore_schedule(state, queue, schedule_id, body, come, shift)
-    for name, body in found[HISTORY_KIND].items():
+                restore_schedule(state, queue, schedule_id, body, progress_body, shift)
+    for name, body in bodies[HISTORY_KIND].items():
         queue_name, _, schedule_id = name.partition("\0")
         schedule = schedules.find(queue_name, schedule_id)
         if schedule is not None:
@@ -607,7 +606,7 @@ def _give_delivery(state: State, record: JobRecord, now: int) -> None:
 def _end_lost_runs(state: State, lost: list[JobRecord], *, clean: bool) -> None:
     for record in lost:
         queue: QueueState = record.queue
-        # without the lock, because a custom back-off is code of the application
+        # without the lock, because a custom back-off is application code
         wait_ms = 0 if clean else wait_before_retry(state, record, _WORKER_LOST.error)
         with queue.lock:
             now = state.now()

@@ -129,8 +129,8 @@ def take_or_join_line(
         # the first in the line stays the first, since it has the timer for the next due job
         first = queue.waiters.leave(waiter) or waiter.woken
         was_woken = waiter.woken
-        # one moment for the whole call: if a limit ended between two readings of the clock, nothing
-        # could start at the first, and there would be nothing to wait for at the second
+        # read the clock once: if a limit ended between two readings, no job could start at the
+        # first, and there would be nothing to wait for at the second
         now = state.now()
         shard.status = BROKEN
         views = []
@@ -176,7 +176,7 @@ def _wake_at(
         if due is not None and (deadline is None or due < deadline):
             return due
     elif queue.groups is not None and not queue.paused:
-        # the first in the line may not know of this moment, which mattered to no other waiter
+        # the first waiter may not know of this time, which matters only for this waiter's group
         due = queue.next_due(now, state.wall())
         if due is not None:
             queue.waiters.due(due)
@@ -210,7 +210,7 @@ def _take_jobs(
     groups = queue.groups
     timed, moved, opened = False, 0, 0
     if queue.delayed.members or queue.by_wall_clock.members:
-        # these jobs become ready by time alone
+        # delayed jobs become ready without a call, so check which are due
         timed, moved = True, queue.promote_due(now, state.wall())
     if queue.limits is not None or groups is not None:
         if groups is not None:
@@ -229,7 +229,7 @@ def _take_jobs(
         if record is not None and record.options.ttl_ms is not None:
             record = _next_unexpired(state, queue, record, group, now)
         if record is None:
-            # the batch may need more due jobs than one call moves
+            # the batch may need more due jobs than one call of `promote_due` moves
             more = queue.promote_due(now, state.wall()) if timed else 0
             if not more:
                 break
@@ -303,7 +303,7 @@ def start_run(
     delivery = new_delivery(record, new_token(), owner, lease_ms, expires_ms, begun)
     unstarted = record.started_ms is None
     if record.started_ms is not None:
-        # if it is given back before its handler starts, this moment counts again
+        # restored if the job is requeued before its handler starts
         delivery.before_ms = record.started_ms
     if lease_ms is None:
         # first, because a rebuild looks at both for an active record
@@ -319,7 +319,7 @@ def start_run(
     queue.active[record.id] = record
     if expires_ms is not None:
         due: int | None = expires_ms
-        deadlines = shard.deadlines  # its `push`, without the call
+        deadlines = shard.deadlines  # `deadlines.push`, inlined
         heappush(deadlines.heap, (expires_ms, next(deadlines.numbers), LEASE, delivery))
     else:
         due = watch_for_stall(shard.deadlines, delivery, queue.stalls)
@@ -332,9 +332,9 @@ def start_run(
     if begun:
         if options.timeout_ms is not None:
             arm_timeout(state, queue, delivery, now)
-        tell = state.events.active
-        if tell is not None:
-            tell(queue, record.id, now, None)
+        publish = state.events.active
+        if publish is not None:
+            publish(queue, record.id, now, None)
         if shard.dirty is not None:
             shard.dirty.mark(record)
     return snapshot(record, _ACTIVE, False)
@@ -366,10 +366,10 @@ async def pull_async(
     waiter: LoopWaiter,
     off_loop: OffLoop,
 ) -> list[Job]:
-    """`pull` for a coroutine. If it is cancelled, the jobs that it got are given back without
-    charging an attempt.
+    """`pull` for a coroutine. If it is cancelled, the jobs that it got are requeued without using
+    an attempt.
 
-    A coroutine can also be collected together with its event loop: at any moment, on any thread,
+    A coroutine can also be collected together with its event loop: at any time, on any thread,
     maybe while this very lock is held. The clean-up is then left to the next user of the shard.
     """
     queue = ensure_queue(state, queue_name)
@@ -414,7 +414,7 @@ async def _hand_over_async(
 
 def begin_handler(state: State, job_id: str, token: str | None) -> bool:
     """Notes that the handler of a prefetched job starts now. Returns False if the delivery has
-    ended, or if the queue is paused: the job then goes back. With a storage, the caller calls
+    ended, or if the queue is paused: the job is then requeued. With a storage, the caller calls
     `mark_begun` soon after, unless the job has ended by then. There is no timeout to start: a job
     with one has begun when it is handed out (`runs_alone`)."""
     record = state.index.get(job_id)
@@ -430,9 +430,9 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
         if delivery.begun:
             return True
         # No event is due, so no lock is needed: for a batch of short jobs it would cost one lock
-        # each, and two switches of threads if another thread pushes. If the delivery ends at this
-        # very moment, the handler began before that. `entered_ms`, by which indexes are ordered,
-        # stays the moment of the pull.
+        # each, and two switches of threads if another thread pushes. If the delivery ends right
+        # now, the handler began before that. `entered_ms`, by which indexes are ordered, stays the
+        # time of the pull.
         delivery.begun = True
         record.started_ms = state.now()
         return True
@@ -455,7 +455,7 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
 
 
 def mark_begun(state: State, job_id: str, token: str | None) -> None:
-    """Has the storage know that the handler of this delivery has started, if it still runs."""
+    """Marks for the storage that the handler of this delivery has started, if it still runs."""
     record = state.index.get(job_id)
     if record is None or state.storage is None:
         return

@@ -1,6 +1,5 @@
-"""Adding jobs: one alone, or a batch as one unit. Options, name and data become a record first,
-without a lock; then `admit` gives it its place.
-"""
+"""Adding one job, or a batch atomically. Options, name and data first become a record, without a
+lock; then `admit` places it in the queue."""
 
 from __future__ import annotations
 
@@ -77,8 +76,8 @@ def push(state: State, queue_name: str, data: Any, name: str, options: dict[str,
             if refused is not None:
                 raise refused
         shard.status = BROKEN
-        found, job_state = admit(state, queue, record, per_job, now, done_on_file)
-        job = snapshot(found, job_state, found is not record)
+        admitted, job_state = admit(state, queue, record, per_job, now, done_on_file)
+        job = snapshot(admitted, job_state, admitted is not record)
         shard.status = OPEN
         if durable and storage is not None:
             commit = storage.next_commit
@@ -117,10 +116,10 @@ def push_batch(
 def _admit_batch(
     state: State, queue_name: str, specs: Iterable[JobSpec | tuple[str, Any]]
 ) -> tuple[Shard, list[Job], BunqueueError | None, int, int]:
-    """Returns the shard, the jobs that came in, the error of the first that was refused, its index,
-    and the commit to wait for."""
-    known = state.queues.get(queue_name)
-    drafts, batch = draft_batch(state, known, specs)
+    """Returns the shard, the jobs that were admitted, the error of the first that was refused, its
+    index, and the commit to wait for."""
+    existing_queue = state.queues.get(queue_name)
+    drafts, batch = draft_batch(state, existing_queue, specs)
     done_on_file = NOTHING if batch is None else completed_on_file(state, set(batch.outside))
     storage, durable = state.storage, False
     if storage is not None:
@@ -128,14 +127,14 @@ def _admit_batch(
         if durable or storage.troubled:
             refuse_push(state, durable=durable)
     queue = ensure_queue(state, queue_name)
-    if queue is not known:
+    if queue is not existing_queue:
         for record, _ in drafts:
             record.queue = queue
     shard, snapshot = queue.shard, state.snapshot
     order: Sequence[int] = range(len(drafts)) if batch is None else batch.order
-    # by the id of a new record, the id of the existing job that was found instead
+    # maps the id of a duplicate record to the id of the existing job
     alias: dict[str, str] = {}
-    found: dict[int, Job] = {}
+    by_index: dict[int, Job] = {}
     refused, at = None, 0
     with queue.lock:
         if shard.status:
@@ -151,12 +150,12 @@ def _admit_batch(
                 if refused is not None:
                     break
             job, job_state = admit(state, queue, record, per_job, now, done_on_file)
-            found[at] = snapshot(job, job_state, job is not record)
+            by_index[at] = snapshot(job, job_state, job is not record)
             if batch is not None and job is not record:
                 alias[record.id] = job.id
         shard.status = OPEN
-        commit = storage.next_commit if durable and found and storage is not None else 0
-    jobs = list(found.values()) if batch is None else [found[i] for i in sorted(found)]
+        commit = storage.next_commit if durable and by_index and storage is not None else 0
+    jobs = list(by_index.values()) if batch is None else [by_index[i] for i in sorted(by_index)]
     return shard, jobs, refused, at, commit
 
 
@@ -164,7 +163,7 @@ def _admit_batch(
 
 
 def rename_dependencies(record: JobRecord, alias: dict[str, str]) -> None:
-    """Has a new record wait for the existing jobs that were found instead of new ones."""
+    """Replaces dependencies on records that turned out to be duplicates with the existing jobs."""
     links = links_of(record)
     if links is not None and alias and not alias.keys().isdisjoint(links.edges):
         extras = record.need_extras()

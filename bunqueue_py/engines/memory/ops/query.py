@@ -11,7 +11,6 @@ from bunqueue_py.engines.memory.ops.locking import changing, check_open, check_s
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.shard.pages import (
     ACTIVE,
-    ANCHORED,
     BLOCKED,
     DEAD,
     DELAYED,
@@ -23,6 +22,7 @@ from bunqueue_py.engines.memory.shard.pages import (
     HIGH_LANES,
     LANE,
     LOW_LANES,
+    WALL_CLOCK,
     Cursor,
     first_page,
     next_page,
@@ -47,7 +47,7 @@ def get_job(state: State, job_id: str) -> Job | None:
                 return archive.archived_snapshot(state, row)
             if job_id not in state.index:
                 return None
-            continue  # another thread has brought it back
+            continue  # another thread has loaded it into memory
         queue: QueueState = record.queue
         with queue.lock:
             check_status(state, queue.shard)
@@ -74,8 +74,8 @@ def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | Non
 
 def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> Job:
     """A snapshot with the job's present state. The shard's lock is held."""
-    judged = queue.state_of(record, state.now(), state.wall())
-    return state.snapshot(record, judged).detach()
+    job_state = queue.state_of(record, state.now(), state.wall())
+    return state.snapshot(record, job_state).detach()
 
 
 def get_state(state: State, job_id: str) -> JobState:
@@ -188,12 +188,12 @@ def make_queue(state: State, name: str) -> None:
 
 
 PAGE = 500
-_SHELVES = {
+_SECTIONS = {
     JobState.COMPLETED: {DONE},
     JobState.FAILED: {DEAD},
     JobState.WAITING_CHILDREN: {BLOCKED},
     JobState.ACTIVE: {ACTIVE},
-    JobState.DELAYED: {DELAYED, ANCHORED},
+    JobState.DELAYED: {DELAYED, WALL_CLOCK},
     # delayed jobs that were due at the start have been moved to these
     JobState.WAITING: {LANE, LOW_LANES, HEAP, GROUP_LANES, GROUP_HEAPS},
     JobState.PRIORITIZED: {HIGH_LANES, HEAP, GROUP_HEAPS},
@@ -206,11 +206,11 @@ def iter_jobs(state: State, queue_name: str, states: Sequence[JobState]) -> Iter
     queue = state.queues.get(queue_name)
     if queue is None:
         return
-    shelves = {shelf for each in states for shelf in _SHELVES[each]}
+    sections = {section for each in states for section in _SECTIONS[each]}
     at = _first_cursor(state, queue)
-    while at.shelf != END:
-        if at.shelf not in shelves:
-            at = at._replace(shelf=at.shelf + 1)
+    while at.section != END:
+        if at.section not in sections:
+            at = at._replace(section=at.section + 1)
             continue
         page, at = _read_page(state, queue, at, states)
         yield from page
@@ -236,7 +236,9 @@ def _read_page(
     with queue.lock, changing(state, queue.shard):
         now, wall = state.now(), state.wall()
         records, after = next_page(queue, at, PAGE)
-        judged = [(record, queue.state_of(record, now, wall)) for record in records]
+        with_states = [(record, queue.state_of(record, now, wall)) for record in records]
         return [
-            state.snapshot(record, seen).detach() for record, seen in judged if seen in states
+            state.snapshot(record, job_state).detach()
+            for record, job_state in with_states
+            if job_state in states
         ], after

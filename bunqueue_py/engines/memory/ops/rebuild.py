@@ -38,13 +38,18 @@ from bunqueue_py.model.options import Keep
 _log = logging.getLogger("bunqueue_py.recover")
 
 _REBUILT = "an exception interrupted a call; shard %d was rebuilt from its records"
+STRAY_SHARE = 8
+"""The fast lane is used only if at most 1 job in 8 is out of order. The others go to the heap,
+which is slower."""
+_key = attrgetter("key")
+_entered = attrgetter("entered_ms")
 
 
 def rebuild(state: State, shard: Shard) -> None:
     """Makes all indexes and counters of the shard again from its records, whose state is always
     right. Wakes all waiters, so that no wake-up is lost, and marks everything for the file."""
     shard.status = BROKEN
-    # after the release, because a logging handler is code of the application
+    # after the release, because a logging handler is application code
     shard.after.append(lambda: _log.debug(_REBUILT, shard.index))
     rebuild_indexes(state, shard)
     for queue in shard.queues.values():
@@ -56,21 +61,17 @@ def rebuild(state: State, shard: Shard) -> None:
         for queue in shard.queues.values():
             mark_queue(queue)
             for group in () if queue.groups is None else queue.groups.by_name.values():
-                group.stored = True  # maybe: the verb may have been interrupted before its mark
+                # assume so: the operation may have been interrupted before its mark
+                group.stored = True
                 mark_group(queue, group)
             for record in queue.records():
                 mark_rewritten(state, queue, record)
                 links = links_of(record)
                 if links is not None:
                     mark_edges(queue, record, links)
-            for record in queue.unique_keys.deleted_owners():
+            for record in queue.unique_keys.deleted_holders():
                 mark_held_key(queue, record)
     shard.status = OPEN
-
-
-STRAY_SHARE = 8
-"""The fast lane is used only if at most 1 job in 8 is out of order. The others go to the heap,
-which is slower."""
 
 
 class RestoredQueue:
@@ -78,9 +79,9 @@ class RestoredQueue:
 
     `line` has ready jobs for the fast lane, in order; their `key` is final. `run_at_ms` and
     `entered_ms` are those of the last one. `others` has, in the order of the storage, all jobs that
-    are not in the line, and those in it that need more work. `seq` is the greatest number of a
-    pending job. `mixed`: these numbers did not always grow. `strays` counts jobs that belong to the
-    lane but were out of order.
+    are not in `line`, and those in it that need more indexing. `seq` is the highest admission
+    number of a pending job. `mixed`: the admission numbers were not ascending. `strays` counts jobs
+    that belong in the lane but were out of order.
     """
 
     __slots__ = ("entered_ms", "line", "mixed", "others", "queue", "run_at_ms", "seq", "strays")
@@ -103,13 +104,13 @@ class RestoredQueue:
 
 
 def rebuild_indexes(
-    state: State, shard: Shard, found: dict[str, RestoredQueue] | None = None
+    state: State, shard: Shard, restored: dict[str, RestoredQueue] | None = None
 ) -> None:
-    """Makes the indexes and counters of the shard from its records. The caller has set the gate.
-    `found` has the records by queue if they come from a storage. Pending ones then keep their
-    numbers, which are on disk."""
+    """Makes the indexes and counters of the shard from its records. The caller has set its status
+    to `BROKEN`. `restored` has the records by queue if they come from a storage. Pending ones then
+    keep their admission numbers, which are on disk."""
     records: dict[str, list[JobRecord]] = {name: [] for name in shard.queues}
-    if found is None:
+    if restored is None:
         for record in list(state.index.values()):
             if record.queue.shard is shard:
                 records[record.queue.name].append(record)
@@ -117,7 +118,7 @@ def rebuild_indexes(
     shard.finished = shard.finished_bytes = 0
     now = state.now()
     for name, queue in shard.queues.items():
-        part = None if found is None else found.get(name) or RestoredQueue(queue)
+        part = None if restored is None else restored.get(name) or RestoredQueue(queue)
         added = queue.admitted + queue.admitted_shift
         _rebuild_queue(state, queue, records[name] if part is None else part.others, now, part)
         queue.admitted_shift = added - queue.admitted
@@ -127,7 +128,7 @@ def rebuild_indexes(
     due = shard.deadlines.next_ms()
     if due is not None:
         state.alarm.set(max(due, now))
-    # the interrupted verb may have been about to do so
+    # the interrupted operation may have been about to wake the maintenance thread
     state.alarm.ring()
     _notify_past_watchers(state, shard)
 
@@ -137,7 +138,7 @@ def _rebuild_queue(
     queue: QueueState,
     records: list[JobRecord],
     now: int,
-    found: RestoredQueue | None = None,
+    restored: RestoredQueue | None = None,
 ) -> None:
     queue.clear()
     # deleted jobs that were not taken out of the index yet
@@ -148,21 +149,21 @@ def _rebuild_queue(
     pending: list[JobRecord] = []
     others: list[JobRecord] = []
     for record in records:
-        if record.state == BLOCKED and found is None:
+        if record.state == BLOCKED and restored is None:
             _recount_links(record, now)
         (pending if record.state == PENDING else others).append(record)
         if record.state != ACTIVE:
             record.delivery = None
     deadlines = queue.shard.deadlines
     queue.departed = 0
-    if found is not None and found.line:
-        queue.ready.lane.records = found.line
+    if restored is not None and restored.line:
+        queue.ready.lane.records = restored.line
         strays = [record for record in pending if record.key >= LIMIT]
-        queue.admitted = len(found.line) + len(strays) + len(others)
+        queue.admitted = len(restored.line) + len(strays) + len(others)
         _place_pending(queue, strays, now, numbered=True, lane=False)
     else:
         queue.admitted = len(records)
-        _place_pending(queue, pending, now, numbered=found is not None)
+        _place_pending(queue, pending, now, numbered=restored is not None)
     for record in pending:
         if record.options.ttl_ms is not None and record.started_ms is None:
             deadlines.push(ttl_due(record), TTL, record)
@@ -232,8 +233,8 @@ def _place_pending(
     for record in sorted(records, key=_key if numbered else _admission):
         seq = seq_of(record) if numbered else None
         if seq is not None:
-            # a number came twice: from here on all get new ones, or their order on disk would
-            # differ
+            # an admission number occurred twice: all further jobs get new ones, or their order on
+            # disk would differ
             anew = anew or seq <= number
             number = seq
         if seq is None or anew:
@@ -257,15 +258,15 @@ def _place_pending(
         queue.place(record, now, seq, in_order=True)
         if anew:
             mark(queue, record)
-    for _, seq, record in sorted(apart, key=_by_moment):
+    for _, seq, record in sorted(apart, key=_by_time_and_seq):
         queue.place(record, now, seq)
         if anew:
             mark(queue, record)
 
 
 def _recount_links(record: JobRecord, now: int) -> None:
-    """The verb may have been interrupted after the job's last dependency ended, and before the job
-    got ready."""
+    """The operation may have been interrupted after the job's last dependency ended, and before the
+    job got ready."""
     links = links_of(record)
     if links is not None:
         links.recount()
@@ -291,12 +292,7 @@ def _rebuild_blocked(state: State, queue: QueueState, record: JobRecord) -> None
     state.dependencies.register(record.id, links.edges)
 
 
-_key = attrgetter("key")
-
-_entered = attrgetter("entered_ms")
-
-
-def _by_moment(entry: tuple[int, int, JobRecord]) -> tuple[int, int]:
+def _by_time_and_seq(entry: tuple[int, int, JobRecord]) -> tuple[int, int]:
     return entry[:2]
 
 
@@ -323,7 +319,7 @@ def ttl_due(record: JobRecord) -> int:
 
 
 def _notify_past_watchers(state: State, shard: Shard) -> None:
-    """Tells callers that wait for jobs which ended while the verb was interrupted."""
+    """Tells callers that wait for jobs which ended while the operation was interrupted."""
     for job_id in list(shard.watched):
         record = state.index.get(job_id)
         if record is not None and record.state <= ACTIVE:

@@ -1,8 +1,7 @@
-"""Schedulers: added, changed, removed and listed; and what they do at their times, one job for each
-planned time.
+"""Operations on schedulers, and firing them: one job for each scheduled time.
 
-With a file, a firing is staged: its job and the scheduler's progress are marked in one unit, and
-others see the job only when that is committed. A crash before loses both, a crash after keeps both.
+With a file, a firing is staged: its job and the scheduler's progress are written in one commit, and
+the job becomes visible only after that. An earlier crash loses both, a later one keeps both.
 """
 
 from __future__ import annotations
@@ -99,8 +98,8 @@ def upsert_schedule(
     shard = queue.shard
     with queue.lock, changing(state, shard):
         schedule = state.schedules.find(queue_name, schedule_id)
-        known = schedule is not None and schedule.definition == definition
-        if schedule is None or not known:
+        unchanged = schedule is not None and schedule.definition == definition
+        if schedule is None or not unchanged:
             # before any change, since it may raise
             progress = _next_progress(state, schedule, definition)
             if schedule is None:
@@ -116,7 +115,7 @@ def upsert_schedule(
 
 
 def _next_progress(state: State, schedule: Schedule | None, definition: Definition) -> Progress:
-    """The progress of a scheduler that is new or has changed, with its next planned run."""
+    """The progress of a scheduler that is new or has changed, with its next scheduled run."""
     now = state.wall() if definition.timing.by_wall else state.now()
     if schedule is None:
         return first_progress(definition, now)
@@ -180,11 +179,11 @@ def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> Job | N
         )
         if refused is not None:
             raise refused
-        found, job_state = admit(state, queue, record, per_job, now)
-        if found is record:
+        admitted, job_state = admit(state, queue, record, per_job, now)
+        if admitted is record:
             state.schedules.note_job(schedule, record.id, now)
             mark_history(schedule)
-        job = state.snapshot(found, job_state, found is not record)
+        job = state.snapshot(admitted, job_state, admitted is not record)
         commit = 0 if state.storage is None else state.storage.next_commit
     after_change(state, queue.shard, commit, job._id)
     return job
@@ -216,14 +215,14 @@ def get_schedule(state: State, queue_name: str, schedule_id: str) -> Scheduler |
 
 def list_schedules(state: State, queue_name: str | None, with_data: bool) -> list[Scheduler]:
     check_open(state)
-    found = []
+    views = []
     for schedule in state.schedules.of(queue_name):
         try:
-            found.append(_schedule_view(state, schedule, with_data))
+            views.append(_schedule_view(state, schedule, with_data))
         except SerializationError as error:
             name = f"{schedule.queue.name}/{schedule.id}"
             _log.warning("scheduler %s is skipped: %s", name, error)
-    return found
+    return views
 
 
 def preview_schedule(
@@ -244,26 +243,26 @@ def _schedule_view(state: State, schedule: Schedule, with_data: bool = True) -> 
     )
 
 
-def progress_moments(bodies: dict[str, Any]) -> list[int]:
-    """The moments of the timeline at which these rows of progress were written."""
+def progress_timestamps(bodies: dict[str, Any]) -> list[int]:
+    """The timeline timestamps at which these progress rows were written."""
     return [b[0] for b in bodies.values() if isinstance(b, list) and b and type(b[0]) is int]
 
 
 def restore_schedule(
-    state: State, queue: QueueState, schedule_id: str, body: Any, come: Any, shift: int
+    state: State, queue: QueueState, schedule_id: str, body: Any, stored_progress: Any, shift: int
 ) -> None:
     """Restores a scheduler from its stored definition and progress. `shift`: by how much all
-    moments of the timeline move back. Raises `ValueError` and the like."""
+    timestamps of the timeline move back. Raises `ValueError` and the like."""
     definition = definition_from(body)
     schedule = Schedule(queue, schedule_id, definition, template_of(state, definition))
-    timing, changed = definition.timing, come is None or bool(shift)
+    timing, changed = definition.timing, stored_progress is None or bool(shift)
     problem = timing.problem()
     if problem is not None:
         _log.warning("scheduler %r of queue %r does not run: %s", schedule_id, queue.name, problem)
-    if come is None:
+    if stored_progress is None:
         progress = first_progress(definition, state.wall() if timing.by_wall else state.now())
     else:
-        progress, _, wall = progress_from(come)
+        progress, _, wall = progress_from(stored_progress)
         if progress.fired_ms is not None:
             progress = progress._replace(fired_ms=progress.fired_ms - shift)
         planned = progress.planned_ms
@@ -318,7 +317,7 @@ def _replan(state: State, schedule: Schedule) -> None:
     try:
         planned = schedule.definition.timing.next_ms(state.wall())
     except (CronError, ValidationError):
-        return  # it cannot run here
+        return  # this machine lacks the time zone or the extra `cron`
     with queue.lock:
         check_status(state, queue.shard)
         if schedule.gone or schedule.progress.paused or not schedule.definition.timing.by_wall:
@@ -336,7 +335,7 @@ def fire_due(state: State, has_worker: Callable[[str], bool], limit: int) -> int
             _fire(state, schedule, has_worker)
         except ManagerClosedError:
             raise
-        except Exception as error:  # one that breaks must not keep the others from their time
+        except Exception as error:  # a broken scheduler must not delay the others
             is_new, schedule.error = schedule.error is None, describe(error)[0]
             _postpone(state, schedule)
             if is_new:
@@ -363,7 +362,7 @@ def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -
     schedules = state.schedules
     until = schedules.missed_by_wall if definition.timing.by_wall else schedules.missed_by_time
     try:
-        verdict = plan_firing(
+        firing = plan_firing(
             definition, progress, clock, until, MAX_COUNTED if state.events.any else 1
         )
     except (CronError, ValidationError):
@@ -372,7 +371,7 @@ def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -
         _postpone(state, schedule)
         return
     reason = None
-    if verdict is not None and verdict.fires:
+    if firing is not None and firing.fires:
         if definition.skip_if_no_worker and not has_worker(queue.name):
             reason = "no_worker"
         elif state.storage is not None and state.storage.troubled:
@@ -380,14 +379,14 @@ def _fire(state: State, schedule: Schedule, has_worker: Callable[[str], bool]) -
     with queue.lock, changing(state, shard):
         if schedule.gone:
             return
-        if verdict is None or schedule.progress is not progress:
+        if firing is None or schedule.progress is not progress:
             # the scheduler was changed meanwhile, or its time has not come
             arm_schedule(state, schedule, schedule.progress.planned_ms)
             return
         if schedule.definition is not definition:
             return  # it stays due, and the next pass looks again
         now = state.now()
-        planned_ms, missed, fires, next_ms = verdict
+        planned_ms, missed, fires, next_ms = firing
         if missed:
             _emit_schedule_event(state, schedule, "cron_missed", planned_ms, now, count=missed)
         if fires:
@@ -420,7 +419,7 @@ def _add_job(
     clock: int,
     now: int,
 ) -> int | None:
-    """Adds one job, or skips it for `reason`, and updates the progress. Returns the next planned
+    """Adds one job, or skips it for `reason`, and updates the progress. Returns the next scheduled
     time."""
     definition, queue = schedule.definition, schedule.queue
     _, _, runs, skipped, _, _, last_id, _ = schedule.progress
@@ -453,7 +452,7 @@ def _add_job(
 
 
 def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> bool:
-    """Whether the last planned job is unfinished, or one that `run_now` has added since."""
+    """Whether the last scheduled job is unfinished, or one that `run_now` has added since."""
     if last_id is not None and schedule.staged == last_id:
         return True
     for job_id in (*reversed(schedule.history), last_id or ""):
@@ -468,7 +467,7 @@ def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> boo
 def _reason_to_skip(
     queue: QueueState, record: JobRecord, per_job: PerJobOptions, now: int
 ) -> str | None:
-    """Why the job cannot come in now, if so."""
+    """Why the job cannot be added now; `None` if it can."""
     holder = None if record.custom_id is None else queue.custom_ids.get(record.custom_id)
     if holder is not None and holder.state <= ACTIVE:
         return "duplicate"
@@ -510,8 +509,8 @@ def _stage(
 
 
 def publish_staged(state: State) -> int:
-    """Admits the staged jobs that are on disk, and asks the storage to report the next commit.
-    Returns how many."""
+    """Admits the staged jobs that have been committed, and asks the storage to report the next
+    commit. Returns how many."""
     staged, storage = state.schedules.staged, state.storage
     assert storage is not None
     published = 0
@@ -530,14 +529,14 @@ def _is_committed(state: State, commit: int) -> bool:
     """Whether that commit is on disk. If not, and the writer works, `asked` is set until it is."""
     schedules = state.schedules
 
-    def tell() -> None:
+    def on_commit() -> None:
         schedules.asked = False
         state.alarm.set(state.now())
 
-    # first, because the answer may come at once, from another thread
+    # first, because the callback may run at once, from another thread
     schedules.asked = True
     assert state.storage is not None
-    ticket = state.storage.on_committed(commit, tell)
+    ticket = state.storage.on_committed(commit, on_commit)
     if ticket is None or ticket.error is not None:
         schedules.asked = False
     return ticket is None

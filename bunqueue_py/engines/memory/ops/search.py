@@ -1,5 +1,5 @@
-"""Verbs for commands and dashboards: all queues at a glance, searches, recent flows. They hold a
-lock only to collect records, and look at them afterwards."""
+"""Operations for the command line and the dashboard: an overview of all queues, searches, recent
+flows. They hold a lock only to collect records, and examine the records afterwards."""
 
 from __future__ import annotations
 
@@ -42,18 +42,18 @@ def _overview_of(state: State, queue: QueueState, slots: int) -> QueueOverview:
         paused, paused_ms = queue.paused, queue.paused_ms
         hours = {} if queue.counters is None else queue.counters.recent_hours(totals_of(queue), now)
         groups = [] if queue.groups is None else list(queue.groups.by_name.values())
-        moments = queue.ready.first_entered()
+        times_ms = queue.ready.first_entered()
         for index, shift in ((queue.delayed, 0), (queue.by_wall_clock, now - wall)):
             due = index.next_ms() if index.members else None
             if due is not None and due + shift <= now:
-                moments.append(due + shift)
+                times_ms.append(due + shift)
     for i in range(0, len(groups), GROUPS_AT_ONCE):
         with queue.lock:
             check_status(state, queue.shard)
-            moments += [
+            times_ms += [
                 ms for g in groups[i : i + GROUPS_AT_ONCE] for ms in g.ready.first_entered()
             ]
-    waited_ms = now - min(moments) if moments else None
+    waited_ms = now - min(times_ms) if times_ms else None
     return queue_overview(
         queue.name, counts, waited_ms, paused, paused_ms, slots, last_hour(hours, now)
     )

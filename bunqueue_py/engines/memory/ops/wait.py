@@ -78,10 +78,10 @@ def held_up_by_caller(
     caller = explain.Caller.here(state, blocking=blocking)
     if not any(caller):
         return None
-    per_job = None if caller.job is None else state.index.get(caller.job._id)
+    callers_record = None if caller.job is None else state.index.get(caller.job._id)
     job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
     owners = [] if delivery is None else [delivery.owner]
-    runs = per_job is not None and per_job.state == ACTIVE
+    runs = callers_record is not None and callers_record.state == ACTIVE
     return caller.holds_up(queue.name, _living_workers(state, queue), job_id, owners, runs=runs)
 
 
@@ -94,7 +94,7 @@ def _living_workers(state: State, queue: QueueState) -> list[explain.WorkerLoad]
 
 
 def _place_of(state: State, job_id: str) -> tuple[JobState, str] | None:
-    # the job may be in another shard, whose lock is not held: this is its state of a moment ago
+    # the job may be in another shard, whose lock is not held: its state may be slightly out of date
     record = state.index.get(job_id)
     if record is None:
         return None
@@ -176,9 +176,9 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
 
 
 def call_when_done(
-    state: State, job_id: str, tell: Callable[[Any, Exception | None], None]
+    state: State, job_id: str, callback: Callable[[Any, Exception | None], None]
 ) -> Callable[[], None]:
-    """Has `tell` called, with no lock held, with what `wait_for_result` will return or raise.
+    """Calls `callback` later, with no lock held, with what `wait_for_result` would return or raise.
     Returns a function that ends the wait."""
     watcher = Watcher(None)
 
@@ -186,17 +186,17 @@ def call_when_done(
         try:
             result = _read_outcome(state, job_id, watcher)
         except Exception as error:
-            tell(None, error)
+            callback(None, error)
         else:
-            tell(result, None)
+            callback(result, None)
 
     watcher.loop_call = read
     try:
         queue = _watch(state, job_id, watcher)
         if queue is None:
-            tell(_past_outcome(state, job_id), None)
+            callback(_past_outcome(state, job_id), None)
     except Exception as error:
-        tell(None, error)
+        callback(None, error)
         queue = None
     if queue is None:
         return lambda: None
@@ -268,8 +268,8 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
 
 
 def _request_flush(state: State) -> None:
-    """Has workers report their outcomes now: one may keep some back for a batch. Without a planned
-    pass of the beat thread there is none, and a pass that no thread makes would look like a frozen
+    """Makes workers report the outcomes that they hold back for a batch. If the heartbeat thread
+    has no pass scheduled there are none, and a pass that no thread runs would look like a frozen
     process."""
     if state.beat.due_ms < NEVER:
         state.beat.set(state.now())

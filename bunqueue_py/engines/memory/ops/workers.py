@@ -1,6 +1,5 @@
-"""What workers report beside the ends of runs: that they start, live and leave, renewed leases,
-jobs given back, progress and log lines. And how a run is cancelled.
-"""
+"""What workers report apart from outcomes: starting and leaving, heartbeats, released jobs,
+progress and log lines. Also the cancellation of runs."""
 
 from __future__ import annotations
 
@@ -96,6 +95,7 @@ def _emit_worker_event(state: State, entry: WorkerEntry, kind: str, reason: str 
 
 
 PROGRESS_EVENT_MS = 100
+_BATCH = 256
 
 
 def renew(state: State, job_id: str, token: str | None, duration_ms: int | None) -> bool:
@@ -225,9 +225,6 @@ def update_progress(
     outcome_or_lock_error(record, refused)
 
 
-_BATCH = 256
-
-
 def release_owner(state: State, owner: str, queue_name: str | None = None) -> int:
     """In one queue, or in all. O(active jobs), in batches."""
     check_open(state)
@@ -242,20 +239,20 @@ def release_owner(state: State, owner: str, queue_name: str | None = None) -> in
 
 
 def release_lost(state: State, entry: WorkerEntry) -> int:
-    """Gives back the jobs of a worker that has left or died, unless another one works under the
-    same name. Returns how many."""
+    """Requeues the jobs of a worker that has left or died, unless another one works under the same
+    name. Returns how many."""
     if state.workers.has_owner(entry.status.name, besides=entry):
         return 0
     try:
         return release_owner(state, entry.status.name, entry.queue)
     except ManagerClosedError:
-        # the close has given all jobs back, or they were only in memory
+        # the close has requeued all jobs, or they were only in memory
         return 0
 
 
 def held_by(queue: QueueState, owner: str) -> list[Delivery]:
     """The deliveries of that owner. Takes no lock, since the list is made in one step; each is
-    checked again before it is given back."""
+    checked again before it is requeued."""
     deliveries = (record.delivery for record in list(queue.active.values()))
     return [d for d in deliveries if d is not None and d.owner == owner]
 
@@ -296,7 +293,7 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
         row = record.attempt_row(failure, now)
         if state.events.any:
             emit(state, queue, "cancelled", job_id, now, {"error": text})
-        fail_permanently(state, queue, record, failure, now, charged=row)
+        fail_permanently(state, queue, record, failure, now, attempt_row=row)
         commit = commit_to_await(state, record)
     after_change(state, shard, commit, job_id)
     return True
@@ -338,10 +335,10 @@ def announce_closing(state: State, job_id: str, token: str | None) -> None:
 
 
 def _cancellation_for(state: State, delivery: Delivery) -> Cancellation:
-    found: Cancellation | None = getattr(delivery, "cancellation", None)
-    if found is None:
-        found = delivery.cancellation = Cancellation(state.clock)
-    return found
+    cancellation: Cancellation | None = getattr(delivery, "cancellation", None)
+    if cancellation is None:
+        cancellation = delivery.cancellation = Cancellation(state.clock)
+    return cancellation
 
 
 def _reason_of_past_run(record: JobRecord, token: str) -> str:

@@ -1,2 +1,2 @@
-"""What a manager keeps outside the shards: results, dependencies, schedulers, workers,
-subscriptions. Each class has a lock of its own, and calls nothing above it."""
+"""The data that the engine keeps outside its shards: results, dependencies, schedulers and
+outboxes. These classes call nothing in the layers above them."""

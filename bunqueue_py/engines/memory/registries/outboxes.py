@@ -1,4 +1,4 @@
-"""`Outboxes`: what an engine knows of the tables into which applications write jobs."""
+"""`Outboxes`: the engine's state of the outbox tables, into which applications write jobs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Outboxes:
     name and the functions, and its lock guards the receipts."""
 
     def __init__(self) -> None:
-        #: what rows for this engine have in the column `target`
+        #: the value of the column `target` in rows for this engine
         self.name = ""
         #: tells the relay of a row that is not committed yet
         self.watch: Callable[[str, str], None] = lambda database, row_id: None
@@ -29,10 +29,11 @@ class Outboxes:
         #: the same for a lookup, which does not fail if a database is locked
         self.catch_up: Callable[[], object] = lambda: None
         self.databases: set[str] = set()
-        #: the databases that the relay must not write to, each with the rows for its next add to
-        #: delete
+        #: maps each database that the relay must not write to, to the rows that its next add
+        #: deletes
         self.deleted_by_adds: dict[str, list[str]] = {}
-        #: by database, the ids of rows whose jobs are in the queue, and that may not be deleted yet
+        #: by database, the ids of rows whose jobs are in the queue, and that may still be in the
+        #: outbox
         self.receipts: dict[str, set[str]] = {}
         #: row id -> job id, for the latest rows. The two differ only for a duplicate
         self.ids: OrderedDict[str, str] = OrderedDict()

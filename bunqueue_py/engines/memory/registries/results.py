@@ -1,4 +1,4 @@
-"""The results of completed jobs, proofs of deleted jobs, and the logs of jobs. All three are
+"""The results of completed jobs, tombstones of deleted jobs, and the logs of jobs. All three are
 bounded."""
 
 from __future__ import annotations
@@ -10,6 +10,10 @@ from typing import NamedTuple
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.logs import LogLine
+
+LINES = 100
+"""Maximum number of lines that are kept of each job, the newest ones."""
+MAX_BYTES = 64 * 1024 * 1024
 
 
 class ResultStore:
@@ -90,7 +94,7 @@ class ResultStore:
             data = self.pinned.get(job_id)
             if data is None:
                 return
-            # stored before it is unpinned, so that other threads find it at every moment
+            # stored before it is unpinned, so that other threads find it at every time
             before = self._results.pop(job_id, None)
             self._results[job_id] = data
             self.size += len(data) - (0 if before is None else len(before))
@@ -115,7 +119,7 @@ over."""
 
 
 class TombstoneStore:
-    """Proofs of the jobs that were deleted last: 50,000, and up to 1,000 more.
+    """Tombstones of the jobs that were deleted last: 50,000, and up to 1,000 more.
 
     They are kept in dictionaries of 1,000, which are dropped whole, the oldest first. Deleting
     single entries from one large dictionary is slow, since they have long left the CPU's caches.
@@ -126,9 +130,9 @@ class TombstoneStore:
     __slots__ = ("_chunks", "_lock", "pinned")
 
     def __init__(self) -> None:
-        #: proofs that an unfinished job may still need; they do not count for the bound
+        #: tombstones that an unfinished job may still need; they do not count for the bound
         self.pinned: dict[str, Tombstone] = {}
-        self._lock = make_lock("proofs", LEAF)
+        self._lock = make_lock("tombstones", LEAF)
         self._chunks: deque[dict[str, TombstoneFields]] = deque([{}], self.LIMIT // self.CHUNK + 1)
 
     def __len__(self) -> int:
@@ -136,7 +140,7 @@ class TombstoneStore:
             return sum(map(len, self._chunks))
 
     def put(self, job_id: str, tombstone: TombstoneFields) -> None:
-        """Stores the proof; old ones make room."""
+        """Stores the tombstone; old ones make room."""
         newest = self._chunks[-1]
         newest[job_id] = tombstone  # atomic, so only a new dictionary needs the lock
         if len(newest) >= self.CHUNK:
@@ -145,23 +149,23 @@ class TombstoneStore:
                     self._chunks.append({})
 
     def get(self, job_id: str) -> Tombstone | None:
-        """The proof, or `None`. If the job was deleted twice, the newer one."""
+        """The tombstone, or `None`. If the job was deleted twice, the newer one."""
         with self._lock:
             if self.pinned and job_id in self.pinned:
                 return self.pinned[job_id]
             for chunk in reversed(self._chunks):
-                found = chunk.get(job_id)
-                if found is not None:
-                    return Tombstone(*found)
+                fields = chunk.get(job_id)
+                if fields is not None:
+                    return Tombstone(*fields)
         return None
 
     def pin(self, job_id: str, tombstone: Tombstone) -> None:
-        """Keeps the proof until `unpin`."""
+        """Keeps the tombstone until `unpin`."""
         with self._lock:
             self.pinned[job_id] = tombstone
 
     def unpin(self, job_id: str) -> None:
-        """Counts the proof for the bound again, as the newest."""
+        """Counts the tombstone for the bound again, as the newest."""
         tombstone = self.pinned.get(job_id)
         if tombstone is not None:
             # in this order, so that other threads always find it
@@ -169,11 +173,6 @@ class TombstoneStore:
             with self._lock:
                 if self.pinned.get(job_id) is tombstone:
                     del self.pinned[job_id]
-
-
-LINES = 100
-"""Maximum number of lines that are kept of each job, the newest ones."""
-MAX_BYTES = 64 * 1024 * 1024
 
 
 class LogStore:
@@ -246,8 +245,8 @@ class LogStore:
     def lines(self) -> Iterator[tuple[str, list[LogLine]]]:
         """Every job that has a log, with its lines."""
         with self._lock:
-            found = [(job_id, list(lines)) for job_id, lines in self.jobs.items()]
-        return iter(found)
+            logs = [(job_id, list(lines)) for job_id, lines in self.jobs.items()]
+        return iter(logs)
 
     def check(self) -> None:
         """Asserts its invariants."""

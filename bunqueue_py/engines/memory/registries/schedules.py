@@ -24,9 +24,9 @@ _UNPLANNED = Progress(None)
 class Schedule:
     """One scheduler. It is guarded by the lock of its queue's shard; `queue` is the `QueueState`.
 
-    `definition` and `progress` are replaced, never changed. `armed_ms` is the moment at which it
-    stands in an index, `None` if it stands in none; `armed_by_wall` says in which. `staged` is the
-    id of its last job while that is on its way to the disk. `error`: what its last firing raised.
+    `definition` and `progress` are replaced, never changed. `armed_ms` is its time in an index,
+    `None` if it is in none; `armed_by_wall` says in which. `staged` is the id of its last job while
+    that is on its way to the disk. `error`: what its last firing raised.
     """
 
     queue: Any
@@ -44,8 +44,8 @@ class Schedule:
 
 
 class Staged(NamedTuple):
-    """A job that is published when its commit is on disk. `planned_ms`: the moment for which it was
-    planned, by its scheduler's clock."""
+    """A job that is published when its commit is on disk. `planned_ms`: its scheduled time, on its
+    scheduler's clock."""
 
     commit: int
     schedule: Schedule
@@ -55,7 +55,7 @@ class Staged(NamedTuple):
 
 
 class _Index:
-    """Schedulers by their next moments, by one of the two clocks: a heap of (moment, number,
+    """Schedulers by their next timestamps, by one of the two clocks: a heap of (time, number,
     scheduler).
 
     The entry of a scheduler that has moved or left stays as a stale one, until it comes to the head
@@ -78,7 +78,7 @@ class _Index:
         heap = self.heap
         self.stale += 1
         if self.stale > SWEEP_AT and self.stale * 2 > len(heap):
-            # a scheduler that returned to an old moment has two entries there: keep one
+            # a scheduler that returned to an old time has two entries there: keep one
             kept = list({entry[:2]: entry for entry in heap if self._counts(entry)}.values())
             heapify(kept)
             # one assignment, since other threads read the head without the lock
@@ -93,8 +93,7 @@ class _Index:
             self.stale -= 1
 
     def due(self, clock: int, limit: int) -> list[tuple[int, Schedule]]:
-        """Up to `limit` schedulers that are due at that moment, in order. They stay in the
-        index."""
+        """Up to `limit` schedulers that are due at that time, in order. They stay in the index."""
         heap = self.heap
         if not heap or heap[0][0] > clock:
             return []
@@ -107,10 +106,10 @@ class _Index:
                 self.stale -= 1
         for entry in taken:
             heappush(heap, entry)
-        return [(moment, schedule) for moment, _, schedule in taken]
+        return [(time_ms, schedule) for time_ms, _, schedule in taken]
 
     def only(self, clock: int) -> Schedule | None:
-        """The head, if it alone is due at that moment. Needs no lock."""
+        """The head, if it alone is due at that time. Needs no lock."""
         heap = self.heap
         size = len(heap)
         try:
@@ -121,9 +120,9 @@ class _Index:
             return None
 
     def standing(self) -> list[tuple[int, Schedule]]:
-        """All schedulers in order, each with its moment."""
+        """All schedulers in order, each with its time."""
         entries = {entry[:2]: entry for entry in self.heap if self._counts(entry)}
-        return [(moment, entries[moment, number][2]) for moment, number in sorted(entries)]
+        return [(time_ms, entries[time_ms, number][2]) for time_ms, number in sorted(entries)]
 
     def check(self) -> None:
         """Asserts its invariants."""
@@ -144,14 +143,15 @@ def _late_by(entry: tuple[int, Schedule]) -> int:
 
 
 class Schedules:
-    """All schedulers by queue and id, and in two indexes by their next moments: one for the
+    """All schedulers by queue and id, and in two indexes by their next timestamps: one for the
     timeline, one for the wall clock. Every operation takes O(log n).
 
-    `offset_ms` is how far the wall clock was ahead of the timeline at the last look. `staged` are
+    `offset_ms` is how far the wall clock was ahead of the timeline at the last check. `staged` are
     the jobs on their way to the disk, in the order of their commits; `asked` says whether the
-    storage will notify us when the first is there. `late_ms` is how late the latest firing was.
-    What was planned before `missed_by_time` or `missed_by_wall`, each by its clock, and has not
-    fired, counts as missed: no process ran, it was frozen, or the clock jumped over the moment.
+    storage will notify us when the first is there. `late_ms` is how late the latest firing was. A
+    run that was scheduled before `missed_by_time` or `missed_by_wall`, depending on its clock, and
+    has not fired counts as missed: no process ran, it was frozen, or the clock jumped over the
+    time.
     """
 
     def __init__(self, offset_ms: int) -> None:
@@ -181,8 +181,8 @@ class Schedules:
         """The schedulers of the queue, or of all queues, sorted by queue and id."""
         with self._lock:
             names = [queue] if queue is not None else sorted(self.of_queue)
-            found = [self.of_queue.get(name, {}) for name in names]
-            return [part[schedule_id] for part in found for schedule_id in sorted(part)]
+            parts = [self.of_queue.get(name, {}) for name in names]
+            return [part[schedule_id] for part in parts for schedule_id in sorted(part)]
 
     def add(self, schedule: Schedule) -> None:
         """Adds a new scheduler, not armed yet."""
@@ -219,7 +219,7 @@ class Schedules:
 
     def arm(self, schedule: Schedule, at_ms: int | None) -> int | None:
         """Sets when the scheduler fires next, by the clock of its timing (`None`: never). Returns
-        that moment by the timeline."""
+        that time by the timeline."""
         by_wall = schedule.definition.timing.by_wall
         with self._lock:
             index = self._by_wall if by_wall else self._by_time
@@ -248,24 +248,24 @@ class Schedules:
             left.leave()
 
     def due(self, now: int, wall: int, limit: int) -> list[Schedule]:
-        """Up to `limit` schedulers that are due, the one that is due for longest first. They stay
-        in the indexes. The caller checks under the shard's lock that they are still due."""
+        """Up to `limit` schedulers that are due, the most overdue first. They stay in the indexes.
+        The caller checks under the shard's lock that they are still due."""
         if not self._by_wall.heap or not self._by_time.heap:
             alone = self._by_time.only(now) or self._by_wall.only(wall)
             if alone is not None:
                 return [alone]
         with self._lock:
-            found = self._by_time.due(now, limit) if self._by_time.heap else []
+            by_time = self._by_time.due(now, limit) if self._by_time.heap else []
             by_wall = self._by_wall.due(wall, limit) if self._by_wall.heap else []
-            if found and by_wall:
-                late = [(now - moment, s) for moment, s in found]
-                late += [(wall - moment, s) for moment, s in by_wall]
+            if by_time and by_wall:
+                late = [(now - time_ms, s) for time_ms, s in by_time]
+                late += [(wall - time_ms, s) for time_ms, s in by_wall]
                 late.sort(key=_late_by, reverse=True)
                 return [schedule for _, schedule in late[:limit]]
-            return [schedule for _, schedule in found or by_wall]
+            return [schedule for _, schedule in by_time or by_wall]
 
     def note_firing(self, late_ms: int) -> None:
-        """Counts a job that was published `late_ms` after its moment."""
+        """Counts a job that was published `late_ms` after its time."""
         self.fired += 1
         self.late_ms = late_ms
 
@@ -278,12 +278,12 @@ class Schedules:
         """The schedulers that fail, or whose next time cannot be computed here, and why."""
         with self._lock:
             armed = [each for each in self._members.values() if each.armed_ms is not None]
-        found = ((each, each.definition.timing.problem() or each.error) for each in armed)
-        return [(each, problem) for each, problem in found if problem is not None]
+        checked = ((each, each.definition.timing.problem() or each.error) for each in armed)
+        return [(each, problem) for each, problem in checked if problem is not None]
 
     def next_ms(self, now: int, wall: int) -> int | None:
         """When the next scheduler is due, by the timeline; `None` if none is armed. If another
-        thread is just moving it, this may be its old moment."""
+        thread is just moving it, this may be its old time."""
         by_time, by_wall, due = self._by_time.heap, self._by_wall.heap, None
         try:
             if by_time:
@@ -297,8 +297,8 @@ class Schedules:
         return due
 
     def moved(self, now: int, wall: int) -> bool:
-        """Whether the wall clock was changed since the last look in a way that matters: by a second
-        or more, or so that a scheduler is due."""
+        """Whether the wall clock was changed since the last check in a way that matters: by a
+        second or more, or so that a scheduler is due."""
         jump = wall - now - self.offset_ms
         if not jump or not self._by_wall.heap:
             return False
@@ -312,11 +312,13 @@ class Schedules:
     def check(self) -> None:
         """Asserts its invariants."""
         with self._lock:
-            known = [s for part in self.of_queue.values() for s in part.values()]
-            assert {s.number for s in known} == set(self._members), "members"
-            assert all(self._members[s.number] is s and not s.gone for s in known), "members"
+            schedules = [s for part in self.of_queue.values() for s in part.values()]
+            assert {s.number for s in schedules} == set(self._members), "members"
+            assert all(self._members[s.number] is s and not s.gone for s in schedules), "members"
             for by_wall, index in ((False, self._by_time), (True, self._by_wall)):
-                wanted = [s for s in known if s.armed_ms is not None and s.armed_by_wall is by_wall]
+                wanted = [
+                    s for s in schedules if s.armed_ms is not None and s.armed_by_wall is by_wall
+                ]
                 standing = [schedule for _, schedule in index.standing()]
                 assert standing == sorted(wanted, key=_by_due), "index"
                 index.check()

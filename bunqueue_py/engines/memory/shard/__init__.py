@@ -1,1 +1,1 @@
-"""What a shard owns, as guarded nouns: the caller holds the shard's lock."""
+"""The data structures of a shard. Their callers hold the shard's lock."""

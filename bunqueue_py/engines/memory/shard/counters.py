@@ -84,18 +84,19 @@ class MinuteCounters:
         base, rates = self.base, self.rates
         if ticks <= 0 or (totals == base and rates is _NO_RATES):
             return rates
-        rest = _REMAINING[ticks - 1] if ticks <= len(_REMAINING) else 0.0
+        remaining = _REMAINING[ticks - 1] if ticks <= len(_REMAINING) else 0.0
         # jobs ended only in the first of these seconds, but may have been added in any of them
         added, completed, failed = rates
-        more, ended, lost = totals
-        added_before, ended_before, lost_before = base
-        even = (more - added_before) / ticks
+        added_total, completed_total, failed_total = totals
+        added_before, completed_before, failed_before = base
+        even = (added_total - added_before) / ticks
         return _tuple(
             Throughput,
             (
-                even + (added - even) * rest * (1 - RATE_WEIGHT),
-                (completed + (ended - ended_before - completed) * RATE_WEIGHT) * rest,
-                (failed + (lost - lost_before - failed) * RATE_WEIGHT) * rest,
+                even + (added - even) * remaining * (1 - RATE_WEIGHT),
+                (completed + (completed_total - completed_before - completed) * RATE_WEIGHT)
+                * remaining,
+                (failed + (failed_total - failed_before - failed) * RATE_WEIGHT) * remaining,
             ),
         )
 
@@ -120,9 +121,9 @@ class MinuteCounters:
 
     def delete_before(self, hour: int) -> list[int]:
         """Deletes the counts of all hours before that one; returns the numbers of these hours."""
-        old = [known for known in self.closed if known < hour]
-        for known in old:
-            del self.closed[known]
+        old = [past for past in self.closed if past < hour]
+        for past in old:
+            del self.closed[past]
         return old
 
     def open_points(self, kind: int, totals: Totals) -> list[tuple[int, int]]:

@@ -23,6 +23,9 @@ LEASE, TIMEOUT, TTL, RETENTION, STALL, DEAD_EXPIRY, DEAD_RETRY = range(7)
 Subject = Delivery | JobRecord
 Entry = tuple[int, int, int, Subject]
 
+CONFIRM_MS = 5_000
+"""How long a suspected run still has to send a heartbeat before it counts as stalled, by
+default."""
 SWEEP_AT = 64
 """Up to this number of stale entries no sweep begins."""
 AT_ONCE = 512
@@ -41,8 +44,8 @@ class Deadlines:
 
     `old` has the entries that a sweep under way has not checked yet. It is a heap as well: the
     sweep takes entries from its end, and it stays one. `stale` counts the entries that became stale
-    since the last sweep began. When it exceeds `sweep_at`, the sweep continues, or it is checked
-    whether one is due.
+    since the last sweep began. When it exceeds `sweep_at`, the sweep continues, or begins if it is
+    due.
     """
 
     __slots__ = ("heap", "numbers", "old", "stale", "sweep_at")
@@ -108,11 +111,11 @@ class Deadlines:
     def sweep_some(self, limit: int) -> int:
         """Checks up to `limit` more entries; returns how many of them were stale."""
         old = self.old
-        bite = old[-limit:]
+        batch = old[-limit:]
         # nearly all are leases of runs that have ended, which this recognizes without a call
         kept = [
             entry
-            for entry in bite
+            for entry in batch
             if (entry[2] or entry[3].record.delivery is entry[3])  # type: ignore[union-attr]
             and not is_stale(entry)
         ]
@@ -125,7 +128,7 @@ class Deadlines:
         # an exception before this line leaves some entries twice, which does no harm
         del old[-limit:]
         self._plan_sweep()
-        return len(bite) - len(kept)
+        return len(batch) - len(kept)
 
     def first(self) -> Entry | None:
         """Returns the earliest entry that still matters, and deletes the stale ones before it.
@@ -209,18 +212,14 @@ def is_stale(entry: Entry) -> bool:
     return due_ms != (dead_letter.expires_ms if kind == DEAD_EXPIRY else dead_letter.next_retry_ms)
 
 
-CONFIRM_MS = 5_000
-"""How long a run that is suspected to be stalled still has for a heartbeat, by default."""
-
-
 def stall_deadline(delivery: Delivery, settings: StallSettings) -> int:
     """When a silent delivery becomes suspected or, if it is suspected already, lost."""
     if delivery.suspected_ms is not None:
         shard: Shard = delivery.record.queue.shard
         return delivery.suspected_ms + shard.confirm_ms
     record = delivery.record
-    own = record.options.stall_timeout_ms
-    silent = delivery.beat_ms + (settings.interval_ms if own is None else own)
+    timeout_ms = record.options.stall_timeout_ms
+    silent = delivery.beat_ms + (settings.interval_ms if timeout_ms is None else timeout_ms)
     started = record.started_ms
     return silent if started is None else max(silent, started + settings.grace_ms)
 

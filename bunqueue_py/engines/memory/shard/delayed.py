@@ -15,6 +15,8 @@ from bunqueue_py.model.job import NOWHERE, PENDING, JobRecord
 _SEQ_MASK = (1 << SEQ_BITS) - 1
 _SHIFT = 4
 _FAN = 1 << _SHIFT
+_TIDY_AT = 64
+"""Up to this many keys of jobs that have left may stay in `entries`."""
 
 
 class AdmissionOrder:
@@ -103,10 +105,6 @@ def _seq_in(key: int) -> int:
     return key & _SEQ_MASK
 
 
-_TIDY_AT = 64
-"""Up to this number of keys of jobs that have left may stay in `entries`."""
-
-
 class DelayedIndex:
     """Pending jobs ordered by `run_at_ms`. Callers compare that with the clock that the index is
     for.
@@ -116,10 +114,10 @@ class DelayedIndex:
     n due jobs O(n).
 
     `entries` has the keys in order of admission. Keys of due jobs that were taken out stay in it
-    until they are more than half of it. `tally` has the number of jobs by priority.
+    until they are more than half of it. `by_priority` has the number of jobs by priority.
     """
 
-    __slots__ = ("entries", "members", "plain", "prioritized", "counters")
+    __slots__ = ("entries", "members", "plain", "prioritized", "by_priority")
 
     def __init__(self) -> None:
         self.plain: SortedList[int] = SortedList()
@@ -127,7 +125,7 @@ class DelayedIndex:
         #: by key, in order of admission
         self.members: dict[int, JobRecord] = {}
         self.entries = AdmissionOrder()
-        self.counters: dict[int, int] = {}
+        self.by_priority: dict[int, int] = {}
 
     def __len__(self) -> int:
         return len(self.members)
@@ -138,7 +136,7 @@ class DelayedIndex:
         self.members[key] = record
         self.entries.append(key)
         (self.prioritized if record.priority > 0 else self.plain).add(key)
-        self.counters[record.priority] = self.counters.get(record.priority, 0) + 1
+        self.by_priority[record.priority] = self.by_priority.get(record.priority, 0) + 1
 
     def remove(self, record: JobRecord) -> None:
         """Takes out the record."""
@@ -157,18 +155,18 @@ class DelayedIndex:
         self._uncount(record.priority)
         record.priority = priority
         (self.prioritized if priority > 0 else self.plain).add(key)
-        self.counters[priority] = self.counters.get(priority, 0) + 1
+        self.by_priority[priority] = self.by_priority.get(priority, 0) + 1
 
     def _limit_entries(self) -> None:
         if len(self.entries) > _TIDY_AT + 2 * len(self.members):
             self.entries = AdmissionOrder(self.members)
 
     def _uncount(self, priority: int) -> None:
-        left = self.counters[priority] - 1
+        left = self.by_priority[priority] - 1
         if left:
-            self.counters[priority] = left
+            self.by_priority[priority] = left
         else:
-            del self.counters[priority]
+            del self.by_priority[priority]
 
     def holds(self, record: JobRecord) -> bool:
         """Whether the record is in here."""
@@ -246,7 +244,9 @@ class DelayedIndex:
         )
         assert all(self.members[key].priority > 0 for key in self.prioritized)
         assert all(self.members[key].priority <= 0 for key in self.plain)
-        assert self.counters == Counter(r.priority for r in self.members.values()), "tally"
+        assert self.by_priority == Counter(r.priority for r in self.members.values()), (
+            "counts by priority"
+        )
         for key, record in self.members.items():
             assert record.key == key and key >> SEQ_BITS == record.run_at_ms, "key of a member"
             assert record.state == PENDING, "a delayed job that is not pending"

@@ -22,6 +22,8 @@ from bunqueue_py.model.rows import (
 
 GROUP_KIND = "group"
 HELD_KEY_KIND = "held_key"
+MAX_CHANGED = 2500
+"""Maximum number of rows that are made at once. It takes a few milliseconds, and holds the lock."""
 
 
 def group_name(queue: str, group: str) -> str:
@@ -32,10 +34,6 @@ def group_name(queue: str, group: str) -> str:
 def held_key_name(queue: str, key: str) -> str:
     """Returns the key in the storage of a deduplication key that is held for a deleted job."""
     return f"{queue}\0{key}"
-
-
-MAX_CHANGED = 2500
-"""Maximum number of rows that are made at once. It takes a few milliseconds, and holds the lock."""
 
 
 class Dirty:
@@ -153,7 +151,7 @@ class Dirty:
             self.results[job_id] = None
 
     def mark_metadata(self, kind: str, key: str, body: Any) -> None:
-        """Marks something else than a job. `body` is data for JSON, `None` deletes it."""
+        """Marks a row that is not a job. `body` is data for JSON; `None` deletes the row."""
         if not self.touched:
             self.touch()
         self.metadata[kind, key] = body

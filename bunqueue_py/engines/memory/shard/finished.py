@@ -15,10 +15,12 @@ from bunqueue_py.model.settings import DlqSettings
 from bunqueue_py.types import FailureReason
 
 CHUNK = 256
+_REQUESTED = (FailureReason.DISCARDED, FailureReason.CANCELLED)
+"""Jobs that failed because a caller asked for it. They are not retried automatically."""
 
 
 class Finished:
-    """Completed records by id, oldest first, in a row of dictionaries of at most 256 entries.
+    """Completed records by id, oldest first, in a sequence of dictionaries of at most 256 entries.
 
     Jobs are nearly always added at one end and deleted at the other. By then the processor's caches
     have long lost them. A small dictionary is soon cached again, a large one never. Only `newest`,
@@ -104,8 +106,8 @@ class Finished:
         assert self.size == len(records), "count of completed"
         assert all(chunk[r.id] is r for chunk in chunks for r in chunk.values()), "key"
         assert all(r.state == COMPLETED for r in records), "completed"
-        moments = [r.entered_ms for r in records]
-        assert moments == sorted(moments), "order of ending"
+        times_ms = [r.entered_ms for r in records]
+        assert times_ms == sorted(times_ms), "order of ending"
 
 
 def _first_ms(chunk: dict[str, JobRecord], empty: int) -> int:
@@ -113,10 +115,6 @@ def _first_ms(chunk: dict[str, JobRecord], empty: int) -> int:
     for record in chunk.values():
         return record.entered_ms
     return empty
-
-
-_DECIDED = (FailureReason.DISCARDED, FailureReason.CANCELLED)
-"""Jobs that failed because a caller asked for it. They are not retried automatically."""
 
 
 class DeadLetters:
@@ -161,23 +159,23 @@ class DeadLetters:
     def arm(self, record: JobRecord, deadlines: Deadlines) -> int | None:
         """Gives a record without deadlines those of the settings; returns the earlier one."""
         dead_letter, settings = dead_letter_info(record), self.settings
-        # those from a file follow the settings at the time when it was written
+        # deadlines read from a file were computed with the settings of that time
         dead_letter.expires_ms = dead_letter.next_retry_ms = None
-        moments = []
+        times_ms = []
         if settings.max_age_ms is not None:
             dead_letter.expires_ms = dead_letter.since_ms + settings.max_age_ms
             deadlines.push(dead_letter.expires_ms, DEAD_EXPIRY, record)
-            moments.append(dead_letter.expires_ms)
+            times_ms.append(dead_letter.expires_ms)
         if self._may_retry(record, dead_letter):
             # a shift of 48 already exceeds the cap
             wait = settings.retry_interval_ms << min(dead_letter.auto_retries, 48)
-            moments.append(
+            times_ms.append(
                 self.retry_at(record, record.entered_ms + min(wait, MAX_DURATION_MS), deadlines)
             )
-        return min(moments, default=None)
+        return min(times_ms, default=None)
 
     def retry_at(self, record: JobRecord, due_ms: int, deadlines: Deadlines) -> int:
-        """Plans an automatic retry; returns `due_ms`."""
+        """Schedules an automatic retry; returns `due_ms`."""
         dead_letter_info(record).next_retry_ms = due_ms
         deadlines.push(due_ms, DEAD_RETRY, record)
         return due_ms
@@ -197,7 +195,7 @@ class DeadLetters:
         if not settings.auto_retry or dead_letter.auto_retries >= settings.max_retries:
             return False
         assert record.extras is not None and record.extras.failure is not None
-        return record.extras.failure.reason not in _DECIDED
+        return record.extras.failure.reason not in _REQUESTED
 
     def check(self) -> None:
         """Asserts its invariants."""

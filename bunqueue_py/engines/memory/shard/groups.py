@@ -1,6 +1,5 @@
-"""The groups of a queue. Each has a ready queue of its own, and they take turns. Guarded by the
-shard's lock.
-"""
+"""The groups of a queue. Each has a ready queue of its own, and they are served round-robin.
+Guarded by the shard's lock."""
 
 from __future__ import annotations
 
@@ -14,6 +13,9 @@ from bunqueue_py.engines.memory.shard.ready_queue import Arrivals, ReadyQueue, s
 from bunqueue_py.model.job import ACTIVE, JobRecord
 from bunqueue_py.model.limits import UNBOUNDED, Limits
 from bunqueue_py.model.options import Options
+
+_TIDY_AT = 64
+"""Up to this number of deleted groups may stay in `numbered`."""
 
 
 class Group:
@@ -60,7 +62,7 @@ class Group:
 
     def pending(self) -> dict[int, int]:
         """Returns the number of its ready and delayed jobs by priority. O(distinct priorities)."""
-        counts = self.ready.counters()
+        counts = self.ready.counts_by_priority()
         if self.delayed:
             counts.update(self.delayed)
         return dict(counts)
@@ -82,17 +84,14 @@ class Group:
         return self.limits
 
 
-_TIDY_AT = 64
-"""Up to this number of deleted groups may stay in `numbered`."""
-
-
 class Groups:
     """All groups of one queue.
 
-    `line` has the groups that have a ready job and may start one, in the order of their turns. A
-    group that its limits hold back is not in it, and costs the others nothing. If it may start a
-    job again after some time, it is in `timers`, a heap that may have stale entries. `expiring` is
-    a heap of groups that have no jobs, only settings that expire; the group is deleted then.
+    `line` has the groups that have a ready job and may start one, in round-robin order. A group
+    that its limits hold back is not in it, and costs the others nothing. If it may start a job
+    again after some time, it is in `timers`, a heap that may have stale entries. `expiring` is a
+    heap of groups that have no jobs, only settings that expire; such a group is deleted at that
+    time.
 
     `limited_groups`: the names of groups with a limit. `ready` and `prioritized`: the number of
     ready jobs of all groups. `others`: the number of those by priority, without priority 0.
@@ -181,7 +180,7 @@ class Groups:
         assert delayed is not None
         _take_one(delayed, record.priority)
 
-    def counters(self) -> Counter[int]:
+    def counts_by_priority(self) -> Counter[int]:
         """Returns the number of ready jobs of all groups, by priority."""
         counts = Counter(self.others)
         plain = self.ready - sum(self.others.values())
@@ -285,7 +284,7 @@ class Groups:
         if group.limits is not None:
             group.limits.started(now)
         elif not group.paused and not self.defaults:
-            # like most groups it has no limit; this is `update` written out for that case
+            # like most groups it has no limit; this is `update` inlined for that case
             ready = group.ready
             if ready.heaped or len(ready.lane.records) > ready.lane.stale:
                 self.line[name] = group
@@ -304,7 +303,7 @@ class Groups:
         if not group.active:
             self.delete_if_empty(group, now)
 
-    # -- turns -------------------------------------------------------------------------------
+    # -- round-robin -------------------------------------------------------------------------
 
     @property
     def default_concurrency(self) -> int | None:
@@ -432,12 +431,12 @@ class Groups:
             assert group.ready.lanes is None, "a group with a lane for each priority"
             self._check_place(group, now)
             ready += len(group.ready)
-            counters.update(group.ready.counters())
+            counters.update(group.ready.counts_by_priority())
             assert group.ready.arrivals is self.arrivals, "numbers of arrival of its own"
             prioritized += sum(1 for s in group.ready.entered(prioritized=True) for _ in s)
         assert not running, "an active job of a group that is not there"
         assert (self.ready, self.prioritized) == (ready, prioritized), "counts over all groups"
-        assert self.counters() == counters, "tally over all groups"
+        assert self.counts_by_priority() == counters, "counts by priority over all groups"
         assert self.limited_groups <= self.by_name.keys(), "a limit of a group that is not there"
         for name, group in self.line.items():
             assert self.by_name.get(name) is group, "a group in line that is not there"

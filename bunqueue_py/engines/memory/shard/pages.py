@@ -22,7 +22,7 @@ from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS, seq_of
 from bunqueue_py.model.job import JobRecord
 
 _ARRIVAL = (1 << SEQ_BITS) - 1
-DONE, DEAD, BLOCKED, ACTIVE, DELAYED, ANCHORED, LANE, HIGH_LANES, LOW_LANES, HEAP = range(10)
+DONE, DEAD, BLOCKED, ACTIVE, DELAYED, WALL_CLOCK, LANE, HIGH_LANES, LOW_LANES, HEAP = range(10)
 GROUP_LANES, GROUP_HEAPS, END = range(10, 13)
 
 _PAGES = 32
@@ -33,14 +33,14 @@ in at most 32 pages, or the total time would grow with the square of their numbe
 class Cursor(NamedTuple):
     """The position of a listing.
 
-    `shelf`: one of the constants above. `key`: the last key there; for finished jobs with the time
-    `moment_ms`, for groups with the number `group`. `seq`, `arrival`: the highest admission and
+    `section`: one of the constants above. `key`: the last key there; for finished jobs with the
+    time `time_ms`, for groups with the number `group`. `seq`, `arrival`: the highest admission and
     arrival numbers when the listing began.
     """
 
-    shelf: int
+    section: int
     key: int
-    moment_ms: int
+    time_ms: int
     seq: int
     arrival: int
     group: int = 0
@@ -62,42 +62,42 @@ def next_page(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord
 
     O(limit) plus the search for the start of the page. That is O(log n) for delayed jobs, the heap
     and groups; half a millisecond for a million ready jobs; and a step for each finished, blocked
-    or active job before the page. The caller must have set the gate to BROKEN.
+    or active job before the page. The caller must have set the shard's status to `BROKEN`.
     """
-    if at.shelf in (GROUP_LANES, GROUP_HEAPS):
+    if at.section in (GROUP_LANES, GROUP_HEAPS):
         return _grouped(queue, at, limit)
-    shelf, key, moment = at.shelf, at.key, at.moment_ms
+    section, key, time_ms = at.section, at.key, at.time_ms
     last: int | None
-    if shelf in (DONE, DEAD):
+    if section in (DONE, DEAD):
         kept: Finished | dict[str, JobRecord]
-        kept = queue.completed if shelf == DONE else queue.dead.records
+        kept = queue.completed if section == DONE else queue.dead.records
         limit = max(limit, len(kept) // _PAGES)
-        stamps = _finished(kept.values(), moment, key, limit)
-        found = [record for _, _, record in stamps]
-        moment, last = stamps[-1][:2] if stamps else (-1, None)
-    elif shelf in (BLOCKED, ACTIVE):
-        members = queue.blocked if shelf == BLOCKED else queue.active
+        stamps = _finished(kept.values(), time_ms, key, limit)
+        records = [record for _, _, record in stamps]
+        time_ms, last = stamps[-1][:2] if stamps else (-1, None)
+    elif section in (BLOCKED, ACTIVE):
+        members = queue.blocked if section == BLOCKED else queue.active
         running = ((_seq_or_0(record), record) for record in members.values())
         limit = max(limit, len(members) // _PAGES)
-        # by admission number, so that a job which is given back and pulled again is not repeated
+        # by admission number, so that a job which is requeued and pulled again is not repeated
         pairs = nsmallest(limit, (pair for pair in running if pair[0] > key), key=_first_of_pair)
-        found = [record for _, record in pairs]
+        records = [record for _, record in pairs]
         last = pairs[-1][0] if pairs else None
-    elif shelf in (DELAYED, ANCHORED):
-        index = queue.delayed if shelf == DELAYED else queue.by_wall_clock
-        found = index.after(key, limit)
-        last = found[-1].key if found else None
-    elif shelf in (LANE, HIGH_LANES, LOW_LANES):
-        found = queue.ready.lanes_by_sign()[shelf - LANE].after(key, limit)
-        last = found[-1].key if found else None
+    elif section in (DELAYED, WALL_CLOCK):
+        index = queue.delayed if section == DELAYED else queue.by_wall_clock
+        records = index.after(key, limit)
+        last = records[-1].key if records else None
+    elif section in (LANE, HIGH_LANES, LOW_LANES):
+        records = queue.ready.lanes_by_sign()[section - LANE].after(key, limit)
+        last = records[-1].key if records else None
     else:
-        found, last = queue.ready.heap_after(key, limit)
+        records, last = queue.ready.heap_after(key, limit)
         if last is None or last > at.arrival:
-            found, last = _arrived(found, at), None
-    found = [record for record in found if _seq_or_0(record) <= at.seq]
+            records, last = _arrived(records, at), None
+    records = [record for record in records if _seq_or_0(record) <= at.seq]
     if last is None:
-        return found, at._replace(shelf=shelf + 1, key=-1, moment_ms=-1)
-    return found, at._replace(key=last, moment_ms=moment)
+        return records, at._replace(section=section + 1, key=-1, time_ms=-1)
+    return records, at._replace(key=last, time_ms=time_ms)
 
 
 def _grouped(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord], Cursor]:
@@ -105,7 +105,7 @@ def _grouped(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord]
 
     Checks at most `limit` groups, even if they have no ready jobs.
     """
-    found: list[JobRecord] = []
+    records: list[JobRecord] = []
     groups = queue.groups
     numbers = [] if groups is None else groups.numbered_from(at.group, limit + 1)
     for number in numbers[:limit]:
@@ -114,19 +114,19 @@ def _grouped(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord]
             continue
         key: int | None = at.key if number == at.group else -1
         while key is not None:
-            if len(found) >= limit:
-                return found, at._replace(group=number, key=key)
-            if at.shelf == GROUP_LANES:
-                some = group.ready.lane.after(key, limit - len(found))
+            if len(records) >= limit:
+                return records, at._replace(group=number, key=key)
+            if at.section == GROUP_LANES:
+                some = group.ready.lane.after(key, limit - len(records))
                 key = some[-1].key if some else None
             else:
-                some, key = group.ready.heap_after(key, limit - len(found))
+                some, key = group.ready.heap_after(key, limit - len(records))
                 if key is not None and key > at.arrival:
                     some, key = _arrived(some, at), None
-            found += [record for record in some if _seq_or_0(record) <= at.seq]
+            records += [record for record in some if _seq_or_0(record) <= at.seq]
     if len(numbers) <= limit:
-        return found, at._replace(shelf=at.shelf + 1, group=0, key=-1)
-    return found, at._replace(group=numbers[limit], key=-1)
+        return records, at._replace(section=at.section + 1, group=0, key=-1)
+    return records, at._replace(group=numbers[limit], key=-1)
 
 
 def _arrived(records: list[JobRecord], at: Cursor) -> list[JobRecord]:
@@ -134,18 +134,18 @@ def _arrived(records: list[JobRecord], at: Cursor) -> list[JobRecord]:
 
 
 def _finished(
-    records: Iterable[JobRecord], moment: int, key: int, limit: int
+    records: Iterable[JobRecord], time_ms: int, key: int, limit: int
 ) -> list[tuple[int, int, JobRecord]]:
     """Returns the next `limit` by (time, admission number) of records that are in order of time."""
-    found: list[tuple[int, int, JobRecord]] = []
-    for record in dropwhile(lambda r: r.entered_ms < moment, records):
-        if len(found) >= limit and record.entered_ms > found[-1][0]:
+    stamps: list[tuple[int, int, JobRecord]] = []
+    for record in dropwhile(lambda r: r.entered_ms < time_ms, records):
+        if len(stamps) >= limit and record.entered_ms > stamps[-1][0]:
             break
         stamp = (record.entered_ms, _seq_or_0(record))
-        if stamp > (moment, key):
-            found.append((*stamp, record))
-    found.sort(key=_finish_order)
-    return found[:limit]
+        if stamp > (time_ms, key):
+            stamps.append((*stamp, record))
+    stamps.sort(key=_finish_order)
+    return stamps[:limit]
 
 
 def _seq_or_0(record: JobRecord) -> int:

@@ -1,6 +1,5 @@
-"""`QueueState`: the jobs, waiting threads, settings and counters of one queue. Guarded by its
-shard's lock. At the end: its settings as they are stored.
-"""
+"""`QueueState`: the jobs, waiters, settings and counters of one queue, and the stored form of its
+settings. Guarded by its shard's lock."""
 
 from __future__ import annotations
 
@@ -56,12 +55,18 @@ if TYPE_CHECKING:
 
 MAX_PROMOTED = 512
 """Maximum number of due jobs that one pull moves to the ready queue."""
+_STATES = {
+    BLOCKED: JobState.WAITING_CHILDREN,
+    ACTIVE: JobState.ACTIVE,
+    COMPLETED: JobState.COMPLETED,
+    FAILED: JobState.FAILED,
+}
 
 
 class QueueState:
     """The state of one queue.
 
-    `delayed` has jobs that wait for a time on the timeline, `anchored` jobs that were given a
+    `delayed` has jobs that wait for a time on the timeline, `by_wall_clock` jobs that were given a
     `run_at` and wait for that time on the wall clock. `blocked` jobs wait for other jobs.
     `admitted` minus `departed` is always the number of records in the queue.
     """
@@ -106,7 +111,7 @@ class QueueState:
         self.shard = shard
         self.lock = shard.lock
         self.paused = False
-        #: when it was last paused; older files do not say
+        #: when it was last paused; `None` if the file does not record it
         self.paused_ms: int | None = None
         self.seq = 0
         #: `clear` does not reset it, because listings under way (`pages.py`) compare with it
@@ -298,12 +303,12 @@ class QueueState:
 
     def opens_ms(self, now: int) -> int | None:
         """When the limits will let a ready job start by themselves; `None` if never."""
-        moments = []
+        times_ms = []
         if self.groups is not None and self.groups.ready:
-            moments.append(self.groups.next_ms())
+            times_ms.append(self.groups.next_ms())
         if self.limits is not None and self.ready_count:
-            moments.append(self.limits.opens_ms(now))
-        return min((m for m in moments if m is not None), default=None)
+            times_ms.append(self.limits.opens_ms(now))
+        return min((m for m in times_ms if m is not None), default=None)
 
     def leave_active(self, record: JobRecord, now: int) -> None:
         """Takes a record out of the active jobs and frees its place in the limits.
@@ -339,15 +344,15 @@ class QueueState:
 
     def next_due(self, now: int, wall: int) -> int | None:
         """When the next job becomes ready by itself, on the timeline; `None` if none will."""
-        moments = []
+        times_ms = []
         if self.delayed.members:
-            moments.append(self.delayed.next_ms())
+            times_ms.append(self.delayed.next_ms())
         if self.by_wall_clock.members:
             due = self.by_wall_clock.next_ms()
-            moments.append(None if due is None else now + max(0, due - wall))
+            times_ms.append(None if due is None else now + max(0, due - wall))
         if self.groups is not None or self.limits is not None:
-            moments.append(self.opens_ms(now))
-        return min((m for m in moments if m is not None), default=None)
+            times_ms.append(self.opens_ms(now))
+        return min((m for m in times_ms if m is not None), default=None)
 
     @property
     def ready_count(self) -> int:
@@ -359,7 +364,7 @@ class QueueState:
     def pending(self) -> int:
         """Number of ready and delayed jobs."""
         ready, groups = self.ready, self.groups
-        # `len(ready)` written out, because this is called whenever a job ends
+        # `len(ready)` inlined, because this is called whenever a job ends
         size = len(ready.lane.records) - ready.lane.stale + ready.heaped
         if ready.lanes is not None:
             size += len(ready.lanes)
@@ -415,11 +420,11 @@ class QueueState:
     def counts_per_priority(self) -> dict[int, int]:
         """Returns the number of ready and delayed jobs by priority, highest first.
         O(distinct priorities)."""
-        sums = self.ready.counters()
-        for part in (self.delayed.counters, self.by_wall_clock.counters):
+        sums = self.ready.counts_by_priority()
+        for part in (self.delayed.by_priority, self.by_wall_clock.by_priority):
             sums.update(part)
         if self.groups is not None:
-            sums.update(self.groups.counters())
+            sums.update(self.groups.counts_by_priority())
         return dict(sorted(sums.items(), reverse=True))
 
     def not_due(self, now: int, wall: int, limit: int) -> list[JobRecord]:
@@ -464,9 +469,9 @@ class QueueState:
             prioritized += groups.prioritized
         waiting -= prioritized
         delayed = 0
-        for index, moment in ((self.delayed, now), (self.by_wall_clock, wall)):
+        for index, time_ms in ((self.delayed, now), (self.by_wall_clock, wall)):
             if index.members:
-                plain, high = index.count_due(moment)
+                plain, high = index.count_due(time_ms)
                 waiting, prioritized = waiting + plain, prioritized + high
                 delayed += len(index.members) - plain - high
         paused = 0
@@ -610,18 +615,13 @@ def _first_item(entry: tuple[int, JobRecord]) -> int:
     return entry[0]
 
 
-_STATES = {
-    BLOCKED: JobState.WAITING_CHILDREN,
-    ACTIVE: JobState.ACTIVE,
-    COMPLETED: JobState.COMPLETED,
-    FAILED: JobState.FAILED,
-}
-
-
 def finished_size(record: JobRecord) -> int:
     """How many bytes a finished job counts against `max_completed_bytes`."""
     size = record.result_size
     return len(record.data) + (size if size > 0 else 0)
+
+
+# -- settings as they are stored -------------------------------------------------------------------
 
 
 _Parts = dict[str, Any]

@@ -14,7 +14,7 @@ from bunqueue_py.model.job import NOWHERE, PENDING, JobRecord
 from bunqueue_py.model.options import MAX_PRIORITY
 
 SEQ_BITS = 44
-"""Admission numbers and times in milliseconds fit 44 bits for the next 400 years."""
+"""Admission numbers and times in milliseconds fit in 44 bits for the next 400 years."""
 
 LIMIT = 1 << SEQ_BITS
 """Keys from 1 to below this are plain admission numbers, of jobs in a lane."""
@@ -27,6 +27,14 @@ HEAPED = 1 << (RANK_SHIFT + SEQ_BITS)
 
 HIGH = TOP << (RANK_SHIFT + SEQ_BITS)
 """Keys of the heap below this belong to jobs with a priority above 0."""
+COMPACT_AT = 64
+MAX_LANES = 1024
+"""Maximum number of lanes, because each takes about a kilobyte. Jobs of further priorities go to
+the heap."""
+SPARE_LANES = 16
+"""Maximum number of empty lanes that are kept."""
+Stamped = tuple[int, int, JobRecord]
+"""When a record entered its state (ms), its admission number, and the record."""
 
 
 def seq_of(record: JobRecord) -> int | None:
@@ -57,16 +65,6 @@ def heap_place(record: JobRecord, seq: int) -> int:
     if record.options.lifo:
         return place | (LIMIT - 1 - seq)
     return place | FIFO | record.run_at_ms << SEQ_BITS | seq
-
-
-COMPACT_AT = 64
-
-MAX_LANES = 1024
-"""Maximum number of lanes, because each takes about a kilobyte. Jobs of further priorities go to
-the heap."""
-
-SPARE_LANES = 16
-"""Maximum number of empty lanes that are kept."""
 
 
 class Lane:
@@ -109,7 +107,7 @@ class Lane:
         none only if there are none.
 
         Takes half a millisecond if there are a million records. Rotates the lane and back, so the
-        caller must have set the gate to BROKEN.
+        caller must have set the shard's status to `BROKEN`.
         """
         lane, end = self.records, len(self.records)
         start, stop = 0, end
@@ -120,17 +118,17 @@ class Lane:
                 start = at + 1
             else:
                 stop = middle
-        found: list[JobRecord] = []
-        while start < end and not found:
+        page: list[JobRecord] = []
+        while start < end and not page:
             stop = min(end, start + limit)
             # Rotate instead of iterating to `start`, which would touch all records before it and
             # take 20 times as long.
             lane.rotate(-start)
             window = [lane[i] for i in range(stop - start)]
             lane.rotate(start)
-            found = [r for r in window if 0 < r.key < LIMIT]
+            page = [r for r in window if 0 < r.key < LIMIT]
             start = stop
-        return found
+        return page
 
     def check(self) -> None:
         """Asserts its invariants."""
@@ -224,16 +222,16 @@ class PriorityLanes:
             return None
         lane.popleft()
         if not lane:
-            # `_end_lane` written out, and `_leave_shelf` below: with few jobs this happens often
+            # `_end_lane` and `_leave_listing` are inlined, because with few jobs this happens often
             heappop(order)
             if len(lanes) - len(order) > SPARE_LANES:
                 del lanes[-top]
-        shelf = self.high
-        records = shelf.records
-        if not shelf.stale and records[0] is record:
+        listing = self.high
+        records = listing.records
+        if not listing.stale and records[0] is record:
             records.popleft()
         else:
-            self._leave_shelf(shelf, record)
+            self._leave_listing(listing, record)
         return record
 
     def take(self, record: JobRecord) -> None:
@@ -242,7 +240,7 @@ class PriorityLanes:
         lane.popleft()
         if not lane:
             self._end_lane()
-        self._leave_shelf(self.high if record.priority > 0 else self.low, record)
+        self._leave_listing(self.high if record.priority > 0 else self.low, record)
 
     def _end_lane(self) -> None:
         """Removes the first lane from the order, because it is empty."""
@@ -250,24 +248,24 @@ class PriorityLanes:
         if len(self.lanes) - len(self.order) > SPARE_LANES:
             del self.lanes[priority]
 
-    def _leave_shelf(self, shelf: Lane, record: JobRecord) -> None:
-        if shelf.records[0] is record:
-            shelf.records.popleft()
-            if shelf.stale:
-                shelf.delete_stale_head()
+    def _leave_listing(self, listing: Lane, record: JobRecord) -> None:
+        if listing.records[0] is record:
+            listing.records.popleft()
+            if listing.stale:
+                listing.delete_stale_head()
         else:
             record.key |= LIMIT
-            shelf.stale += 1
-            if shelf.stale > COMPACT_AT:
-                shelf.sweep(2)
+            listing.stale += 1
+            if listing.stale > COMPACT_AT:
+                listing.sweep(2)
 
     def remove(self, record: JobRecord) -> None:
         """Takes out the record."""
         priority = record.priority
         record.key = NOWHERE
-        shelf = self.high if priority > 0 else self.low
-        shelf.stale += 1
-        shelf.sweep(2)
+        listing = self.high if priority > 0 else self.low
+        listing.stale += 1
+        listing.sweep(2)
         stale = self.removed[priority] = self.removed.get(priority, 0) + 1
         lane = self.lanes[priority]
         if len(lane) == stale:
@@ -284,7 +282,7 @@ class PriorityLanes:
         else:
             del self.removed[priority]
 
-    def counters(self) -> Counter[int]:
+    def counts_by_priority(self) -> Counter[int]:
         """Returns the number of jobs by priority."""
         counts = Counter({p: len(lane) - self.removed.get(p, 0) for p, lane in self.lanes.items()})
         return +counts
@@ -301,17 +299,17 @@ class PriorityLanes:
         )
         assert len(self.lanes) <= MAX_LANES
         assert self.removed.keys() <= self.lanes.keys(), "stale marks of a lane that is gone"
-        found: list[JobRecord] = []
+        in_lanes: list[JobRecord] = []
         for priority, lane in self.lanes.items():
             live = [r for r in lane if 0 < r.key < LIMIT]
             assert all(r.priority == priority for r in live) and priority, "a job of another lane"
             keys = [r.key for r in live]
             assert keys == sorted(set(keys)), "priority lane out of order"
             assert len(lane) - len(live) == self.removed.get(priority, 0), "removed from a lane"
-            found += live
-        shelved = [*self.high.live(), *self.low.live()]
-        assert {id(r) for r in found} == {id(r) for r in shelved}, "lanes and listings"
-        assert len(found) == len(shelved), "a job twice in a lane"
+            in_lanes += live
+        listed = [*self.high.live(), *self.low.live()]
+        assert {id(r) for r in in_lanes} == {id(r) for r in listed}, "lanes and listings"
+        assert len(in_lanes) == len(listed), "a job twice in a lane"
         assert all(r.priority > 0 for r in self.high.live()), "priority in the wrong listing"
         assert all(r.priority < 0 for r in self.low.live()), "priority in the wrong listing"
 
@@ -326,10 +324,6 @@ def _first_live(lane: deque[JobRecord], start: int, stop: int) -> int:
         if 0 < record.key < LIMIT:
             return i
     return stop
-
-
-Stamped = tuple[int, int, JobRecord]
-"""When a record entered its state (ms), its admission number, and the record."""
 
 
 class Arrivals:
@@ -402,13 +396,13 @@ class ReadyQueue:
         """Number of jobs with a priority above 0."""
         return self.heap_high + (0 if self.lanes is None else len(self.lanes.high))
 
-    def counters(self) -> Counter[int]:
+    def counts_by_priority(self) -> Counter[int]:
         """Returns the number of jobs by priority. O(distinct priorities)."""
         counts = Counter(self.heap_counts)
         if len(self.lane):
             counts[0] += len(self.lane)
         if self.lanes is not None:
-            counts.update(self.lanes.counters())
+            counts.update(self.lanes.counts_by_priority())
         return counts
 
     def append(self, record: JobRecord, seq: int) -> None:
@@ -479,20 +473,20 @@ class ReadyQueue:
         heap = self.heap
         while heap:
             key = heappop(heap)
-            found = self._take(key)
-            if found is not None:
+            from_heap = self._take(key)
+            if from_heap is not None:
                 if self._too_many_stale():
                     self._compact()
-                return found
+                return from_heap
         return None
 
     def _first_in_lanes(self) -> JobRecord | None:
         """Returns the next record of all lanes, without taking it out."""
         lanes = self.lanes
         if lanes is not None:
-            found = lanes.first(below=False)
-            if found is not None:
-                return found
+            first = lanes.first(below=False)
+            if first is not None:
+                return first
         lane = self.lane
         records = lane.records
         while records:
@@ -510,20 +504,20 @@ class ReadyQueue:
     def _take(self, key: int) -> JobRecord | None:
         """Takes out the record with that key in the heap; returns `None` if the key is stale."""
         high = key < HIGH
-        found = (self.members if high else self.low).pop(key, None)
-        if found is None:
+        record = (self.members if high else self.low).pop(key, None)
+        if record is None:
             later = self.promoted if high else self.low_promoted
-            found = later.pop(key, None) if later else None
-            if found is None:
+            record = later.pop(key, None) if later else None
+            if record is None:
                 return None
         self.heaped -= 1
         self.heap_high -= high
-        left = self.heap_counts[found.priority] - 1
+        left = self.heap_counts[record.priority] - 1
         if left:
-            self.heap_counts[found.priority] = left
+            self.heap_counts[record.priority] = left
         else:
-            del self.heap_counts[found.priority]
-        return found
+            del self.heap_counts[record.priority]
+        return record
 
     def _at(self, key: int) -> JobRecord | None:
         """Returns the record with that key in the heap; `None` if the key is stale."""
@@ -581,8 +575,8 @@ class ReadyQueue:
         def records(of: Collection[JobRecord]) -> Iterator[JobRecord]:
             return reversed(of) if newest_first else iter(of)  # type: ignore[call-overload]
 
-        shelves = (self.members, self.promoted) if prioritized else (self.low, self.low_promoted)
-        streams = [records(shelf.values()) for shelf in shelves if shelf]
+        parts = (self.members, self.promoted) if prioritized else (self.low, self.low_promoted)
+        streams = [records(part.values()) for part in parts if part]
         lanes = [] if prioritized else [self.lane]
         if self.lanes is not None:
             lanes.append(self.lanes.high if prioritized else self.lanes.low)
@@ -607,8 +601,8 @@ class ReadyQueue:
         number of the last of these arrivals; `None` if there were none."""
         start = bisect_right(self.arrived, arrival, key=_arrival)
         keys = self.arrived[start : start + limit]
-        found = [record for key in keys if (record := self._at(key)) is not None]
-        return found, _arrival(keys[-1]) if keys else None
+        page = [record for key in keys if (record := self._at(key)) is not None]
+        return page, _arrival(keys[-1]) if keys else None
 
     def check(self) -> None:
         """Asserts its invariants."""
@@ -616,16 +610,20 @@ class ReadyQueue:
         assert all(r.priority == 0 for r in self.lane.live()), "wrong job in the lane"
         if self.lanes is not None:
             self.lanes.check()
-        shelves = (self.members, self.promoted, self.low, self.low_promoted)
-        heaped = {key: r for shelf in shelves for key, r in shelf.items()}
-        assert len(heaped) == sum(map(len, shelves)) == self.heaped, "how many are in the heap"
+        parts = (self.members, self.promoted, self.low, self.low_promoted)
+        heaped = {key: r for part in parts for key, r in part.items()}
+        assert len(heaped) == sum(map(len, parts)) == self.heaped, "how many are in the heap"
         high = {*self.members, *self.promoted}
-        assert all((key in high) is (r.priority > 0) for key, r in heaped.items()), "wrong shelf"
+        assert all((key in high) is (r.priority > 0) for key, r in heaped.items()), (
+            "wrong dictionary"
+        )
         numbers = [_arrival(key) for key in self.arrived]
         assert numbers == sorted(set(numbers)), "arrivals out of order"
         assert set(heaped) <= set(self.arrived), "a member that never arrived"
         assert not self._too_many_stale(), "too many stale keys"
-        assert self.heap_counts == Counter(r.priority for r in heaped.values()), "tally"
+        assert self.heap_counts == Counter(r.priority for r in heaped.values()), (
+            "counts by priority"
+        )
         assert set(heaped) <= set(self.heap), "a member without a place in the heap"
         assert len(self.heap) == len(set(self.heap)), "a key twice in the heap"
         assert all(r.key == key for key, r in heaped.items()), "key of a member"

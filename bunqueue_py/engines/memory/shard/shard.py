@@ -24,17 +24,20 @@ if TYPE_CHECKING:
 OPEN, BROKEN, CLOSED, FORKED, INERT = range(5)
 
 
+T = TypeVar("T")
+
+
 class Shard:
     """A lock, and the state that it guards.
 
-    `gate` is OPEN in normal operation. A critical section sets it to BROKEN before its first change
-    and back to OPEN after its last one. If an exception such as Ctrl-C or MemoryError interrupts
-    the section, the next one finds BROKEN and rebuilds the indexes first. CLOSED, FORKED and INERT
-    shards refuse every call.
+    `status` is OPEN in normal operation. A critical section sets it to BROKEN before its first
+    change and back to OPEN after its last one. If an exception such as Ctrl-C or MemoryError
+    interrupts the section, the next one finds BROKEN and rebuilds the indexes first. CLOSED, FORKED
+    and INERT shards refuse every call.
 
     `completions`: number of jobs completed so far. `finished`, `finished_bytes`: number and size of
-    the completed jobs that are kept. `watched`: by job id, who waits for the job's outcome.
-    `after`: functions to call after the release of the lock.
+    the completed jobs that are kept. `watched`: by job id, the callers that wait for the job's
+    outcome. `after`: functions to call after the release of the lock.
     """
 
     __slots__ = (
@@ -61,7 +64,7 @@ class Shard:
 
     def __init__(self, index: int, confirm_ms: int = CONFIRM_MS) -> None:
         self.index = index
-        #: how long a run that is suspected to be stalled still has for a heartbeat
+        #: how long a suspected run still has to send a heartbeat before it counts as stalled
         self.confirm_ms = confirm_ms
         self.lock = make_lock(f"shard {index}", SHARD + index)
         self.status = OPEN
@@ -69,9 +72,9 @@ class Shard:
         self.deadlines = Deadlines()
         self.completions = 0
         self.finished = 0
-        #: until when a recovered job starts on disk first; 0: it need not
+        #: until when the start of a recovered job is saved before its handler runs; 0: it is not
         self.guard_until_ms = 0
-        #: where the events of a new queue begin to count
+        #: the first event sequence number of a new queue
         self.first_event_seq = 0
         #: `None` with memory storage
         self.dirty: Dirty | None = None
@@ -79,9 +82,9 @@ class Shard:
         self.times: RunTimes | None = None
         self.finished_bytes = 0
         self.oldest_completed = OldestCompleted()
-        #: queues whose tallies have changed and are not marked for storage yet
+        #: queues whose counters have changed and are not marked for storage yet
         self.unsaved_counters: dict[QueueState, None] = {}
-        #: the tallies of deleted queues by name; the oldest ones are deleted if there are too many
+        #: the counters of deleted queues by name; the oldest ones are deleted if there are too many
         self.deleted_counters: dict[str, MinuteCounters] = {}
         #: the sum of the totals of all deleted queues
         self.deleted_totals = Totals()
@@ -201,9 +204,6 @@ class Watcher:
                 shard.after.append(self.loop_call)
 
 
-T = TypeVar("T")
-
-
 def fnv1a32(data: bytes) -> int:
     """The 32-bit FNV-1a hash (Fowler, Noll, Vo; offset basis 2166136261, prime 16777619).
 
@@ -243,17 +243,17 @@ class ShardMap:
         """
         shard = self.of(name)
         with shard.lock:
-            found = shard.queues.get(name)
-            if found is not None:
-                queues[name] = found
-                return found
+            existing = shard.queues.get(name)
+            if existing is not None:
+                queues[name] = existing
+                return existing
             shard.refuse()
-            made = QueueState(name, shard)
-            made.event_seq = shard.first_event_seq
-            shard.queues[name] = made
-            on_create(made)
-            queues[name] = made
-            return made
+            created = QueueState(name, shard)
+            created.event_seq = shard.first_event_seq
+            shard.queues[name] = created
+            on_create(created)
+            queues[name] = created
+            return created
 
     def holding(self, wanted: Iterable[Shard], call: Callable[[Sequence[Shard]], T]) -> T:
         """Calls `call` with those shards in ascending order, while it holds their locks.

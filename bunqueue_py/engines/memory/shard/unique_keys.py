@@ -1,4 +1,4 @@
-"""The deduplication keys of one queue, and the jobs that own them. Guarded by the shard's lock."""
+"""The deduplication keys of one queue, and the jobs that hold them. Guarded by the shard's lock."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ HeldEntry = tuple[int, int, JobRecord]
 
 
 class UniqueKeys:
-    """Maps each key to the job that owns it.
+    """Maps each key to the job that holds it.
 
-    A record has its key in `unique_key`, and in `dedup_policy` how long it owns it. Whether that
+    A record has its key in `unique_key`, and in `dedup_policy` how long it holds it. Whether that
     has expired is checked when it matters. A key with hold="live" is free when its job ends. A key
-    with hold="ttl" stays taken after that. Then the job may be deleted and only `owners` knows the
+    with hold="ttl" stays taken after that. Then the job may be deleted and only `holders` knows the
     key, so a rebuild keeps these entries.
 
     `held` has the keys with hold="ttl" in a heap by expiry. Each new one deletes up to two expired
@@ -35,20 +35,20 @@ class UniqueKeys:
     then.
     """
 
-    __slots__ = ("freed", "held", "numbers", "owners")
+    __slots__ = ("freed", "held", "holders", "numbers")
 
     def __init__(self, freed: Callable[[str], None] | None = None) -> None:
         self.freed = freed
-        self.owners: dict[str, JobRecord] = {}
+        self.holders: dict[str, JobRecord] = {}
         self.held: list[HeldEntry] = []
         self.numbers = 0
 
     def __len__(self) -> int:
-        return len(self.owners)
+        return len(self.holders)
 
-    def owner(self, key: str, now: int) -> JobRecord | None:
-        """Returns the job that owns the key. It may be finished or deleted if hold is "ttl"."""
-        record = self.owners.get(key)
+    def holder(self, key: str, now: int) -> JobRecord | None:
+        """Returns the job that holds the key. It may be finished or deleted if hold is "ttl"."""
+        record = self.holders.get(key)
         return record if record is not None and policy_applies(record, now) else None
 
     def find_duplicate(self, newcomer: JobRecord, now: int) -> JobRecord | None:
@@ -56,18 +56,18 @@ class UniqueKeys:
 
         Extends the ttl of that job if the newcomer has mode="extend".
         """
-        owner = self.duplicate_of(newcomer, now)
-        terms = newcomer.dedup_policy
-        if owner is not None and isinstance(terms, DedupPolicy) and terms.mode == EXTEND:
-            _extend_policy(owner, terms.ttl_ms, now)
-        return owner
+        holder = self.duplicate_of(newcomer, now)
+        dedup = newcomer.dedup_policy
+        if holder is not None and isinstance(dedup, DedupPolicy) and dedup.mode == EXTEND:
+            _extend_policy(holder, dedup.ttl_ms, now)
+        return holder
 
     def duplicate_of(self, newcomer: JobRecord, now: int) -> JobRecord | None:
         """Returns what `find_duplicate` would, and changes nothing."""
-        owner, terms = self.owner(key_of(newcomer), now), newcomer.dedup_policy
-        if owner is None or owner.state > ACTIVE:
-            return owner
-        return None if isinstance(terms, DedupPolicy) and terms.mode == REPLACE else owner
+        holder, dedup = self.holder(key_of(newcomer), now), newcomer.dedup_policy
+        if holder is None or holder.state > ACTIVE:
+            return holder
+        return None if isinstance(dedup, DedupPolicy) and dedup.mode == REPLACE else holder
 
     def take(self, record: JobRecord, now: int) -> JobRecord | None:
         """Gives the record its key, after `find_duplicate` has allowed it, and starts its ttl.
@@ -75,17 +75,17 @@ class UniqueKeys:
         Returns the pending job that had the key, which the caller removes. An active one goes on
         without it.
         """
-        prior = self.owners.get(key_of(record))
+        prior = self.holders.get(key_of(record))
         if prior is not None:
             self._report_freed(prior)
         begin_policy(record, now)
-        self.owners[key_of(record)] = record
+        self.holders[key_of(record)] = record
         if is_held(record.dedup_policy):
             self._hold(record, now)
         if prior is None or prior is record or not policy_applies(prior, now):
             return None
         if prior.state < ACTIVE:
-            # it keeps its terms: if an exception prevents its removal, the rebuild finds two jobs
+            # it keeps its policy: if an exception prevents its removal, the rebuild finds two jobs
             # that want the key, and removes it
             return prior
         _end_policy(prior)
@@ -93,26 +93,26 @@ class UniqueKeys:
 
     def restore_held(self, record: JobRecord) -> None:
         """Gives a finished job the held key back that it had before a restart."""
-        self.owners[key_of(record)] = record
+        self.holders[key_of(record)] = record
         self.numbers += 1
         heappush(self.held, (_until(record), self.numbers, record))
 
     def free(self, record: JobRecord) -> None:
         """Frees the key of a finished job, unless it is held or belongs to another job."""
         key = key_of(record)
-        if not is_held(record.dedup_policy) and self.owners.get(key) is record:
-            del self.owners[key]
+        if not is_held(record.dedup_policy) and self.holders.get(key) is record:
+            del self.holders[key]
 
     def release(self, key: str, now: int) -> bool:
         """Frees the key; returns whether it was taken."""
-        owner = self.owners.get(key)
-        if owner is None:
+        holder = self.holders.get(key)
+        if holder is None:
             return False
-        taken = policy_applies(owner, now)
-        self._report_freed(owner)
+        taken = policy_applies(holder, now)
+        self._report_freed(holder)
         # this comes first, so that a rebuild after an exception does not give the key back
-        _end_policy(owner)
-        del self.owners[key]
+        _end_policy(holder)
+        del self.holders[key]
         return taken
 
     def delete_expired(self, now: int, limit: int) -> int:
@@ -134,44 +134,44 @@ class UniqueKeys:
         Returns the pending jobs that a newer job was replacing at that time; the caller removes
         them.
         """
-        owners = {
+        holders = {
             key: record
-            for key, record in self.owners.items()
+            for key, record in self.holders.items()
             if record.state > ACTIVE
             and is_held(record.dedup_policy)
             and policy_applies(record, now)
         }
         replaced = []
         for record in records:
-            key, terms = record.unique_key, record.dedup_policy
+            key, dedup = record.unique_key, record.dedup_policy
             if record.state > ACTIVE or key is None or not policy_applies(record, now):
                 continue
-            if isinstance(terms, DedupPolicy) and terms.until_ms is None:
+            if isinstance(dedup, DedupPolicy) and dedup.until_ms is None:
                 # it was interrupted between its admission and the start of its ttl
-                terms.begin(now)
-            prior = owners.get(key)
-            owners[key] = record
+                dedup.begin(now)
+            prior = holders.get(key)
+            holders[key] = record
             if prior is None:
                 continue
             if prior.state < ACTIVE:
                 replaced.append(prior)
             else:
                 _end_policy(prior)
-        for key, record in self.owners.items():
-            if owners.get(key) is not record:
+        for key, record in self.holders.items():
+            if holders.get(key) is not record:
                 self._report_freed(record)
-        self.owners = owners
+        self.holders = holders
         self._sweep()
         return replaced
 
-    def deleted_owners(self) -> list[JobRecord]:
+    def deleted_holders(self) -> list[JobRecord]:
         """Returns the records of deleted jobs that still have a key. O(keys)."""
-        return [record for record in self.owners.values() if record.state == REMOVED]
+        return [record for record in self.holders.values() if record.state == REMOVED]
 
-    def _report_freed(self, owner: JobRecord) -> None:
+    def _report_freed(self, holder: JobRecord) -> None:
         """Reports that a deleted job is about to lose its key."""
-        if self.freed is not None and owner.state == REMOVED:
-            self.freed(key_of(owner))
+        if self.freed is not None and holder.state == REMOVED:
+            self.freed(key_of(holder))
 
     def _hold(self, record: JobRecord, now: int) -> None:
         until = _until(record)
@@ -181,24 +181,24 @@ class UniqueKeys:
             if self.held[0][0] > now:
                 break
             self._expire_first(now)
-        if len(self.held) > 2 * len(self.owners) + SWEEP_AT:
+        if len(self.held) > 2 * len(self.holders) + SWEEP_AT:
             self._sweep()
 
     def _expire_first(self, now: int) -> None:
         """Deletes the first entry of `held`, which is due, or moves it if its ttl was extended."""
         _, number, record = self.held[0]
         key = key_of(record)
-        if self.owners.get(key) is record:
+        if self.holders.get(key) is record:
             if policy_applies(record, now):
                 heappush(self.held, (_until(record), number, record))
             else:
                 self._report_freed(record)
-                del self.owners[key]
+                del self.holders[key]
         heappop(self.held)
 
     def _sweep(self) -> None:
         held: list[HeldEntry] = []
-        for record in self.owners.values():
+        for record in self.holders.values():
             if is_held(record.dedup_policy):
                 held.append((_until(record), len(held), record))
         heapify(held)
@@ -208,26 +208,26 @@ class UniqueKeys:
     def check(self) -> None:
         """Asserts its invariants."""
         waiting_to_go = {id(record) for _, _, record in self.held}
-        for key, record in self.owners.items():
+        for key, record in self.holders.items():
             assert record.unique_key == key, "a key under another name"
-            terms = record.dedup_policy
-            if isinstance(terms, DedupPolicy):
-                assert terms.until_ms != LOST, "an owner that lost its key"
-                assert (terms.until_ms is None) == (terms.ttl_ms is None), "a ttl that never began"
-            if is_held(terms):
+            dedup = record.dedup_policy
+            if isinstance(dedup, DedupPolicy):
+                assert dedup.until_ms != LOST, "a holder that lost its key"
+                assert (dedup.until_ms is None) == (dedup.ttl_ms is None), "a ttl that never began"
+            if is_held(dedup):
                 assert id(record) in waiting_to_go, "a held key that would never go"
             else:
                 assert record.state <= ACTIVE, "a key outlives its job"
         heap = self.held
         assert all(heap[(i - 1) >> 1][:2] <= e[:2] for i, e in enumerate(heap) if i), "heap order"
-        assert len(heap) <= 2 * len(self.owners) + SWEEP_AT + 2, "stale held keys pile up"
+        assert len(heap) <= 2 * len(self.holders) + SWEEP_AT + 2, "stale held keys pile up"
 
     def check_complete(self, records: Iterable[JobRecord], now: int) -> None:
-        """Asserts that every live record with valid terms owns its key."""
+        """Asserts that every live record whose policy applies holds its key."""
         for record in records:
             key = record.unique_key
             if record.state <= ACTIVE and key is not None and policy_applies(record, now):
-                assert self.owners.get(key) is record, "a live job without its key"
+                assert self.holders.get(key) is record, "a live job without its key"
 
 
 def key_of(record: JobRecord) -> str:
@@ -237,60 +237,60 @@ def key_of(record: JobRecord) -> str:
 
 
 def policy_applies(record: JobRecord, now: int) -> bool:
-    """Whether the record still owns its key: it has neither expired nor gone to another job."""
-    terms = record.dedup_policy
-    if terms is None:
+    """Whether the record still holds its key: it has neither expired nor gone to another job."""
+    dedup = record.dedup_policy
+    if dedup is None:
         return True
-    if isinstance(terms, int):
-        return record.created_ms + terms > now
-    return terms.until_ms is None or terms.until_ms > now
+    if isinstance(dedup, int):
+        return record.created_ms + dedup > now
+    return dedup.until_ms is None or dedup.until_ms > now
 
 
 def begin_policy(record: JobRecord, now: int) -> None:
     """Starts the ttl of the record's key, if it has one."""
-    terms = record.dedup_policy
-    if isinstance(terms, DedupPolicy):
-        terms.begin(now)
-    elif terms is not None and now != record.created_ms:
-        record.dedup_policy = DedupPolicy(terms, until_ms=now + terms)
+    dedup = record.dedup_policy
+    if isinstance(dedup, DedupPolicy):
+        dedup.begin(now)
+    elif dedup is not None and now != record.created_ms:
+        record.dedup_policy = DedupPolicy(dedup, until_ms=now + dedup)
 
 
 def _end_policy(record: JobRecord) -> None:
-    """Ends the record's terms, because it has lost its key."""
-    terms = record.dedup_policy
-    if isinstance(terms, DedupPolicy):
-        terms.until_ms = LOST
+    """Ends the record's deduplication policy, because it has lost its key."""
+    dedup = record.dedup_policy
+    if isinstance(dedup, DedupPolicy):
+        dedup.until_ms = LOST
     else:
-        record.dedup_policy = DedupPolicy(terms, until_ms=LOST)
+        record.dedup_policy = DedupPolicy(dedup, until_ms=LOST)
 
 
 def _extend_policy(record: JobRecord, ttl_ms: int | None, now: int) -> None:
     """Restarts the ttl now, with `ttl_ms` or else its own length. Never makes it end earlier."""
-    terms = record.dedup_policy
-    if terms is None:
+    dedup = record.dedup_policy
+    if dedup is None:
         return
-    if isinstance(terms, int):
-        terms = record.dedup_policy = DedupPolicy(terms, until_ms=record.created_ms + terms)
+    if isinstance(dedup, int):
+        dedup = record.dedup_policy = DedupPolicy(dedup, until_ms=record.created_ms + dedup)
     if ttl_ms is None:
-        ttl_ms = terms.ttl_ms
-    if ttl_ms is not None and terms.until_ms is not None:
-        terms.until_ms = max(terms.until_ms, now + ttl_ms)
+        ttl_ms = dedup.ttl_ms
+    if ttl_ms is not None and dedup.until_ms is not None:
+        dedup.until_ms = max(dedup.until_ms, now + ttl_ms)
 
 
 def _until(record: JobRecord) -> int:
     """When the record's held key expires. Every held key has a ttl."""
-    terms = record.dedup_policy
-    assert isinstance(terms, DedupPolicy)
-    assert terms.until_ms is not None
-    return terms.until_ms
+    dedup = record.dedup_policy
+    assert isinstance(dedup, DedupPolicy)
+    assert dedup.until_ms is not None
+    return dedup.until_ms
 
 
 def key_conflict(queue: QueueState, record: JobRecord, now: int) -> str | None:
-    """Returns the id of another live job that owns the record's key, so that the record cannot be
+    """Returns the id of another live job that holds the record's key, so that the record cannot be
     retried; `None` if there is none."""
     if record.unique_key is None:
         return None
-    owner = queue.unique_keys.owner(record.unique_key, now)
-    if owner is None or owner is record or owner.state > ACTIVE:
+    holder = queue.unique_keys.holder(record.unique_key, now)
+    if holder is None or holder is record or holder.state > ACTIVE:
         return None
-    return owner.id
+    return holder.id
