@@ -294,7 +294,7 @@ def in_child_of_worker() -> bool:
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
     """The event loop that runs on this thread, if any. Never imports asyncio: that takes long, and
-    Ctrl-C in between leaves it broken. Another thread may be importing it at this time."""
+    Ctrl-C in between leaves it broken. Another thread may be importing it right now."""
     ask = getattr(sys.modules.get("asyncio.events"), "_get_running_loop", None)
     return None if ask is None else ask()
 

@@ -122,8 +122,8 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a job repeats beyond its end",
         "engines/rules/repeats.py",
-        r"if plan\.end_ms is not None and \(moment if by_wall",
-        "if plan.end_ms == -1 and (moment if by_wall",
+        r"if plan\.end_ms is not None and \(time_ms if by_wall",
+        "if plan.end_ms == -1 and (time_ms if by_wall",
         SCHEDULES,
     ),
     Mutation(
@@ -150,8 +150,8 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a fixed time that comes twice runs twice",
         "model/cron.py",
-        r"found = self\._next_fixed\(after\)",
-        "found = self._next_elapsed(after)",
+        r"match = self\._next_fixed\(after\)",
+        "match = self._next_elapsed(after)",
         ("tests/unit/test_cron.py::test_the_next_five_runs_are_those_of_the_table",),
     ),
     Mutation(
@@ -171,7 +171,7 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a fixed time looked for in the second hour is in the first",
         "model/cron.py",
-        r"if moment\.fold:((?:.|\n)+?)if instant > after:",
+        r"if local\.fold:((?:.|\n)+?)if instant > after:",
         r"if False:\1if True:",
         ("tests/unit/test_cron.py::test_the_next_five_runs_are_those_of_the_table",),
     ),
@@ -354,7 +354,7 @@ MUTATIONS = (
     Mutation(
         "a job that came due late stands before its turn after a restart",
         "engines/memory/ops/persist.py",
-        r"found\.run_at_ms <= run_at_ms <= entered_ms",
+        r"restored\.run_at_ms <= run_at_ms <= entered_ms",
         "True",
         (*SQLITE, UNLIKE),
     ),
@@ -522,8 +522,8 @@ MUTATIONS = (
     Mutation(
         "a queue deleted while a call uses it",
         "engines/memory/ops/cleanup.py",
-        r"gone = sys\.getrefcount\(queue\) <= known \+ sys\.getrefcount\(stranger\)",
-        "gone = stranger is not None",
+        r"gone = sys\.getrefcount\(queue\) <= expected \+ sys\.getrefcount\(baseline\)",
+        "gone = baseline is not None",
         (
             "tests/unit/test_background_cleanup.py::test_a_queue_that_a_call_is_about_to_use_is_not_deleted",
         ),

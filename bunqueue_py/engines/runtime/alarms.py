@@ -16,8 +16,8 @@ NEVER = 1 << 62
 class Alarm:
     """The next time at which a loop of maintenance tasks must run. Its thread sleeps on this.
 
-    Any thread may move the time earlier. Work that is already due sets the present time, never a
-    past one, because the lateness of a pass shows how long the process was frozen.
+    Any thread may move the due time earlier. Work that is already due sets the present time, never
+    a past one, because the lateness of a pass shows how long the process was frozen.
 
     `due_ms` may be read without the lock, to skip a needless `set`. `needs_start` says that a time
     is set and the thread does not run yet: callers then call `start`, with no lock held. `sleeps`
@@ -39,35 +39,35 @@ class Alarm:
         self.start: Callable[[], None] = lambda: None
 
     def set(self, due_ms: int) -> None:
-        """Moves the time to `due_ms` if that is earlier, and wakes the thread."""
+        """Moves the due time to `due_ms` if that is earlier, and wakes the thread."""
         if not self.sleeps:
             if due_ms < self.due_ms:
                 self.due_ms = due_ms
             return
         with self._lock:
             if due_ms < self.due_ms:
-                # in this order: an exception in between must not move the time without waking the
-                # thread, which reads the time only when this lock is free
+                # in this order: an exception in between must not move the due time without waking
+                # the thread, which reads it only when this lock is free
                 self._ring()
                 self.due_ms = due_ms
                 self.needs_start = not self.served
 
     def move(self, due_ms: int) -> None:
-        """Sets the time, whether earlier or later. Only where no thread sleeps until it."""
+        """Sets the due time, whether earlier or later. Only where no thread sleeps until it."""
         self.due_ms = due_ms
 
     def ring(self) -> None:
-        """Wakes the thread, whatever the time."""
+        """Wakes the thread, whatever the due time."""
         with self._lock:
             self._ring()
 
     def clear(self) -> None:
-        """Begins a pass: the time is what `set` gets from now on."""
+        """Clears the due time at the start of a pass."""
         with self._lock:
             self.due_ms = NEVER
 
     def sleep(self, clock: Clock) -> None:
-        """Blocks until the time has come, or was moved earlier."""
+        """Blocks until the due time has come, or was moved earlier."""
         due = self.due_ms
         clock.wait(self._wakeup, None if due >= NEVER else max(0, due - clock.timeline_ms()))
         with self._lock:

@@ -55,7 +55,7 @@ class Staged(NamedTuple):
 
 
 class _Index:
-    """Schedulers by their next timestamps, by one of the two clocks: a heap of (time, number,
+    """Schedulers by their next firing time, on one of the two clocks: a heap of (time, number,
     scheduler).
 
     The entry of a scheduler that has moved or left stays as a stale one, until it comes to the head
@@ -143,7 +143,7 @@ def _late_by(entry: tuple[int, Schedule]) -> int:
 
 
 class Schedules:
-    """All schedulers by queue and id, and in two indexes by their next timestamps: one for the
+    """All schedulers by queue and id, and in two indexes by their next firing time: one for the
     timeline, one for the wall clock. Every operation takes O(log n).
 
     `offset_ms` is how far the wall clock was ahead of the timeline at the last check. `staged` are
