@@ -21,7 +21,7 @@ QUEUE = "jobs"
 
 def main() -> None:
     path, books, role, seconds, patience = sys.argv[1:]
-    takeover.PATIENCE_S = float(patience) or takeover.PATIENCE_S
+    takeover.REPORT_TIMEOUT_S = float(patience) or takeover.REPORT_TIMEOUT_S
     book = os.open(Path(books) / str(os.getpid()), os.O_CREAT | os.O_APPEND | os.O_WRONLY)
 
     def note(what: str, job_id: str) -> None:

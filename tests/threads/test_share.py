@@ -120,7 +120,7 @@ say("open"); input()
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine a report may take more than a second."""
-    monkeypatch.setattr(takeover, "PATIENCE_S", 10)
+    monkeypatch.setattr(takeover, "REPORT_TIMEOUT_S", 10)
 
 
 @pytest.fixture
@@ -669,7 +669,7 @@ def test_lock_timeout_waits_for_an_owner_that_does_not_share(path: Path, timeout
 def test_a_call_outlasts_an_owner_of_another_version(
     path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(takeover, "PATIENCE_S", 0)
+    monkeypatch.setattr(takeover, "REPORT_TIMEOUT_S", 0)
     with (
         ThreadPoolExecutor() as pool,
         QueueManager(path, share=True) as first,

@@ -289,7 +289,7 @@ def test_an_owner_that_ends_while_it_hears_of_listeners_is_given_up(sharers: Sha
 def test_a_repeated_batch_names_the_runs_that_were_handed_on(sharers: Sharers) -> None:
     job, calls = sharers.joined.push("q", 1), sharers.joined._engine.calls
     batch = ["ack_batch", [[(job.id, "of an earlier run", None)]], {}]
-    outcomes, _ = calls.ask(calls.link, "repeat", "", "do", *batch)
+    outcomes, _ = calls.ask(calls.link, "replay_unanswered", "", "operation", *batch)
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
 
 

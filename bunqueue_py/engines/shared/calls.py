@@ -1,4 +1,4 @@
-"""`OwnerCalls`: the messages of a joined process to the owner of the file, whoever that is now."""
+"""`OwnerCalls`: sends the calls of a connected process to the current owner of the file."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from bunqueue_py.job import Job
 
 _log = logging.getLogger("bunqueue_py.share")
 
-_LOOK_S = 0.02
+_POLL_S = 0.02
 _NO_RUN = None, None
 _NO_OWNER = "its owner has exited, and no other process has opened it with share=True"
 
@@ -38,20 +38,21 @@ Packed = tuple[list[Any], list[bytes]]
 
 
 class Link(Protocol):
-    """The way to an owner. `told` is what that says of itself."""
+    """A connection to the owner. `handshake` is the owner's first message."""
 
     handshake: dict[str, Any]
     has_ended: bool
 
     def call(self, message: Packed, *, waits: float) -> Packed:
         """Sends a message and returns the reply. Raises `Disconnected` if the owner has ended, and
-        `OwnerSilent` if it does not answer in time, beyond the seconds that the call `waits`."""
+        `OwnerSilent` if it does not answer in time. The timeout is extended by `waits`, the seconds
+        for which the call itself may block."""
 
     def close(self) -> None:
-        """Ends it in good order."""
+        """Says goodbye to the owner and ends the link."""
 
     def disown(self) -> None:
-        """Ends it without a word to the owner."""
+        """Ends the link without notifying the owner."""
 
 
 class _Cancelled(Exception):
@@ -59,7 +60,8 @@ class _Cancelled(Exception):
 
 
 class KeptCall:
-    """A call that changes something, kept until that is on disk. `runs`: those that it ends."""
+    """A call that changes something. It is kept for a replay until its change is on disk. `runs`
+    are the runs that it ends."""
 
     __slots__ = ("adds", "commit", "link", "message", "overdue", "reply", "runs")
 
@@ -69,20 +71,24 @@ class KeptCall:
         self.message = message
         self.runs: list[Run] = []
         self.reply: tuple[bool, Any] | None = None
-        #: to the last owner that it was sent to
+        #: the link over which it was last sent
         self.link: Link | None = None
-        #: that owner's commit that will have it; `None` if it waits for the end of a takeover
+        #: the number of the commit that will contain the change; `None` if the owner has deferred
+        #: the call until the end of a takeover
         self.commit: float | None = inf
-        #: where the reply of an owner that stands still will come
+        #: after a timeout: the connection on which the frozen owner will reply
         self.overdue: tuple[Link, Connection] | None = None
 
 
 class OwnerCalls:
-    """Sends calls to the owner. If that ends, they wait for the next one.
+    """Sends calls to the owner. If the owner exits, calls wait for the next one.
 
-    What the owner has accepted may not be on disk when it dies. So calls that change something are
-    kept until it says that they are, and are repeated to the next owner. `find` looks for that, on
-    a thread of its own, and hands the link to `use`, which also reports the runs of this process.
+    `repeatable`, `replayed`, `once` and `best_effort` differ in what happens to a call then. A
+    change that the owner has accepted may not be on disk when it dies, so `replayed` keeps each
+    call until the owner confirms its commit.
+
+    `find` looks for the next owner on a separate thread and passes the link to `use`, which reports
+    this process's runs and replays the kept calls.
     """
 
     def __init__(self, codec: Codec, find: Callable[[], None], timeout_s: float) -> None:
@@ -94,26 +100,28 @@ class OwnerCalls:
         self._ended: Link | None = None
         self._finding = False
         self._finder: threading.Thread | None = None
-        self._found = threading.Event()
-        #: held while a new owner is told of workers and listeners
+        self._has_link = threading.Event()
+        #: held while workers and listeners are registered with a new owner
         self._introducing = threading.Lock()
         self._kept: dict[KeptCall, None] = {}
-        #: what `tell` could not send yet, oldest first. A thread sends it while there is any
-        self._untold: deque[tuple[Link, tuple[Any, ...]]] = deque()
-        #: the latest owner, its last commit, and the one that has the calls that had to wait
+        #: the `best_effort` calls that could not be sent yet, oldest first. A thread runs until all
+        #: are sent
+        self._unsent: deque[tuple[Link, tuple[Any, ...]]] = deque()
+        #: the latest owner's id, its last commit, and the commit that contains the deferred calls
         self._owner: str | None = None
         self._committed: float = 0
-        self._settled: float = inf
+        self._deferred_commit: float = inf
         self._opening: int | None = None
-        #: why the latest owner could not be joined, or the file not be opened
+        #: why the last attempt to connect to an owner, or to open the file, failed
         self.problem: str | None = None
-        #: by token; what has not begun when the owner ends is the next one's to hand out
+        #: the started runs, by token. Only these are reported to the next owner
         self._runs: dict[str | None, Run] = {}
-        #: with the owner that must hear of their start, if it must
+        #: the claimed jobs that have not started, each with the link to its owner if that wants to
+        #: be notified of the start
         self._unstarted: dict[str | None, tuple[Run, Link | None]] = {}
         self.closed = False
-        #: called with each new link, once everything was repeated. What it asks must go there: the
-        #: thread that looks for owners cannot wait for another one
+        #: called with each new link after the replay. It must call over that link only: it runs on
+        #: the thread that looks for owners, which cannot wait for itself
         self.on_new_owner: Callable[[Link], None] = lambda link: None
 
     # -- links -------------------------------------------------------------------------------
@@ -141,17 +149,17 @@ class OwnerCalls:
                     or f"no process owns the shared file: {_NO_OWNER} within {self._timeout_s:g} s"
                 )
             self._start_finding()
-            self._found.wait(_LOOK_S)
-            waited += _LOOK_S
+            self._has_link.wait(_POLL_S)
+            waited += _POLL_S
 
     def _start_finding(self) -> None:
         with self._lock:
             if self._finding or self._link is not None or self.closed:
                 return
             self._finding = True
-            self._finder = spawn("share-finder", self._look)
+            self._finder = spawn("share-finder", self._find_owner)
 
-    def _look(self) -> None:
+    def _find_owner(self) -> None:
         while True:
             ended, self._ended = self._ended, None
             if ended is not None:
@@ -164,18 +172,18 @@ class OwnerCalls:
                     return
 
     def use(self, link: Link) -> None:
-        """Goes on with that owner: tells it what it cannot know, then lets calls go to it. Raises
-        `Disconnected` if it has ended meanwhile."""
+        """Switches to that owner: reports the runs, replays the kept calls, then lets new calls
+        through. Raises `Disconnected` if the owner has exited meanwhile."""
         self.codec.max_timeline = link.handshake["max_timeline"]
         with self._lock:
             is_awaited = self._owner is not None
             opening, commit = link.handshake["last_commit"]
             if opening == self._opening:
-                # a repeated add would bring back a job that has run and was deleted
+                # replaying a committed add would bring back a job that has run and was deleted
                 self._committed = commit
                 self._drop_if_on_disk(list(self._kept))
             self._opening = link.handshake["opening"]
-            self._owner, self._committed, self._settled = link.handshake["id"], 0, inf
+            self._owner, self._committed, self._deferred_commit = link.handshake["id"], 0, inf
             self._unstarted.clear()
             kept = list(self._kept)
             for call in kept:
@@ -183,40 +191,42 @@ class OwnerCalls:
             runs = [*(run for call in kept for run in call.runs), *self._runs.values()]
         self.ask(link, "adopt", runs)
         for call in kept:
-            self._repeat(link, call)
+            self._replay(link, call)
         with self._introducing:
             self.on_new_owner(link)
-            # a newcomer must not be taken for one of those that the new owner waits for
+            # the new owner waits for reports only from processes that were connected before
             if is_awaited:
-                self.ask(link, "reported")
+                self.ask(link, "end_report")
             with self._lock:
                 self._link, self.problem = link, None
-                self._found.set()
+                self._has_link.set()
         if self.closed:
             self.close()
         elif link.has_ended:
             self.lost(link)
 
-    def _repeat(self, link: Link, call: KeptCall) -> None:
-        """Repeats what the new owner must know before it hands out jobs. A call that stays without
-        a reply is sent by its caller after the takeover."""
+    def _replay(self, link: Link, call: KeptCall) -> None:
+        """Replays a call before the new owner hands out jobs. An unanswered call that is skipped or
+        refused here is sent again by its caller after the takeover."""
         (_, *values), blobs = call.message
         if call.reply is not None:
-            self._note_reply(link, call, link.call((["redo", *values], blobs), waits=inf))
+            self._note_reply(
+                link, call, link.call((["replay_accepted", *values], blobs), waits=inf)
+            )
         elif call.adds or call.runs:
-            with suppress(ValidationError):  # too long
-                reply = link.call((["repeat", *values], blobs), waits=inf)
-                done, _, commit = self.codec.unpack(*reply)
-                if done or commit != UNCHANGED:
+            with suppress(ValidationError):  # the message is too long
+                reply = link.call((["replay_unanswered", *values], blobs), waits=inf)
+                ok, _, commit = self.codec.unpack(*reply)
+                if ok or commit != UNCHANGED:
                     self._note_reply(link, call, reply)
 
     def lost(self, link: Link | None) -> None:
-        """That owner has ended: looks for the next."""
+        """Notes that the owner of this link has exited, and starts to look for the next one."""
         with self._lock:
             if link is None or self._link is not link:
                 return
             self._link, self._ended = None, link
-            self._found.clear()
+            self._has_link.clear()
         self._start_finding()
 
     def flush(self, seconds: float | None, only: KeptCall | None = None) -> None:
@@ -226,39 +236,39 @@ class OwnerCalls:
         def is_done() -> bool:
             return not self._kept if only is None else only not in self._kept
 
-        left = self._timeout_s if seconds is None else seconds
+        seconds_left = self._timeout_s if seconds is None else seconds
         while not is_done():
             link = self._link
             try:
                 if link is not None:
-                    commit = self._ask(link, "flush", round(left * 1000))
+                    commit = self._ask(link, "flush", round(seconds_left * 1000))
                     self.committed(link.handshake["id"], commit)
             except Disconnected:
                 self.lost(link)
             except OwnerSilent as error:
-                self.problem, left = str(error), 0
+                self.problem, seconds_left = str(error), 0
             if is_done():
                 return
-            left -= _LOOK_S
-            if left <= 0:
+            seconds_left -= _POLL_S
+            if seconds_left <= 0:
                 raise StorageError(
                     f"{len(self._kept):,} of the last calls may not be in the shared file: "
                     f"{self.problem or _NO_OWNER}"
                 )
-            threading.Event().wait(_LOOK_S)
+            threading.Event().wait(_POLL_S)
 
     def close(self) -> None:
         """Ends the link. Later calls raise `ManagerClosedError`."""
         with self._lock:
             self.closed = True
             link, self._link = self._link or self._ended, None
-            self._found.set()
+            self._has_link.set()
         if link is not None:
             link.close()
 
     def join(self, seconds: float | None) -> bool:
-        """Waits until no thread looks for an owner: it may just be opening the file. Returns
-        whether it has ended."""
+        """Waits for the thread that looks for an owner, since it may be opening the file. Returns
+        whether the thread has ended."""
         finder = self._finder
         if finder is None or finder is threading.current_thread():
             return True
@@ -269,28 +279,31 @@ class OwnerCalls:
     def claim(
         self,
         *values: Any,
-        figures: Callable[[], list[Any]],
+        statuses: Callable[[], list[Any]],
         runs_of: Callable[[list[Job]], list[Run]],
         begun: bool,
         waits: float,
         cancelled: Callable[[], bool],
     ) -> list[Job]:
-        """Claims jobs and remembers their runs for the next owner. Unless all have `begun`, only
-        the first has. `figures` returns what the owner is to know of the workers now."""
+        """Claims jobs and remembers their runs for the next owner. Only the first job counts as
+        started, unless `begun` is set. `statuses` returns the worker statuses to send along."""
         while True:
             try:
                 link = self._await_link(cancelled)
-                jobs, depend, is_heard = self._ask(link, "claim", *values, figures(), waits=waits)
+                jobs, has_dependencies, wants_begin = self._ask(
+                    link, "claim", *values, statuses(), waits=waits
+                )
                 runs = runs_of(jobs)
                 started = runs if begun else runs[:1]
                 with self._lock:
                     if self._link is not link:
-                        continue  # the next owner has not heard of them, and hands them out
+                        # the next owner does not know of this claim, and hands the jobs out again
+                        continue
                     for run in started:
                         self._runs[run.token] = run
                     for run in runs[len(started) :]:
-                        self._unstarted[run.token] = run, link if is_heard else None
-                if not depend or self._await_dependencies(link, started):
+                        self._unstarted[run.token] = run, link if wants_begin else None
+                if not has_dependencies or self._await_dependencies(link, started):
                     return list(jobs)
             except _Cancelled:
                 return []
@@ -300,8 +313,9 @@ class OwnerCalls:
                 raise StorageError(str(error)) from None
 
     def _await_dependencies(self, link: Link, runs: list[Run]) -> bool:
-        """Waits until the file says that the dependencies of those runs have ended, or the next
-        owner could not adopt them. If this one ends first, gives them back and returns `False`."""
+        """Waits until the outcomes of these runs' dependencies are on disk; otherwise the next
+        owner could not adopt the runs. If the owner exits first, releases the jobs and returns
+        `False`."""
         try:
             with suppress(StorageError):  # jobs run while the disk fails, as in the owner
                 self.ask(link, "flush", None)
@@ -310,11 +324,13 @@ class OwnerCalls:
             self.lost(link)
         for run in runs:
             with suppress(BunqueueError):  # it was not adopted
-                self.keep("do", "release", [run.job_id, run.token, 0], {}, ends=[run.token])
+                self.replayed(
+                    "operation", "release", [run.job_id, run.token, 0], {}, ends=[run.token]
+                )
         return False
 
     def begin(self, job_id: str, token: str | None) -> bool:
-        """Returns whether the claimed job still is this process's to run."""
+        """Marks a claimed job as started. Returns whether this process still holds it."""
         with self._lock:
             run, link = self._unstarted.pop(token, _NO_RUN)
             if run is None:
@@ -328,7 +344,7 @@ class OwnerCalls:
         return True
 
     def run_ended(self, token: str) -> None:
-        """The owner has ended that run."""
+        """Forgets a run that the owner has ended."""
         with self._lock:
             self._forget(token)
 
@@ -342,18 +358,19 @@ class OwnerCalls:
             reply = link.call(self.codec.pack([kind, *values]), waits=waits)
         except OwnerSilent as error:
             if error.connection is not None:
-                error.connection.end()  # so the owner takes back jobs that it would send
+                error.connection.end()  # so that the owner requeues any jobs in its reply
             raise
         return _result(*self.codec.unpack(*reply)[:2])
 
     def ask(self, link: Link, kind: str, *values: Any) -> Any:
-        """Asks just that owner. Raises `Disconnected` if it has ended."""
+        """Calls that owner and no other, without a timeout. Raises `Disconnected` if it has
+        exited."""
         return self._ask(link, kind, *values, waits=inf)
 
-    def tell(self, kind: str, *values: Any) -> Any:
-        """Calls the present owner. Does not wait for a new one, and does not repeat the call to it.
-        Returns the answer, or `None` if there is none. An owner that stands still gets the call
-        when it goes on."""
+    def best_effort(self, kind: str, *values: Any) -> Any:
+        """A call that matters only to the current owner: it neither waits for a new owner nor is
+        replayed. Returns the result, or `None` if there is no reply. A frozen owner gets the call
+        when it resumes."""
         forks.notice()
         if self.closed:
             return None
@@ -362,18 +379,18 @@ class OwnerCalls:
         link = self._link
         if link is None:
             return None
-        if not self._untold:
-            was_sent, answer = self._try_to_tell(link, kind, *values)
+        if not self._unsent:
+            was_sent, answer = self._try_to_send(link, kind, *values)
             if was_sent:
                 return answer
         with self._lock, suppress(RuntimeError):  # no thread starts while Python exits
-            if not self._untold:
-                spawn("share-later", self._tell_later)
-            self._untold.append((link, (kind, *values)))
+            if not self._unsent:
+                spawn("share-later", self._send_later)
+            self._unsent.append((link, (kind, *values)))
         return None
 
-    def _try_to_tell(self, link: Link, kind: str, *values: Any) -> tuple[bool, Any]:
-        """Returns `False` if the call has to be sent again, and the answer."""
+    def _try_to_send(self, link: Link, kind: str, *values: Any) -> tuple[bool, Any]:
+        """Returns whether the call is finished with (`False`: send it again), and its result."""
         try:
             return True, self._ask(link, kind, *values)
         except OwnerSilent as error:
@@ -381,20 +398,21 @@ class OwnerCalls:
         except (Disconnected, StorageError, ManagerClosedError):
             return True, None
 
-    def _tell_later(self) -> None:
+    def _send_later(self) -> None:
         while True:
             with self._lock:
-                link, call = self._untold[0]
+                link, call = self._unsent[0]
             with suppress(BunqueueError):  # nobody waits for the answer
-                while not self._try_to_tell(link, *call)[0]:
-                    threading.Event().wait(_LOOK_S)
+                while not self._try_to_send(link, *call)[0]:
+                    threading.Event().wait(_POLL_S)
             with self._lock:
-                self._untold.popleft()
-                if not self._untold:
+                self._unsent.popleft()
+                if not self._unsent:
                     return
 
-    def read(self, kind: str, *values: Any, waits: float = 0) -> Any:
-        """A call that changes nothing, or that may be made twice."""
+    def repeatable(self, kind: str, *values: Any, waits: float = 0) -> Any:
+        """A call that changes nothing, or does no harm if it runs twice. It is sent to the next
+        owner if the owner exits before it replies."""
         while True:
             try:
                 link = self._await_link()
@@ -405,8 +423,8 @@ class OwnerCalls:
                 raise StorageError(str(error)) from None
 
     def probe(self, seconds: float, kind: str, *values: Any) -> Any:
-        """Like `read`, but raises `StorageError` after that time, or at once if it is known why
-        there is no owner."""
+        """Like `repeatable`, but raises `StorageError` after `seconds`, or at once if it is known
+        why there is no owner."""
         unused = max(0, self._timeout_s - seconds)
         while True:
             link = None
@@ -424,12 +442,14 @@ class OwnerCalls:
                 raise StorageError(text) from error
 
     def once(self, kind: str, *values: Any) -> Any:
-        """A call that counts or takes what there is, and so may not be made twice. It returns when
-        its change is on disk."""
-        self.read("ping")  # an owner that had ended before the call leaves no doubt
+        """A call that is not idempotent, and so is never repeated. Returns when its change is on
+        disk."""
+        self.repeatable(
+            "ping"
+        )  # finds an owner that is dead already, while it is still safe to retry
         try:
             link = self._await_link()
-            found, commit = self._ask(link, "once", kind, *values)
+            result, commit = self._ask(link, "once", kind, *values)
         except OwnerSilent as error:
             raise StorageError(f"{error}; the call may still take effect") from None
         except Disconnected:
@@ -439,14 +459,17 @@ class OwnerCalls:
                 "taken effect: check before you repeat the call"
             ) from None
         self.committed(link.handshake["id"], commit)
-        return found
+        return result
 
-    def keep(
+    def replayed(
         self, kind: str, *values: Any, ids: Sequence[str] = (), ends: Iterable[str | None] = ()
     ) -> Any:
-        """A call that changes something. `ids`: those of the jobs that it adds; `ends`: the tokens
-        of the runs that it ends."""
-        call = KeptCall(self.codec.pack(("keep", " ".join(ids), kind, *values)), adds=bool(ids))
+        """A call that changes something. It is kept until its change is on disk, and replayed if
+        the owner exits before that. `ids`: the ids of the jobs that it adds. `ends`: the tokens of
+        the runs that it ends."""
+        call = KeptCall(
+            self.codec.pack(("replayable", " ".join(ids), kind, *values)), adds=bool(ids)
+        )
         try:
             with self._lock:
                 if ends:
@@ -471,7 +494,7 @@ class OwnerCalls:
         return _result(*reply)
 
     def _deliver(self, call: KeptCall) -> tuple[bool, Any]:
-        """Returns the reply to the call. No owner is sent it twice."""
+        """Sends the call, at most once to each owner, and returns the reply."""
         while True:
             link = self._link or self._await_link()
             with self._lock:
@@ -492,7 +515,7 @@ class OwnerCalls:
                 return call.reply
 
     def _deliver_later(self, call: KeptCall) -> None:
-        """Goes on with a call for which its caller no longer waits."""
+        """Keeps delivering a call after its caller has timed out."""
         while call.reply is None or call.overdue is not None:
             try:
                 if call.overdue is None:
@@ -517,24 +540,24 @@ class OwnerCalls:
             _log.error("a call that had waited for the owner has failed: %s", call.reply[1])
 
     def _note_reply(self, link: Link, call: KeptCall, reply: Packed) -> None:
-        done, found, commit = self.codec.unpack(*reply)
+        ok, result, commit = self.codec.unpack(*reply)
         with self._lock:
-            # the first reply is the true one
-            call.reply = call.reply or (done, found)
+            # a replay may get a different reply; the first one counts
+            call.reply = call.reply or (ok, result)
             if call.link is link:
                 call.commit = commit
                 if commit is None or commit <= self._committed:
                     self._drop_if_on_disk([call])
 
-    def settled(self, owner: str, commit: int) -> None:
-        """The calls that had to wait for the end of the takeover are in that commit."""
+    def deferred_commit(self, owner: str, commit: int) -> None:
+        """Notes which commit contains the calls that were deferred during the takeover."""
         with self._lock:
             if owner == self._owner:
-                self._settled = commit
+                self._deferred_commit = commit
                 self._drop_if_on_disk(list(self._kept))
 
     def committed(self, owner: str, commit: int) -> None:
-        """Everything up to that commit is on disk: those calls need not be repeated."""
+        """Notes that everything up to that commit is on disk, and drops those kept calls."""
         with self._lock:
             if owner == self._owner:
                 self._committed = max(self._committed, commit)
@@ -542,11 +565,11 @@ class OwnerCalls:
 
     def _drop_if_on_disk(self, calls: list[KeptCall]) -> None:
         for call in calls:
-            if (self._settled if call.commit is None else call.commit) <= self._committed:
+            if (self._deferred_commit if call.commit is None else call.commit) <= self._committed:
                 self._kept.pop(call, None)
 
 
-def _result(done: bool, found: Any) -> Any:
-    if done:
-        return found
-    raise found
+def _result(ok: bool, result: Any) -> Any:
+    if ok:
+        return result
+    raise result

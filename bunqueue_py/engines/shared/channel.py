@@ -20,24 +20,24 @@ else:
     from bunqueue_py.engines.shared import sockets as _transport
 
 Message = tuple[list[object], list[bytes]]
-"""What a message says, as JSON has it, and its blobs."""
+"""A message's JSON values and its blobs."""
 
 MAX_BYTES = 1 << 30
-"""The most that one message may have. A batch that is larger is to be added in parts."""
+"""The maximum size of a message. A larger batch must be added in parts."""
 
 
 _HEAD = struct.Struct("!4sII")
 _HEAD_SIZE, _pack_head, _unpack_head = _HEAD.size, _HEAD.pack, _HEAD.unpack_from
-_MARK = b"bunq"
+_MAGIC = b"bunq"
 _CHUNK = 1 << 16
 _SPIN_S = 0.0002
 
 
 class OwnerSilent(Exception):
-    """The owner lives, and has not answered in time."""
+    """The owner is alive, but has not answered in time."""
 
     connection: Connection | None = None
-    """Where its reply will come, if it has got the whole message."""
+    """The connection on which the reply will arrive, if the whole message was sent."""
 
 
 # `json.dumps` would make an encoder for every message
@@ -48,14 +48,14 @@ _scan: Any = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 class Connection:
     """One connection: messages go both ways. For one thread at a time in each direction.
 
-    `allowed`: the seconds that the other side may take for its reply before that is silence.
+    `allowed`: the seconds for which the current call may block before the timeout starts.
     """
 
-    __slots__ = ("_is_prompt", "_on_silence", "_pause", "_rest", "_stream", "allowed")
+    __slots__ = ("_is_prompt", "_on_silence", "_pause", "_buffer", "_stream", "allowed")
 
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
-        self._rest = b""
+        self._buffer = b""
         self._on_silence: Callable[[float], float] | None = None
         self._pause: float | None = None
         self.allowed = 0.0
@@ -69,14 +69,17 @@ class Connection:
     def _exchange(self, data: bytes, size: int) -> bytes:
         while data:
             data = data[self._transfer(self._stream.send, data) :]
-        found = self._fill(size)
-        self._rest = found[size:]
-        return found[:size]
+        buffer = self._fill(size)
+        self._buffer = buffer[size:]
+        return buffer[:size]
 
     def watch(self, on_silence: Callable[[float], float] | None) -> None:
-        """Has `on_silence` called while the other side neither reads nor writes: with 0 at first,
-        then with the seconds so far less `allowed`, so with a negative number while it is in time.
-        It returns after how many more seconds it wants to be called again, or raises."""
+        """Sets a callback for the time in which the other side neither reads nor writes.
+
+        `on_silence` is called with 0 now. Later it gets the seconds waited minus `allowed`, which
+        is negative while the reply is not yet late. It returns the seconds until its next call, or
+        raises.
+        """
         self._on_silence = on_silence
         self._pause = None if on_silence is None else on_silence(0)
         self._stream.settimeout(self._pause)
@@ -90,14 +93,14 @@ class Connection:
                 f"a message between processes may have {MAX_BYTES:,} bytes, not "
                 f"{len(text) + size:,}: split it into several calls"
             )
-        message = b"".join([_pack_head(_MARK, len(text), size), text, *blobs])
+        message = b"".join([_pack_head(_MAGIC, len(text), size), text, *blobs])
         sent = self._transfer(self._stream.send, message)
         while sent < len(message):
             sent += self._transfer(self._stream.send, memoryview(message)[sent:])
 
     def receive_reply(self) -> Message:
-        """`receive` after a `send`. If the last reply came at once, looks for this one without
-        sleeping: to be woken takes about as long as the call, and costs the owner as much again."""
+        """`receive` after a `send`. If the last reply came at once, polls for this one instead of
+        sleeping: a wake-up takes about as long as the call, and costs the owner as much again."""
         now = elapsed.perf_counter
         began = now()
         if self._is_prompt:
@@ -107,30 +110,30 @@ class Connection:
         return reply
 
     def receive(self) -> Message:
-        """Waits for the next message. Raises `Disconnected`, also for what is none of ours. May be
-        called again after `on_silence` has raised."""
-        found = self._rest = self._rest or self._transfer(self._stream.recv, _CHUNK)
-        if len(found) < _HEAD_SIZE:
-            found = self._fill(_HEAD_SIZE)
-        mark, length, size = _unpack_head(found)
-        if mark != _MARK or length + size > MAX_BYTES:
+        """Waits for the next message. Raises `Disconnected`, also for bytes that are not our
+        protocol. May be called again after `on_silence` has raised."""
+        buffer = self._buffer = self._buffer or self._transfer(self._stream.recv, _CHUNK)
+        if len(buffer) < _HEAD_SIZE:
+            buffer = self._fill(_HEAD_SIZE)
+        magic, length, size = _unpack_head(buffer)
+        if magic != _MAGIC or length + size > MAX_BYTES:
             raise Disconnected
         at = _HEAD_SIZE + length
-        if len(found) < at + size:
-            found = self._fill(at + size)
-        self._rest = found[at + size :]
+        if len(buffer) < at + size:
+            buffer = self._fill(at + size)
+        self._buffer = buffer[at + size :]
         try:
-            (sizes, *values), _ = _scan(found[_HEAD_SIZE:at].decode(), 0)
+            (sizes, *values), _ = _scan(buffer[_HEAD_SIZE:at].decode(), 0)
         except (StopIteration, ValueError, TypeError, RecursionError):
             raise Disconnected from None
         blobs = []
         for part in sizes:
-            blobs.append(found[at : (at := at + part)])
+            blobs.append(buffer[at : (at := at + part)])
         return values, blobs
 
     def _fill(self, size: int) -> bytes:
         """Reads until at least `size` bytes are buffered, and returns the buffer."""
-        parts, have = [self._rest], len(self._rest)
+        parts, have = [self._buffer], len(self._buffer)
         try:
             while have < size:
                 part = self._transfer(self._stream.recv, max(_CHUNK, min(size - have, 1 << 24)))
@@ -139,8 +142,8 @@ class Connection:
                 parts.append(part)
                 have += len(part)
         finally:
-            self._rest = b"".join(parts)
-        return self._rest
+            self._buffer = b"".join(parts)
+        return self._buffer
 
     def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
         """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
@@ -170,7 +173,7 @@ class Connection:
         self._stream.end()
 
     def __del__(self) -> None:
-        with suppress(AttributeError):  # Ctrl-C came before it had one
+        with suppress(AttributeError):  # Ctrl-C interrupted `__init__`
             self._stream.close()
 
 

@@ -1,8 +1,8 @@
-"""How arguments and results of verbs cross from one process to another: as JSON and blobs.
+"""Encodes the arguments and results of operations for another process, as JSON and blobs.
 
-Nothing in a message is executed. An object of this library crosses as the name of its class and its
-values, a function as its import path. What the application has put into a job crosses as the bytes
-that its serializer made, so that the owner of the file never decodes it.
+Nothing in a message is executed. An object of this library is sent as the name of its class and its
+values, a function as its import path. Job data and results are sent as the bytes that the
+application's serializer made, so the owner of the file never decodes them.
 
 An array in the JSON begins with a letter that says what it stands for:
 
@@ -14,9 +14,9 @@ An array in the JSON begins with a letter that says what it stands for:
 | `["a", blob]`, `["a", blob, error]` | a value of the application, or why it cannot be encoded |
 | `["j", blob, state, token, duplicate, row]` | a job |
 | `["T", column, ...]` | a list of tuples of one length |
-| `["S", blob]` | a list of texts, one on each line |
+| `["S", blob]` | a list of strings, one on each line |
 | `["R", count, value]` | a list of equal outcomes, or of `None` |
-| `["J", [job, ids, tokens], ...]` | a list of jobs: each with the following ones that are like it |
+| `["J", [job, ids, tokens], ...]` | jobs, in groups that differ only in id, token and data |
 | `["e", class, name]` | a member of an enum |
 | `["n", class, ...]`, `["o", class, name, value, ...]` | a named tuple, another object |
 | `["r", number]` | one of the specs and nodes at the end, which may refer to each other |
@@ -24,7 +24,7 @@ An array in the JSON begins with a letter that says what it stands for:
 | `["p", path]` | a function |
 | `["v", tag, ...]` | a date, a time or another value that JSON lacks |
 | `["*"]` | `ANY` |
-| `["?", text]` | something that cannot cross, as its `repr` |
+| `["?", text]` | something that cannot be sent, as its `repr` |
 
 `blob` is a number among the blobs of the message. The last value of a message is the list of its
 specs and nodes, or 0.
@@ -99,7 +99,7 @@ _CLASSES: dict[str, type] = {
 message names a class without its module, so moving a class does not change the protocol."""
 _PLAIN = frozenset({str, int, float, bool, type(None)})
 _TABLE_ROWS = 4
-"""From this length on, it is checked whether the items of a list are alike."""
+"""Lists of at least this length are checked for a compact encoding."""
 _STATES = {str(state): state for state in JobState}
 _SEQUENCES: dict[type, str] = {list: "l", tuple: "t", set: "s", frozenset: "f"}
 _MAPPINGS: dict[type, str] = {dict: "d", Counter: "c"}
@@ -114,8 +114,8 @@ _MAKERS: dict[str, Callable[[Any], Any]] = {
 
 
 class Encoded:
-    """A value of the application, as the process that owns the file has it: encoded, or with the
-    reason why it cannot be."""
+    """Job data or a result as the owner of the file sees it: its bytes, or the error that encoding
+    it raised."""
 
     __slots__ = ("data", "error")
 
@@ -130,8 +130,9 @@ class Encoded:
         return self.data
 
 
-class Foreign:
-    """Stands for an argument that cannot cross. The verb refuses it, and names it by its text."""
+class Unsendable:
+    """A placeholder for an argument that cannot be sent. The operation refuses it, and shows its
+    `repr` in the error."""
 
     __slots__ = ("_text",)
 
@@ -153,7 +154,7 @@ class AppValue:
 
 class _Parts(list[bytes]):
     """The blobs of a message that is being packed or unpacked, and its specs and nodes. Most have
-    none of these, so there is no `__init__` to call."""
+    no specs or nodes, so the class saves time by having no `__init__`."""
 
     shared: list[Any] | None = None
     _numbers: dict[int, int]
@@ -181,7 +182,7 @@ class Codec:
     """
 
     max_timeline = 20
-    """How many steps a job's timeline has at most, as the owner says."""
+    """How many steps a job's timeline has at most, from the owner's handshake."""
 
     def __init__(
         self,
@@ -198,7 +199,7 @@ class Codec:
         parts = _Parts()
         packed = self._pack_all(values, parts)
         shared = parts.shared
-        # each may bring in others, so the list grows meanwhile
+        # packing one may add others, so the list grows during the loop
         packed.append(0 if shared is None else self._pack_shared(shared, parts))
         return packed, parts
 
@@ -214,8 +215,8 @@ class Codec:
 
     def _unpack_shared(self, shared: list[Any], parts: _Parts) -> None:
         parts.shared = [object.__new__(_class_of(cls)) for _, cls, *_ in shared]
-        for made, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
-            self._fill(made, attributes, parts)
+        for instance, (_, _, *attributes) in zip(parts.shared, shared, strict=True):
+            self._fill(instance, attributes, parts)
 
     # most values are plain, so these two save most of the calls. A comprehension would be one
     # more call before Python 3.12
@@ -227,13 +228,13 @@ class Codec:
         return packed
 
     def _unpack_all(self, values: Iterable[Any], parts: _Parts) -> list[Any]:
-        found = []
+        unpacked = []
         for value in values:
-            found.append(self._unpack(value, parts) if value.__class__ is list else value)
-        return found
+            unpacked.append(self._unpack(value, parts) if value.__class__ is list else value)
+        return unpacked
 
     def _pack(self, value: Any, parts: _Parts) -> Any:
-        # in the order of how often they cross
+        # the most frequent kinds first
         kind = value.__class__
         if kind is AppValue:
             return self._pack_data(value.value, parts)
@@ -262,7 +263,7 @@ class Codec:
         return self._pack_other(value, kind, parts)
 
     def _pack_long_list(self, items: Sequence[Any], parts: _Parts) -> list[Any]:
-        """Like items cross together, which takes far fewer steps."""
+        """Packs items of one type together, which takes far fewer steps."""
         kinds = set(map(type, items))
         if kinds == {str}:
             lines = "\n".join(items)
@@ -291,7 +292,7 @@ class Codec:
         return packed
 
     def _pack_data(self, value: Any, parts: _Parts) -> list[Any] | None:
-        """A value of the application."""
+        """Packs job data or a result with the application's serializer."""
         if value.__class__ is Encoded:
             return ["a", parts.add(value.data)]
         if self._dumps is None:
@@ -299,7 +300,7 @@ class Codec:
         try:
             encoded = self._dumps(value)
         except SerializationError as error:
-            # the verb raises it, and says of which job it is
+            # the operation raises it, and names the job
             return ["a", parts.add(b""), self._pack(error, parts)]
         return ["a", parts.add(encoded)]
 
@@ -366,50 +367,50 @@ class Codec:
             return self._unpack_job(packed, parts)
         if tag == "a":
             return self._unpack_data(packed, parts)
-        rest = packed[1:]
+        operands = packed[1:]
         if tag in _MAKERS:
-            items = rest and self._unpack_all(rest, parts)
+            items = operands and self._unpack_all(operands, parts)
             if items and tag in "dc":
                 items = list(zip(items[::2], items[1::2], strict=True))
             return _MAKERS[tag](items)
-        return self._unpack_other(tag, rest, parts)
+        return self._unpack_other(tag, operands, parts)
 
-    def _unpack_other(self, tag: str, rest: list[Any], parts: _Parts) -> Any:
+    def _unpack_other(self, tag: str, operands: list[Any], parts: _Parts) -> Any:
         if tag == "b":
-            return parts[rest[0]]
+            return parts[operands[0]]
         if tag == "J":
-            return [job for alike in rest for job in self._unpack_alike(alike, parts)]
+            return [job for alike in operands for job in self._unpack_alike(alike, parts)]
         if tag == "T":
-            return list(zip(*self._unpack_all(rest, parts), strict=True))
+            return list(zip(*self._unpack_all(operands, parts), strict=True))
         if tag == "S":
-            return parts[rest[0]].decode().split("\n")
+            return parts[operands[0]].decode().split("\n")
         if tag == "R":
-            return [self._unpack(rest[1], parts)] * rest[0]
+            return [self._unpack(operands[1], parts)] * operands[0]
         if tag == "r":
-            return (parts.shared or ())[rest[0]]
+            return (parts.shared or ())[operands[0]]
         if tag == "e":
-            return _class_of(rest[0])[rest[1]]
+            return _class_of(operands[0])[operands[1]]
         if tag == "n":
-            return _class_of(rest[0])(*self._unpack_all(rest[1:], parts))
+            return _class_of(operands[0])(*self._unpack_all(operands[1:], parts))
         if tag == "o":
-            return self._unpack_object(rest, parts)
+            return self._unpack_object(operands, parts)
         if tag == "x":
-            return self._unpack_error(rest, parts)
+            return self._unpack_error(operands, parts)
         if tag == "p":
-            return ByPath(rest[0])
+            return ByPath(operands[0])
         if tag == "v":
-            return _BUILDERS[rest[0]](*rest[1:])
+            return _BUILDERS[operands[0]](*operands[1:])
         if tag == "*":
             return ANY
         if tag == "?":
-            return Foreign(rest[0])
+            return Unsendable(operands[0])
         raise ValueError(f"{shown(tag)} is not known")
 
     def _unpack_job(self, packed: Sequence[Any], parts: _Parts) -> Job:
         _, blob, state, token, duplicate, row = packed
         data = None if blob is None else parts[blob]
-        found = row_from_parts(row, data, self.max_timeline)
-        return Job.of(self._manager, found, _STATES[state], token, duplicate)
+        job_row = row_from_parts(row, data, self.max_timeline)
+        return Job.of(self._manager, job_row, _STATES[state], token, duplicate)
 
     def _unpack_alike(self, packed: list[Any], parts: _Parts) -> list[Job]:
         first, ids, tokens = self._unpack_all(packed, parts)
@@ -438,20 +439,20 @@ class Codec:
             return read_options(*values)
         if name == "Timing":
             return timing_from(self._unpack(values[0], parts))
-        made = object.__new__(_class_of(name))
-        self._fill(made, values, parts)
-        return made
+        instance = object.__new__(_class_of(name))
+        self._fill(instance, values, parts)
+        return instance
 
-    def _fill(self, made: Any, attributes: list[Any], parts: _Parts) -> None:
+    def _fill(self, instance: Any, attributes: list[Any], parts: _Parts) -> None:
         for name, item in zip(attributes[::2], attributes[1::2], strict=True):
-            object.__setattr__(made, name, self._unpack(item, parts))
+            object.__setattr__(instance, name, self._unpack(item, parts))
 
     def _unpack_error(self, packed: list[Any], parts: _Parts) -> BaseException:
         name, args, attributes, cause = packed
         cls = _class_of(name)
-        given = self._unpack(args, parts)
-        error: BaseException = cls.__new__(cls, *given)
-        error.args = given
+        error_args = self._unpack(args, parts)
+        error: BaseException = cls.__new__(cls, *error_args)
+        error.args = error_args
         for attribute, item in self._unpack(attributes, parts).items():
             setattr(error, attribute, item)
         if cause is not None:
@@ -484,15 +485,15 @@ def _class_of(name: str) -> Any:
     """The class of the library, or the builtin exception, that has this name."""
     if name in _CLASSES:
         return _CLASSES[name]
-    found = getattr(builtins, name, None)
-    if isinstance(found, type) and issubclass(found, BaseException):
-        return found
+    cls = getattr(builtins, name, None)
+    if isinstance(cls, type) and issubclass(cls, BaseException):
+        return cls
     raise ValueError(f"{shown(name)} is not a known class")
 
 
 @cache
 def _fields_of(cls: type) -> tuple[str, ...]:
-    """The names of what an object of that class has."""
+    """The attribute names of that class's instances."""
     fields = getattr(cls, "__dataclass_fields__", None)
     if fields is not None:
         return tuple(fields)

@@ -59,24 +59,25 @@ if TYPE_CHECKING:
 _log = logging.getLogger("bunqueue_py.share")
 
 SLICE_MS = 30_000
-"""A call that waits asks again after this long, so that the owner notices who no longer waits."""
+"""A blocking call is renewed after this long, so that the owner notices callers that are gone."""
 MAX_WAITS = 1_000
 """How many coroutines may wait for a job at the same time; each takes a thread."""
-MAX_TAKEN = 10_000
+MAX_CANCELLATIONS = 10_000
+"""For how many runs the `Cancellation` is remembered."""
 MAX_DATA_BYTES = 1 << 30
-"""While there is no owner, whose own bound counts."""
+"""The size limit while there is no owner. Otherwise the owner's limit applies."""
 HEALTH_S = 5.0
 """How long `health` waits for the owner."""
 NOTICES_S = 2.0
 """How long a close waits for events that are on the way."""
 
 
-_ENDED = StorageError, ManagerClosedError
-"""What a call may raise that only tells the owner that something has ended here."""
+_OWNER_UNAVAILABLE = StorageError, ManagerClosedError
+"""Errors to ignore in a call that only cleans up."""
 
 
 class Handle:
-    """A `WaitHandle`: its number is that of a waiter in the owner."""
+    """A `WaitHandle`. `number` identifies its waiter in the owner."""
 
     __slots__ = ("cancelled", "group", "number")
 
@@ -101,10 +102,10 @@ class RemoteEvents:
 
 
 class SharedEngine(ForwardedOperations, Engine):
-    """The `Engine` of a manager that has joined the owner of a file.
+    """The `Engine` of a manager that is connected to the owner of a file.
 
-    Every call is a message to the owner. What the application puts into a job is encoded and
-    decoded here.
+    Every call is a message to the owner. Job data and results are encoded and decoded in this
+    process.
     """
 
     is_in_memory = False
@@ -151,8 +152,9 @@ class SharedEngine(ForwardedOperations, Engine):
         self.hands_over = False
         self._reported: dict[int, list[Any]] = {}
         self._holders = WeakValueDictionary[int, DeliveryOwner]()
-        #: the numbers of walks and awaits that were left early, and that the owner still keeps.
-        #: The next one tells it: the garbage collector may end them under any lock
+        #: the numbers of abandoned iterators and awaits that the owner still keeps. They are
+        #: reported when the next one starts, because the garbage collector may end them under any
+        #: lock
         self._abandoned: deque[int] = deque()
         self._inboxes: dict[int, tuple[Inbox, str | None, frozenset[str] | None]] = {}
         #: the jobs that coroutines await, and functions that end the waits
@@ -164,17 +166,19 @@ class SharedEngine(ForwardedOperations, Engine):
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any], /) -> Job:
         self.check_open()
         ids = [self._new_id()]
-        job: Job = self.calls.keep("push", queue, AppValue(data), name, options, ids=ids)
+        job: Job = self.calls.replayed("push", queue, AppValue(data), name, options, ids=ids)
         return job
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]], /) -> list[Job]:
         self.check_open()
-        given = [
+        entries = [
             (spec[0], AppValue(spec[1])) if isinstance(spec, tuple) and len(spec) == 2 else spec
             for spec in read_past(MAX_BATCH, specs, "jobs")
         ]
-        ids = [self._new_id() for _ in given]
-        jobs: list[Job] = self.calls.keep("do", "push_batch", [queue, given], {}, ids=ids)
+        ids = [self._new_id() for _ in entries]
+        jobs: list[Job] = self.calls.replayed(
+            "operation", "push_batch", [queue, entries], {}, ids=ids
+        )
         if not all(jobs):
             raise StorageError(
                 "the batch was added, but the owner of the shared file exited before reporting "
@@ -189,7 +193,7 @@ class SharedEngine(ForwardedOperations, Engine):
         self.check_open()
         ids = [self._new_id() for _ in range(len(plan))]
         options = {"chain": chain, "parent": parent}
-        jobs: list[Job] = self.calls.keep("do", "add_flows", [plan], options, ids=ids)
+        jobs: list[Job] = self.calls.replayed("operation", "add_flows", [plan], options, ids=ids)
         return jobs
 
     def ack_batch(
@@ -197,13 +201,15 @@ class SharedEngine(ForwardedOperations, Engine):
     ) -> tuple[list[Outcome], StorageError | None]:
         self.check_open()
         ends = [token for _, token, _ in items]
-        outcomes, problem = self.calls.keep("do", "ack_batch", [list(items)], {}, ends=ends)
+        outcomes, problem = self.calls.replayed(
+            "operation", "ack_batch", [list(items)], {}, ends=ends
+        )
         return outcomes, problem
 
     def release_unstarted(self, items: Sequence[tuple[str, str | None]], /) -> None:
         self.check_open()
         ends = [token for _, token in items]
-        self.calls.keep("do", "release_unstarted", [list(items)], {}, ends=ends)
+        self.calls.replayed("operation", "release_unstarted", [list(items)], {}, ends=ends)
 
     def transaction(self, connection: Any) -> Transaction:
         return OutboxTransaction(self._manager, connection, self._config, self.clock, self._ids)
@@ -238,11 +244,11 @@ class SharedEngine(ForwardedOperations, Engine):
 
     def _pages(self, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
         number, more = next(self._numbers), True
-        seen: set[str] = set()  # a new owner begins again
+        seen: set[str] = set()  # a new owner restarts from the first page
         self._report_abandoned()
         try:
             while more:
-                jobs, more = self.calls.read("walk", number, queue, states)
+                jobs, more = self.calls.repeatable("next_page", number, queue, states)
                 yield from (job for job in jobs if job._id not in seen)
                 seen.update(job._id for job in jobs)
         finally:
@@ -255,28 +261,30 @@ class SharedEngine(ForwardedOperations, Engine):
             while True:
                 numbers.append(self._abandoned.pop())
         if numbers:
-            self.calls.tell("forget", numbers)
+            self.calls.best_effort("forget", numbers)
 
-    def _sliced(self, operation: str, what: str, timeout_ms: int | None) -> Any:
+    def _wait_in_slices(self, operation: str, target: str, timeout_ms: int | None) -> Any:
         self.check_open()
         now = self.clock.timeline_ms
-        until = None if timeout_ms is None else now() + timeout_ms
+        deadline = None if timeout_ms is None else now() + timeout_ms
         while True:
-            left = SLICE_MS if until is None else max(0, until - now())
+            left = SLICE_MS if deadline is None else max(0, deadline - now())
             try:
                 left = min(left, SLICE_MS)
-                waits = inf if until is None else left / 1000
-                return self.calls.read("do", operation, [what, left], {}, waits=waits)
+                waits = inf if deadline is None else left / 1000
+                return self.calls.repeatable(
+                    "operation", operation, [target, left], {}, waits=waits
+                )
             except WaitTimeoutError:
-                if until is not None and now() >= until:
+                if deadline is not None and now() >= deadline:
                     raise
                 self.check_open()
 
     def wait_for_result(self, job_id: str, timeout_ms: int | None) -> Any:
-        return self._sliced("wait_for_result", job_id, timeout_ms)
+        return self._wait_in_slices("wait_for_result", job_id, timeout_ms)
 
     def wait_until_empty(self, queue: str, timeout_ms: int | None) -> None:
-        self._sliced("wait_until_empty", queue, timeout_ms)
+        self._wait_in_slices("wait_until_empty", queue, timeout_ms)
 
     async def wait_for_result_async(self, job_id: str, timeout_ms: int | None) -> Any:
         import asyncio
@@ -298,7 +306,7 @@ class SharedEngine(ForwardedOperations, Engine):
 
         def watch() -> None:
             self._report_abandoned()
-            self.calls.read("watch", number, job_id)
+            self.calls.repeatable("watch", number, job_id)
 
         number = next(self._numbers)
         self._outcomes[number] = job_id, done
@@ -309,14 +317,14 @@ class SharedEngine(ForwardedOperations, Engine):
             await asyncio.wait([future], timeout=timeout_ms / 1000)
             if future.done():
                 return future.result()
-            # which says why the job is not finished
+            # raises a `WaitTimeoutError` that says why the job has not finished
             return await self.off_loop(lambda: self.wait_for_result(job_id, 0))
         finally:
             if self._outcomes.pop(number, None) is not None:
                 self._abandoned.append(number)
             future.cancel()  # or asyncio would log an error that nobody waits for any more
 
-    # -- life --------------------------------------------------------------------------------
+    # -- opening and closing -----------------------------------------------------------------
 
     def check_open(self) -> None:
         if self.is_forked:
@@ -335,24 +343,28 @@ class SharedEngine(ForwardedOperations, Engine):
     def health(self) -> HealthReport:
         self.check_open()
         try:
-            found: HealthReport = self.calls.probe(HEALTH_S, "own", "health")
+            report: HealthReport = self.calls.probe(HEALTH_S, "engine_call", "health")
         except StorageError as error:
             storage = StorageStatus(persistent=True, error=str(error))
-            found = HealthReport(False, (str(error),), (), storage, (), (), 0, self.owner_pid)
-        here = tuple(
+            report = HealthReport(False, (str(error),), (), storage, (), (), 0, self.owner_pid)
+        local_problems = tuple(
             f"maintenance task {task.name!r} fails: {task.error}"
             for task in self._tasks.all()
             if task.in_a_row
         )
-        return replace(found, ok=False, problems=found.problems + here) if here else found
+        return (
+            replace(report, ok=False, problems=report.problems + local_problems)
+            if local_problems
+            else report
+        )
 
     def run_pending(self) -> int:
         self.check_open()
         return self.beats.run_pass() + self.deliver_events()
 
     def next_due(self) -> int | None:
-        found: int | None = self.calls.read("own", "next_due")
-        return found
+        due_ms: int | None = self.calls.repeatable("engine_call", "next_due")
+        return due_ms
 
     async def off_loop(self, fn: Callable[[], Any]) -> Any:
         return await self._threads(fn)
@@ -370,17 +382,17 @@ class SharedEngine(ForwardedOperations, Engine):
         """Calls keep waiting for an owner, so that the last handlers can deliver their results."""
 
     def check_not_forked(self) -> None:
-        """A forked child joins anew, so there is nothing to refuse."""
+        """A forked child gets its own connection, so there is nothing to refuse."""
 
     def close_storage(self, deadline: int | None) -> None:
         """The owner has the storage."""
 
     def backup(self, path: PathInput) -> None:
-        self.calls.read("own", "backup", absolute(path, "path"), waits=inf)
+        self.calls.repeatable("engine_call", "backup", absolute(path, "path"), waits=inf)
 
     def verify(self) -> FileReport:
-        found: FileReport = self.calls.read("own", "verify", waits=inf)
-        return found
+        report: FileReport = self.calls.repeatable("engine_call", "verify", waits=inf)
+        return report
 
     def __repr__(self) -> str:
         owner = self.owner_pid
@@ -420,13 +432,13 @@ class SharedEngine(ForwardedOperations, Engine):
         return ended, problem
 
     def _await_notices(self) -> None:
-        """Waits until everything has come that the owner had to tell before this call."""
+        """Waits until all notices that the owner queued before this call have arrived."""
         number = next(self._numbers)
-        came = threading.Event()
-        self._outcomes[number] = None, lambda result, error: came.set()
-        self.calls.tell("echo", number)
+        arrived = threading.Event()
+        self._outcomes[number] = None, lambda result, error: arrived.set()
+        self.calls.best_effort("echo", number)
         if self.runs_threads and self.calls.link is not None:
-            wait_for_event(came, NOTICES_S)
+            wait_for_event(arrived, NOTICES_S)
 
     def disown(self) -> None:
         """In a forked child: refuses all calls. Takes no lock, which the parent may have held."""
@@ -454,13 +466,13 @@ class SharedEngine(ForwardedOperations, Engine):
     ) -> list[Job]:
         self.check_open()
         now = self.clock.timeline_ms
-        until = None if timeout_ms is None else now() + timeout_ms
-        holder, heard = None, False
+        deadline = None if timeout_ms is None else now() + timeout_ms
+        holder, wants_progress = None, False
         if isinstance(owner, DeliveryOwner):
-            holder, heard = id(owner), owner.on_progress is not None
+            holder, wants_progress = id(owner), owner.on_progress is not None
             self._holders[holder] = owner
         while True:
-            left = SLICE_MS if until is None else max(0, until - now())
+            left = SLICE_MS if deadline is None else max(0, deadline - now())
             jobs: list[Job] = self.calls.claim(
                 queue,
                 limit,
@@ -468,19 +480,19 @@ class SharedEngine(ForwardedOperations, Engine):
                 lease_ms,
                 None if owner is None else str(owner),
                 holder,
-                heard,
+                wants_progress,
                 group,
                 0 if handle is None else handle.number,
                 begun,
-                figures=list if holder is None else self._new_figures,
+                statuses=list if holder is None else self._changed_statuses,
                 runs_of=partial(_runs_of, lease_ms, owner, holder),
                 begun=begun,
-                waits=inf if until is None else min(left, SLICE_MS) / 1000,
+                waits=inf if deadline is None else min(left, SLICE_MS) / 1000,
                 cancelled=lambda: handle is not None and handle.cancelled,
             )
             if jobs or (handle is not None and handle.cancelled):
                 return jobs
-            if until is not None and now() >= until:
+            if deadline is not None and now() >= deadline:
                 return jobs
             self.check_open()
 
@@ -522,31 +534,31 @@ class SharedEngine(ForwardedOperations, Engine):
     ) -> list[Job]:
 
         assert isinstance(handle, Handle)
-        asked, taken = (queue, limit, timeout_ms, lease_ms, owner), list[Job]()
+        args, claimed = (queue, limit, timeout_ms, lease_ms, owner), list[Job]()
 
         def claim() -> None:
-            jobs = self._claim(*asked, handle.group, handle, True)
+            jobs = self._claim(*args, handle.group, handle, True)
             with self._lock:
                 if not handle.cancelled:
-                    taken.extend(jobs)
+                    claimed.extend(jobs)
                     return
-            self._give_back(jobs)
+            self._release_jobs(jobs)
 
         try:
             await self._waits(claim)
-            return taken
+            return claimed
         except BaseException:
             with self._lock:
                 handle.cancelled = True
             # both may wait for the owner, and the event loop must not
             self.start_loop_waker()
             self.post(partial(self._send_cancel, queue, handle))
-            self.post(partial(self._give_back, taken))
+            self.post(partial(self._release_jobs, claimed))
             raise
 
-    def _give_back(self, jobs: Sequence[Job]) -> None:
+    def _release_jobs(self, jobs: Sequence[Job]) -> None:
         if jobs:
-            with suppress(*_ENDED):
+            with suppress(*_OWNER_UNAVAILABLE):
                 self.release_unstarted([(job._id, job.token) for job in jobs])
 
     def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
@@ -556,13 +568,13 @@ class SharedEngine(ForwardedOperations, Engine):
             self._send_cancel(queue, handle)
 
     def _send_cancel(self, queue: str, handle: Handle) -> None:
-        self.calls.tell("cancel_wait", queue, handle.number)
+        self.calls.best_effort("cancel_wait", queue, handle.number)
 
     def begin(self, job_id: str, token: str | None) -> bool:
         return self.calls.begin(job_id, token)
 
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
-        self.calls.tell("mark_begun", list(items))
+        self.calls.best_effort("mark_begun", list(items))
 
     def watched(self, queue: str) -> Container[str]:
         return ()
@@ -573,11 +585,11 @@ class SharedEngine(ForwardedOperations, Engine):
     # -- workers -----------------------------------------------------------------------------
 
     def new_worker_name(self) -> str:
-        found: str = self.calls.read("own", "new_worker_name")
-        return found
+        name: str = self.calls.repeatable("engine_call", "new_worker_name")
+        return name
 
     def worker_created(self, worker: ManagedWorker, queue: str) -> None:
-        """Only the owner's own workers that were never started are named in errors."""
+        """Does nothing: timeout errors name only the unstarted workers of the owner's process."""
 
     def attach(
         self,
@@ -595,7 +607,7 @@ class SharedEngine(ForwardedOperations, Engine):
             return PassResult(renewed, due)
 
         task = BackgroundTask(f"beat of {status.name}", beat, registry=self._tasks)
-        self._attach(self.calls.read, number, status, queue)
+        self._attach(self.calls.repeatable, number, status, queue)
         self._workers[id(worker)] = worker, task, number, status, queue
         self.beats.add(task)
         self.beats.start()
@@ -603,24 +615,24 @@ class SharedEngine(ForwardedOperations, Engine):
     def _attach(
         self, ask: Callable[..., Any], number: int, status: WorkerStatus, queue: str
     ) -> None:
-        told = self._reported[number] = _status_of(status, self.clock.timeline_ms())
+        values = self._reported[number] = _status_of(status, self.clock.timeline_ms())
         worker_id = f"{socket.gethostname()}:{os.getpid()}:{number}"
-        ask("attach", number, worker_id, queue, status.name, told)
+        ask("attach", number, worker_id, queue, status.name, values)
 
     def report_workers(self) -> None:
-        """Tells the owner what the workers have done since the last time."""
-        if figures := self._new_figures():
-            self.calls.tell("report", figures)
+        """Sends the owner the statuses of the workers that have changed."""
+        if statuses := self._changed_statuses():
+            self.calls.best_effort("update_workers", statuses)
 
-    def _new_figures(self) -> list[list[Any]]:
-        now, found = self.clock.timeline_ms(), []
+    def _changed_statuses(self) -> list[list[Any]]:
+        now, changed = self.clock.timeline_ms(), []
         for _, _, number, status, _ in list(self._workers.values()):
-            figures = _status_of(status, now)
-            # one that holds jobs is heard of at each heartbeat
-            if status.active or figures != self._reported.get(number):
-                self._reported[number] = figures
-                found.append([number, *figures])
-        return found
+            values = _status_of(status, now)
+            # a worker that holds jobs is reported at each heartbeat
+            if status.active or values != self._reported.get(number):
+                self._reported[number] = values
+                changed.append([number, *values])
+        return changed
 
     def detach(self, worker: ManagedWorker) -> None:
         attached = self._workers.pop(id(worker), None)
@@ -628,12 +640,12 @@ class SharedEngine(ForwardedOperations, Engine):
             _, task, number, _, _ = attached
             self.beats.remove(task)
             self._reported.pop(number, None)
-            self.calls.tell("detach", number, False)
+            self.calls.best_effort("detach", number, False)
 
     def died(self, status: WorkerStatus) -> None:
-        for _, _, number, known, _ in list(self._workers.values()):
-            if known is status:
-                self.calls.tell("detach", number, True)
+        for _, _, number, worker_status, _ in list(self._workers.values()):
+            if worker_status is status:
+                self.calls.best_effort("detach", number, True)
 
     def beat_at(self, due_ms: int) -> None:
         if due_ms < self.alarm.due_ms:
@@ -643,36 +655,32 @@ class SharedEngine(ForwardedOperations, Engine):
         return [worker for worker, *_ in list(self._workers.values())]
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
-        return self._cancellation(self.calls.read, job_id, token)
+        return self._cancellation(self.calls.repeatable, job_id, token)
 
     def _cancellation(
         self, ask: Callable[..., Any], job_id: str, token: str | None
     ) -> Cancellation:
         if token is None:
             raise looked_up_error(job_id)
-        known = self._cancellations.get(token)
-        if known is not None:
-            return known
-        made = Cancellation(self.clock)
-        self._keep(self._cancellations, token, made)
+        existing = self._cancellations.get(token)
+        if existing is not None:
+            return existing
+        cancellation = Cancellation(self.clock)
+        self._cancellations[token] = cancellation
+        if len(self._cancellations) > MAX_CANCELLATIONS:
+            self._cancellations.popitem(last=False)
         try:
             reason = ask("cancellation", job_id, token)
         except LockError:  # the run has ended under an earlier owner
             reason = LOCK_LOST
         if reason is not None:
-            made.set(reason)
-        return made
-
-    @staticmethod
-    def _keep(kept: OrderedDict[str, Any], token: str, value: Any) -> None:
-        kept[token] = value
-        if len(kept) > MAX_TAKEN:
-            kept.popitem(last=False)
+            cancellation.set(reason)
+        return cancellation
 
     def announce_closing(self, job_id: str, token: str | None) -> None:
         """Works without an owner. A handler that reads `job.cancelled` later sees it too."""
         self.check_open()
-        self._cancellation(self.calls.tell, job_id, token).set(CLOSING)
+        self._cancellation(self.calls.best_effort, job_id, token).set(CLOSING)
 
     def set_worker_group_concurrency(self, queue: str, worker: object, bound: int | None) -> None:
         self.check_open()
@@ -680,7 +688,7 @@ class SharedEngine(ForwardedOperations, Engine):
             self._group_defaults.pop(id(worker), None)
         else:
             self._group_defaults[id(worker)] = queue, bound
-        self.calls.tell("set_group_default", queue, id(worker), bound)
+        self.calls.best_effort("set_group_default", queue, id(worker), bound)
 
     # -- listeners ---------------------------------------------------------------------------
 
@@ -688,19 +696,19 @@ class SharedEngine(ForwardedOperations, Engine):
         self.check_open()
         number = next(self._numbers)
         self._inboxes[number] = inbox, queue, types
-        self.calls.read("listen", number, queue, types)
+        self.calls.repeatable("listen", number, queue, types)
         return RemoteEvents(self, number)
 
     def change_types(self, number: int, types: frozenset[str] | None) -> None:
         """See `EventSubscription.set_types`."""
         inbox, queue, _ = self._inboxes[number]
         self._inboxes[number] = inbox, queue, types
-        self.calls.read("set_types", number, types)
+        self.calls.repeatable("set_types", number, types)
 
     def unlisten(self, number: int) -> None:
         """Ends a subscription."""
         if self._inboxes.pop(number, None) is not None and not self.calls.closed:
-            self.calls.tell("unlisten", number)
+            self.calls.best_effort("unlisten", number)
 
     def deliver_events(self) -> int:
         if self.runs_threads:
@@ -717,47 +725,47 @@ class SharedEngine(ForwardedOperations, Engine):
         self._loop_waker.offer(fn)
 
     def take_notice(self, values: list[Any], blobs: list[bytes]) -> None:
-        """Something that the owner tells by itself."""
+        """Handles a notice: a message from the owner that is not a reply."""
         try:
-            kind, *told = self.calls.codec.unpack(values, blobs)
+            kind, *args = self.calls.codec.unpack(values, blobs)
         except SerializationError as error:
             if values[0] != "outcome":
                 raise
-            kind, told = "outcome", [values[1], False, error]  # or its caller would wait for ever
+            kind, args = "outcome", [values[1], False, error]  # or its caller would wait for ever
         if kind == "event":
-            number, raw = told
+            number, raw = args
             listener = self._inboxes.get(number)
             if listener is not None:
                 listener[0].offer(raw)
-        elif kind == "told":
-            number, job_id, token, reason = told
+        elif kind == "run_ended":
+            number, job_id, token, reason = args
             self.calls.run_ended(token)
             holder = self._holders.get(number)
             after = None if holder is None else holder.on_end(job_id, token, reason)
             if after is not None:
                 after()
         elif kind == "progressed":
-            number, job_id, token = told
+            number, job_id, token = args
             progressed = getattr(self._holders.get(number), "on_progress", None)
             if progressed is not None:
                 progressed(job_id, token)
         elif kind == "cancelled":
-            token, reason = told
+            token, reason = args
             cancellation = self._cancellations.get(token)
             if cancellation is not None:
                 cancellation.set(reason)
         elif kind == "outcome":
-            number, completed, found = told
+            number, completed, value = args
             awaited = self._outcomes.pop(number, None)
             if awaited is not None:
-                awaited[1](*((found, None) if completed else (None, found)))
-        elif kind == "settled":
-            self.calls.settled(*told)
+                awaited[1](*((value, None) if completed else (None, value)))
+        elif kind == "deferred_commit":
+            self.calls.deferred_commit(*args)
         elif kind == "committed":
-            self.calls.committed(*told)
+            self.calls.committed(*args)
 
     def _introduce(self, link: Link) -> None:
-        """Makes the waiting coroutines, workers and listeners known to a new owner."""
+        """Registers the waiting coroutines, workers and listeners with a new owner."""
         ask = partial(self.calls.ask, link)
         for number, (job_id, _) in list(self._outcomes.items()):
             if job_id is not None:
@@ -795,7 +803,7 @@ def _runs_of(
 
 
 def _status_of(status: WorkerStatus, now: int) -> list[Any]:
-    """What the owner is told of a worker; see `RemoteWorker.update`."""
+    """A worker's status as it is sent to the owner; see `RemoteWorker.update`."""
     return [
         status.concurrency,
         status.active,

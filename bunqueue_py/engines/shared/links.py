@@ -1,4 +1,4 @@
-"""The ways to the owner of a shared file: connections, and a direct one within its own process."""
+"""Links to the owner of a shared file: over connections, or direct within the owner's process."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.calls import Link, Packed
 from bunqueue_py.engines.shared.channel import Connection, OwnerSilent, connect
-from bunqueue_py.engines.shared.server import FAREWELL_S, Greeting, Peer
+from bunqueue_py.engines.shared.server import LAST_COMMIT_S, Greeting, Peer
 from bunqueue_py.engines.shared.takeover import Takeover
 from bunqueue_py.engines.shared.transport import BacklogFull, Disconnected
 from bunqueue_py.errors import StorageLockedError
@@ -34,7 +34,7 @@ a thread and a descriptor."""
 _RETRY_S = 0.02
 
 Notify = Callable[[list[Any], list[bytes]], None]
-"""Takes what the owner tells by itself."""
+"""Receives the owner's notices."""
 
 
 class OtherVersion(StorageLockedError):
@@ -43,7 +43,7 @@ class OtherVersion(StorageLockedError):
 
 class SocketLink:
     """The connections to the owner: one that carries its notices, and one for each thread that
-    calls at the same time. `on_end` is called when it has ended."""
+    calls at the same time. `on_end` is called when the owner has exited."""
 
     def __init__(
         self,
@@ -59,13 +59,13 @@ class SocketLink:
         self._timeout_s = timeout_s
         self._warned = False
         self.has_ended = False
-        self._notices, found = self._open(greeting, 0)
-        self.handshake: dict[str, Any] = found[1]
+        self._notices, welcome = self._open(greeting, 0)
+        self.handshake: dict[str, Any] = welcome[1]
         self._greeting = greeting._replace(peer=self.handshake["peer"])
         self._free: deque[Connection] = deque()
-        #: the connections that were used since the last look for idle ones
+        #: the connections that were used since the last check for idle ones
         self._used: set[Connection] = set()
-        self._look_at = 0.0
+        self._check_idle_at = 0.0
         self._notices.watch(self._close_idle)
         self._reader = spawn("share-notices", self._read)
 
@@ -76,36 +76,36 @@ class SocketLink:
             try:
                 return self._greet(connect(self._database), greeting, allowed)
             except Disconnected as error:
-                # Only the end of its notices says that a known owner has ended. Until then, it may
-                # be creating its listener again.
+                # Only the end of the notice connection shows that a known owner has exited. Until
+                # then, the owner may be recreating its listener.
                 if not greeting.peer and not isinstance(error, BacklogFull):
                     raise
             except OSError as error:
                 raise OwnerSilent(f"no connection to {shown(self._database)}: {error}") from error
-            self._silent(round(elapsed.monotonic() - began - allowed, 1))
+            self._on_silence(round(elapsed.monotonic() - began - allowed, 1))
             threading.Event().wait(_RETRY_S)
 
     def _greet(
-        self, made: Connection, greeting: Greeting, allowed: float
+        self, connection: Connection, greeting: Greeting, allowed: float
     ) -> tuple[Connection, list[Any]]:
         try:
-            made.allowed = allowed
-            made.watch(self._silent)
-            made.authenticate()
-            made.send(list(greeting), [])
-            found, _ = made.receive()
-            if found[0] in ("version", "serializer"):
-                kind = OtherVersion if found[0] == "version" else StorageLockedError
+            connection.allowed = allowed
+            connection.watch(self._on_silence)
+            connection.authenticate()
+            connection.send(list(greeting), [])
+            welcome, _ = connection.receive()
+            if welcome[0] in ("version", "serializer"):
+                kind = OtherVersion if welcome[0] == "version" else StorageLockedError
                 raise kind(
-                    f"{shown(self._database)} cannot be shared: {found[1]}",
+                    f"{shown(self._database)} cannot be shared: {welcome[1]}",
                     pid=read_owner(f"{self._database}.lock").pid,
                 )
-            if found[0] != "welcome":  # it closes
+            if welcome[0] != "welcome":  # the owner is closing
                 raise Disconnected
         except BaseException:
-            made.end()
+            connection.end()
             raise
-        return made, found
+        return connection, welcome
 
     def call(self, message: Packed, *, waits: float) -> Packed:
         if self.has_ended:
@@ -136,7 +136,7 @@ class SocketLink:
             connection.end()
         return reply
 
-    def _silent(self, late: float) -> float:
+    def _on_silence(self, late: float) -> float:
         """See `Connection.watch`."""
         if self.has_ended:
             raise Disconnected
@@ -152,8 +152,8 @@ class SocketLink:
     def _close_idle(self, _: float = 0) -> float:
         """Closes the connections that no thread has needed lately. See `Connection.watch`."""
         now = elapsed.monotonic()
-        if now >= self._look_at:
-            used, self._used, self._look_at = self._used, set(), now + IDLE_S
+        if now >= self._check_idle_at:
+            used, self._used, self._check_idle_at = self._used, set(), now + IDLE_S
             for connection in list(self._free.copy())[:-1]:
                 if connection not in used:
                     with suppress(ValueError):  # a thread has just taken it
@@ -167,9 +167,9 @@ class SocketLink:
         self._end()
 
     def disown(self) -> None:
-        # the last notices say which calls are on disk, and must not be repeated
+        # the last notices say which calls are on disk, and so must not be replayed
         if self._reader is not threading.current_thread():
-            self._reader.join(FAREWELL_S)
+            self._reader.join(LAST_COMMIT_S)
         self._end()
 
     def _end(self) -> None:
@@ -193,8 +193,8 @@ class SocketLink:
 
 
 class MemoryLink:
-    """The way to an owner in this very process: for one that has taken over, and for tests on a
-    virtual clock. Everything crosses as it would over a socket."""
+    """A link to an owner in this process: after this process has taken over, and in tests on a
+    virtual clock. All values are encoded as they would be for a socket."""
 
     has_ended = False
 
@@ -202,22 +202,22 @@ class MemoryLink:
         self, owner: MemoryEngine, notify: Notify, takeover: Takeover | None = None
     ) -> None:
         self.peer = Peer(owner, 0, os.getpid(), takeover=takeover)
-        self.peer.deliver = lambda values, blobs: notify(_crossed(values), blobs)
+        self.peer.deliver = lambda values, blobs: notify(_through_json(values), blobs)
         self.peer.start()
-        self.handshake = self.peer.welcome()
+        self.handshake = self.peer.handshake()
 
     def call(self, message: Packed, *, waits: float) -> Packed:
         values, blobs = message
-        reply, found = self.peer.answer(_crossed(values), blobs)
-        return _crossed(reply), found
+        reply, reply_blobs = self.peer.answer(_through_json(values), blobs)
+        return _through_json(reply), reply_blobs
 
     def close(self) -> None:
-        self.peer.left(in_order=True)
+        self.peer.on_exit(clean_exit=True)
 
     def disown(self) -> None:
-        """Simulates the death of the joined process."""
-        self.peer.left(in_order=False)
+        """Simulates the death of the connected process."""
+        self.peer.on_exit(clean_exit=False)
 
 
-def _crossed(values: list[Any]) -> list[Any]:
+def _through_json(values: list[Any]) -> list[Any]:
     return json.loads(json.dumps(values))  # type: ignore[no-any-return]

@@ -1,4 +1,4 @@
-"""The messages that the owner of a shared file sends to another process by itself."""
+"""Notices: the messages from the owner of a shared file that are not replies."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ class Notices(Mailbox):
         return lost
 
     def _deliver_some(self, most: int) -> int:
-        for made in range(most):
+        for delivered in range(most):
             with self._lock:
                 if not self.items:
-                    return made
+                    return delivered
                 item = (self._overflow or self.items).popleft()
             try:
                 self._deliver(item)

@@ -22,7 +22,7 @@ def repeatable(operation: F) -> F:
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
-        return engine.calls.read("do", operation.__name__, list(args), options)
+        return engine.calls.repeatable("operation", operation.__name__, list(args), options)
 
     return cast(F, method)
 
@@ -33,18 +33,20 @@ def replayed(operation: F) -> F:
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
-        return engine.calls.keep("do", operation.__name__, list(args), options)
+        return engine.calls.replayed("operation", operation.__name__, list(args), options)
 
     return cast(F, method)
 
 
 def ends_run(operation: F) -> F:
     """`replayed`, for an operation that ends the run whose token is its second argument. The
-    operation also needs an entry in `_ENDS` of the server."""
+    operation also needs an entry in `_RUN_ENDINGS` of the server."""
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
-        return engine.calls.keep("do", operation.__name__, list(args), options, ends=[args[1]])
+        return engine.calls.replayed(
+            "operation", operation.__name__, list(args), options, ends=[args[1]]
+        )
 
     return cast(F, method)
 
@@ -55,7 +57,7 @@ def once(operation: F) -> F:
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
-        return engine.calls.once("do", operation.__name__, list(args), options)
+        return engine.calls.once("operation", operation.__name__, list(args), options)
 
     return cast(F, method)
 

@@ -54,10 +54,10 @@ def read_address(path: str) -> PipeAddress | None:
             return file.read(200)
 
     try:
-        found = _TEXT.fullmatch(_retried(read, 20))
+        match = _TEXT.fullmatch(_retried(read, 20))
     except (FileNotFoundError, NotADirectoryError):
         return None
-    return None if found is None else PipeAddress(found[1].decode(), found[2].decode())
+    return None if match is None else PipeAddress(match[1].decode(), match[2].decode())
 
 
 def write_address(path: str, address: PipeAddress) -> None:

@@ -50,7 +50,8 @@ class PipeStream:
         self._key = key.encode()
         self._is_owner = is_owner
         self._timeout_ms: int = _winapi.INFINITE
-        #: they go on after a timeout, since a cancelled write may have sent a part of its data
+        #: operations stay pending after a timeout, since a cancelled write may have sent a part of
+        #: its data
         self._pending: dict[str, _winapi.Overlapped] = {}
         #: Windows reuses the number of a closed handle at once, so no call may race with `close`
         self._lock = threading.RLock()
@@ -63,8 +64,8 @@ class PipeStream:
         owner, client = (
             hmac.digest(self._key, role + challenges, "sha256") for role in (b"owner", b"client")
         )
-        tombstone, expected = (owner, client) if self._is_owner else (client, owner)
-        if not hmac.compare_digest(exchange(tombstone, len(expected)), expected):
+        proof, expected = (owner, client) if self._is_owner else (client, owner)
+        if not hmac.compare_digest(exchange(proof, len(expected)), expected):
             raise Disconnected
 
     def settimeout(self, seconds: float | None) -> None:

@@ -1,4 +1,4 @@
-"""`Server`: the owner of a file answers the processes that have joined it."""
+"""`Server`: answers the processes that are connected to the owner of a file."""
 
 from __future__ import annotations
 
@@ -47,17 +47,18 @@ from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.share")
 
-PROTOCOL = 5
-"""Raised whenever a message changes its meaning, or a verb or a class that crosses its shape."""
+PROTOCOL = 6
+"""Increase it whenever a message changes its meaning, or an operation or a class that is sent
+changes its shape."""
 
 UNCHANGED = -1
-"""In a reply, in place of a commit: the call has left nothing that its process must keep."""
+"""In a reply, in place of a commit number: there is no change that the caller must keep."""
 
 PAGE = 100
-"""How many jobs of a walk cross at once."""
+"""How many jobs of `iter_jobs` are sent in one reply."""
 
-FAREWELL_S = 5.0
-"""How long an owner that closes may take to tell the others what is on disk."""
+LAST_COMMIT_S = 5.0
+"""How long a closing owner may take to report its last commit to the connected processes."""
 
 CHECK_S = 1.0
 """How often the owner checks that its address is still beside the file."""
@@ -72,7 +73,8 @@ _OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethod
 
 
 class Greeting(NamedTuple):
-    """What a process says first. `peer`: the number that the owner has given it, 0 at first."""
+    """The first message on each connection. `peer` is the number that the owner has given the
+    process, or 0 on its first connection."""
 
     protocol: int
     version: str
@@ -83,16 +85,16 @@ class Greeting(NamedTuple):
 
 
 def settings_of(config: ManagerConfig) -> dict[str, str]:
-    """The settings of an owner that count for the processes that join it."""
+    """The owner's settings that also apply to connected processes."""
     return {
-        part.name: shown(getattr(config, part.name))
-        for part in fields(config)
-        if part.name not in ("serializer", "tracing")
+        field.name: shown(getattr(config, field.name))
+        for field in fields(config)
+        if field.name not in ("serializer", "tracing")
     }
 
 
 class RemoteWorker:
-    """The `WorkerStatus` of a worker in another process, as that process has last told it."""
+    """The `WorkerStatus` of a worker in another process, as that process last reported it."""
 
     loop = None
     concurrency = active = busy = processed = failed = last_seen_ms = 0
@@ -104,8 +106,8 @@ class RemoteWorker:
         self._opens_ms: int | None = None
         self._runs: list[Any] = []
 
-    def update(self, told: Sequence[Any], now: int) -> None:
-        """Takes in what the process tells."""
+    def update(self, values: Sequence[Any], now: int) -> None:
+        """Stores a status that the process has reported."""
         (
             self.concurrency,
             self.active,
@@ -116,7 +118,7 @@ class RemoteWorker:
             self.alive,
             self._opens_ms,
             self._runs,
-        ) = told
+        ) = values
         self.last_seen_ms = now
 
     def opens_ms(self, now: int) -> int | None:
@@ -129,13 +131,15 @@ class RemoteWorker:
 
 
 class _ChosenIds(threading.local):
-    """The ids for the jobs that this thread's call has yet to add, the next one last."""
+    """The unused ids that the caller has chosen for the jobs of this thread's call, in reverse
+    order."""
 
-    left: list[str] | None = None
+    unused: list[str] | None = None
 
 
 class Peer:
-    """A process that has joined: what it waits for, holds and listens to."""
+    """The owner's view of one connected process: its waits, runs, workers and listeners. Each
+    method in `_HANDLERS` answers the message of the same name."""
 
     def __init__(
         self,
@@ -147,14 +151,14 @@ class Peer:
     ) -> None:
         self.pid = pid
         self._takeover = takeover
-        self._is_cut = False
+        self._is_disconnected = False
         self._engine = engine
         self._prefix = f"{engine.state.new_token()}."
         numbers = count(1)
         self._ids = _ChosenIds()
         self.codec = Codec()
-        #: the owner's state, but that the values of the application stay encoded, and that the
-        #: tokens of this process's runs tell whose they are
+        #: the owner's state, except that job data and results stay encoded, and that tokens have a
+        #: prefix that identifies this process
         self.state = replace(
             engine.state,
             dumps=Encoded.dumps,
@@ -169,28 +173,28 @@ class Peer:
         self._cancelled: dict[int, None] = {}
         #: each is kept alive by the runs that it holds
         self._holders = WeakValueDictionary[tuple[int, str], DeliveryOwner]()
-        self._walks: dict[int, Iterator[Any]] = {}
+        self._iterators: dict[int, Iterator[Any]] = {}
         #: the functions that end the watches
         self._watches: dict[int, Callable[[], object]] = {}
         self._subscriptions: dict[int, Any] = {}
-        self._defaults: dict[int, str] = {}
+        self._group_defaults: dict[int, str] = {}
         self._workers: dict[int, WorkerEntry] = {}
         #: the tokens of its runs that an earlier owner had issued
         self._adopted: set[str] = set()
-        #: those of them that wait for the reports of other processes
+        #: the adopted tokens whose adoption waits for the reports of other processes
         self._adopting: set[str] = set()
         storage = engine.state.storage
         self._writer = storage.writer if isinstance(storage, SqliteStorage) else None
-        #: the youngest commit that the process waits for, and the last one that it was told of
-        self._wanted_commit = self._told_commit = 0
+        #: the newest commit that the process waits for, and the last one that it was notified of
+        self._wanted_commit = self._notified_commit = 0
         self.connections: set[Connection] = set()
         self._notices = notices
         self._numbers = count(1)
-        #: notices are put there under the locks of shards, and sent by its thread
+        #: notices are queued under shard locks, so a separate thread sends them
         self._outgoing = Notices(f"peer-{number}", self._send, engine.clock.timeline_ms)
 
-    def welcome(self) -> dict[str, Any]:
-        """What the process is told of the owner when it joins."""
+    def handshake(self) -> dict[str, Any]:
+        """The handshake: what a process learns about the owner when it connects."""
         state = self._engine.state
         return {
             "id": self._prefix,
@@ -213,10 +217,10 @@ class Peer:
     # -- notices -----------------------------------------------------------------------------
 
     deliver: Callable[[list[Any], list[bytes]], None] | None = None
-    """Takes notices where no thread sends them."""
+    """If set, receives the notices in place of a connection. `MemoryLink` sets it."""
 
     def post(self, *notice: Any) -> None:
-        """Has the process told. Never blocks."""
+        """Queues a notice for the process. Never blocks."""
         self._outgoing.offer(notice)
 
     def step(self) -> int:
@@ -238,43 +242,45 @@ class Peer:
     def serve(self, connection: Connection) -> None:
         """Answers the next message of that connection."""
         values, blobs = connection.receive()
-        reply, found = self.answer(values, blobs)
+        reply, reply_blobs = self.answer(values, blobs)
         try:
-            connection.send(reply, found)
+            connection.send(reply, reply_blobs)
         except (Disconnected, ValidationError) as error:
             if values[0] == "claim":
-                # nobody has got them
-                self._give_back(reply, found)
+                # the process has not received the jobs
+                self._release_claimed(reply, reply_blobs)
             if isinstance(error, Disconnected):
                 raise
             connection.send(*self.codec.pack([False, error, UNCHANGED]))  # the reply is too long
 
-    def _give_back(self, reply: list[Any], blobs: list[bytes]) -> None:
-        done, found, _ = self.codec.unpack(reply, blobs)
-        if not done:
+    def _release_claimed(self, reply: list[Any], blobs: list[bytes]) -> None:
+        ok, result, _ = self.codec.unpack(reply, blobs)
+        if not ok:
             return
-        with suppress(ManagerClosedError):  # then they are back already
+        with suppress(ManagerClosedError):  # the close has requeued them
             workers.release_unstarted(
-                self._engine.state, [(job._id, job.token) for job in found[0]]
+                self._engine.state, [(job._id, job.token) for job in result[0]]
             )
 
     def answer(self, values: list[Any], blobs: list[bytes]) -> tuple[list[Any], list[bytes]]:
-        """Does what a message asks for. The reply says whether that was done, then has the result
-        or the error, then the commit that a kept call waits for, or `UNCHANGED`."""
+        """Handles a message. The reply has three values: whether the call succeeded, its result or
+        error, and the commit that a kept call waits for (or `UNCHANGED`)."""
         takeover = self._takeover
         if takeover is not None and not takeover.ended.is_set() and values[0] not in _REPORTS:
             (takeover.ended if values[0] == "claim" else takeover.opened).wait()
-        if self._is_cut:
+        if self._is_disconnected:
             raise Disconnected
         try:
-            kind, *given = self.codec.unpack(values, blobs)
-            found = _ANSWERS[kind](self, *given)
-            return self.codec.pack((True, *found) if kind in _KEPT else (True, found, UNCHANGED))
+            kind, *args = self.codec.unpack(values, blobs)
+            result = _HANDLERS[kind](self, *args)
+            return self.codec.pack(
+                (True, *result) if kind in _RETURN_COMMIT else (True, result, UNCHANGED)
+            )
         except Exception as error:
             if not isinstance(error, (BunqueueError, TypeError, ValueError)):
                 _log.exception("a call of process %d failed", self.pid)
             has_changed = isinstance(error, BulkAddError) or getattr(error, "accepted", False)
-            if has_changed and values[0] in ("keep", "repeat"):
+            if has_changed and values[0] in ("replayable", "replay_unanswered"):
                 return self.codec.pack([False, error, self._awaited_commit()])
             return self.codec.pack([False, error, UNCHANGED])
 
@@ -282,24 +288,24 @@ class Peer:
 
     def _next_id(self) -> str:
         """The id that the process has chosen for a new job, or a new one if it chose none."""
-        left = self._ids.left
-        return left.pop() if left else self._engine.state.new_id()
+        unused = self._ids.unused
+        return unused.pop() if unused else self._engine.state.new_id()
 
-    def keep(self, ids: str, kind: str, *values: Any) -> tuple[Any, int]:
-        """Makes a call that the process repeats to the next owner, if this one dies before the
-        change is on disk. Returns its result, and the number of the commit that will have it.
-        `ids`: those of the jobs that it adds, with spaces between them."""
-        left = self._ids.left = ids.split()
-        left.reverse()
+    def replayable(self, ids: str, kind: str, *values: Any) -> tuple[Any, int]:
+        """Makes a call that the process replays to the next owner if this one dies before the
+        change is on disk. Returns its result, and the number of the commit that will contain it.
+        `ids`: the ids of the jobs that it adds, separated by spaces."""
+        unused = self._ids.unused = ids.split()
+        unused.reverse()
         try:
-            return _ANSWERS[kind](self, *values), self._awaited_commit()
+            return _HANDLERS[kind](self, *values), self._awaited_commit()
         finally:
-            left.clear()
+            unused.clear()
 
     def once(self, kind: str, *values: Any) -> tuple[Any, int]:
-        """Makes a call that nobody repeats, and writes its change. Returns its result, and the
+        """Makes a call that is never repeated, and flushes its change. Returns its result, and the
         number of the last commit."""
-        result = _ANSWERS[kind](self, *values)
+        result = _HANDLERS[kind](self, *values)
         with suppress(StorageError):  # as in the owner, the call works while the disk does not
             return result, self.flush(None)
         return result, 0
@@ -312,15 +318,15 @@ class Peer:
         return self._writer.last_committed
 
     def ping(self) -> None:
-        """Only answers."""
+        """Shows that the owner is alive."""
 
     def _awaited_commit(self) -> int:
-        """The number of the commit that has everything done so far; the process will be told of it.
-        0 if it is on disk."""
+        """Returns the number of the commit that will contain all changes so far, or 0 if they are
+        on disk. The process is notified of that commit."""
         if self._writer is None:
             return 0
         commit = self._writer.marked_commit()
-        # in this order: the commit may end meanwhile
+        # set this before reading `last_committed`: the commit may finish meanwhile
         if commit > self._wanted_commit:
             with self._lock:
                 self._wanted_commit = max(self._wanted_commit, commit)
@@ -329,31 +335,34 @@ class Peer:
 
     def _committed(self, commit: int) -> None:
         """Tells the process what is on disk, if it waits for that."""
-        if self._told_commit < self._wanted_commit:
-            self._told_commit = commit
+        if self._notified_commit < self._wanted_commit:
+            self._notified_commit = commit
             self.post("committed", self._prefix, commit)
 
-    def repeat(self, ids: str, kind: str, *values: Any) -> tuple[Any, int | None]:
-        """Makes a call that an earlier owner had got, unless its change is there. The number of its
-        commit is `None` if it can only be made when other processes have reported."""
+    def replay_unanswered(self, ids: str, kind: str, *values: Any) -> tuple[Any, int | None]:
+        """Replays a call that an earlier owner may have received, unless its change is present. The
+        commit number is `None` if the call is deferred until other processes have reported."""
         state = self.state
         jobs = [query.get_job(state, job_id) for job_id in ids.split()]
         if any(job is not None for job in jobs):
             return (jobs[0] if kind == "push" else jobs), self._awaited_commit()
-        if kind == "do" and values[0] in _ENDS:
-            return self._repeat_ends(*values)
-        return self.keep(ids, kind, *values)
+        if kind == "operation" and values[0] in _RUN_ENDINGS:
+            return self._replay_endings(*values)
+        return self.replayable(ids, kind, *values)
 
-    def redo(self, ids: str, kind: str, *values: Any) -> tuple[None, int | None]:
-        """Repeats a call that an earlier owner has accepted. If it is refused now, it needs what
-        another process has yet to report, such as a job that it depends on."""
-        if kind == "do" and values[0] in _ENDS:
-            return None, self._repeat_ends(*values)[1]
+    def replay_accepted(self, ids: str, kind: str, *values: Any) -> tuple[None, int | None]:
+        """Replays a call that an earlier owner has accepted. If it is refused now, it is deferred:
+        it needs something that another process has yet to report, such as a job that it depends
+        on."""
+        if kind == "operation" and values[0] in _RUN_ENDINGS:
+            return None, self._replay_endings(*values)[1]
 
         def step(last: bool) -> bool:
             try:
-                # a copy, since verbs take the options out of what they are given
-                self.repeat(ids, kind, *(v.copy() if v.__class__ is dict else v for v in values))
+                # a copy, since operations may empty their `options`
+                self.replay_unanswered(
+                    ids, kind, *(v.copy() if v.__class__ is dict else v for v in values)
+                )
             except BunqueueError as error:
                 if last and ids and not isinstance(error, BulkAddError):
                     _log.error("jobs of process %d cannot be added again: %s", self.pid, error)
@@ -366,15 +375,15 @@ class Peer:
         """See `Takeover.attempt`."""
         if self._takeover is None:
             return step(True)
-        return self._takeover.attempt(step, self._settle)
+        return self._takeover.attempt(step, self._report_deferred_commit)
 
-    def _repeat_ends(
+    def _replay_endings(
         self, name: str, args: list[Any], options: dict[str, Any]
     ) -> tuple[Any, int | None]:
         """Ends runs that may have ended already, or whose jobs may not be there yet."""
         in_batch = name in ("ack_batch", "release_unstarted")
         items = args[0] if in_batch else [args]
-        outcomes = [_ENDS[name]] * len(items)
+        outcomes = [_RUN_ENDINGS[name]] * len(items)
 
         def end(i: int, last: bool) -> bool:
             job_id, token, *_ = item = items[i]
@@ -383,8 +392,8 @@ class Peer:
             record = self.state.index.get(job_id)
             if record is not None and record.state != COMPLETED:
                 try:
-                    found = self.do(name, [[item]] if in_batch else item, options)
-                    outcomes[i] = found[0][0] if name == "ack_batch" else found
+                    result = self.operation(name, [[item]] if in_batch else item, options)
+                    outcomes[i] = result[0][0] if name == "ack_batch" else result
                 except BunqueueError as error:
                     outcomes[i] = error
             return True
@@ -396,12 +405,12 @@ class Peer:
         commit = self._awaited_commit() if all(done) else None
         return ((outcomes, None) if in_batch else outcomes[0]), commit
 
-    def _settle(self) -> None:
-        """The calls that had to wait for other processes are made."""
-        self.post("settled", self._prefix, self._awaited_commit())
+    def _report_deferred_commit(self) -> None:
+        """Tells the process which commit contains its deferred calls."""
+        self.post("deferred_commit", self._prefix, self._awaited_commit())
 
     def adopt(self, runs: list[Run]) -> None:
-        """Lets runs of the process go on that an earlier owner had handed out."""
+        """Lets the process continue runs that an earlier owner had handed out."""
         for run in runs:
             self._adopted.add(run.token)
             self._adopting.add(run.token)
@@ -410,7 +419,7 @@ class Peer:
     def _adopt(self, run: Run, last: bool) -> bool:
         owner = run.owner
         if run.holder is not None:
-            owner = self._holder(run.holder, owner or "", heard=True)
+            owner = self._holder(run.holder, owner or "", wants_progress=True)
         if self._takeover is not None and not self._takeover.adopt(run, owner, last):
             return False
         self._adopting.discard(run.token)
@@ -432,14 +441,14 @@ class Peer:
 
         self._attempt(step)
 
-    def reported(self) -> None:
-        """The process has told a new owner everything."""
+    def end_report(self) -> None:
+        """Notes that the process has finished its report to the new owner."""
         if self._takeover is not None:
             self._takeover.reported()
 
     # -- other calls -------------------------------------------------------------------------
 
-    def do(self, name: str, args: list[Any], options: dict[str, Any]) -> Any:
+    def operation(self, name: str, args: list[Any], options: dict[str, Any]) -> Any:
         if name not in _OPERATIONS:
             raise ValidationError(f"{name} is not a known operation")
         return getattr(self._operations, name)(*args, **options)
@@ -455,23 +464,24 @@ class Peer:
         lease_ms: int | None,
         owner: str | None,
         holder: int | None,
-        heard: bool,
+        wants_progress: bool,
         group: Any,
-        waits: int,
+        number: int,
         begun: bool,
-        figures: list[list[Any]],
+        statuses: list[list[Any]],
     ) -> tuple[list[Any], bool, bool]:
-        """Returns the jobs, whether one depends on others, and whether the owner must hear of the
-        start of each handler, for its event. `figures`: see `report`."""
-        self.report(figures)
+        """Returns the jobs, whether any of them has dependencies, and whether the process must send
+        `begin` for each job, because there is a listener for that event. For `statuses`, see
+        `update_workers`."""
+        self.update_workers(statuses)
         if holder is not None:
-            owner = self._holder(holder, owner or "", heard=heard)
-        # one that its process does not cancel still ends with it
-        waits = waits or -next(self._numbers)
+            owner = self._holder(holder, owner or "", wants_progress=wants_progress)
+        # a wait without a handle needs a number too, so that `disconnect` can cancel it
+        number = number or -next(self._numbers)
         waiter = Waiter(group)
         with self._lock:
-            self._waiters[waits] = queue, waiter
-            waiter.cancelled = self._is_cut or waits in self._cancelled
+            self._waiters[number] = queue, waiter
+            waiter.cancelled = self._is_disconnected or number in self._cancelled
         try:
             jobs = pull.pull(
                 self.state,
@@ -487,7 +497,7 @@ class Peer:
             if holder is not None:
                 for entry in list(self._workers.values()):
                     if entry.queue == queue and entry.status.name == owner:
-                        # until it tells of itself again
+                        # until the worker's next status arrives
                         entry.status.active += len(jobs)  # type: ignore[misc]
             return (
                 jobs,
@@ -496,13 +506,13 @@ class Peer:
             )
         finally:
             with self._lock:
-                self._waiters.pop(waits, None)
+                self._waiters.pop(number, None)
 
     def begin(self, job_id: str, token: str) -> bool:
         return pull.begin_handler(self.state, job_id, token)
 
     def mark_begun(self, items: list[tuple[str, str]]) -> None:
-        """These handlers run: if the process dies now, that counts as an attempt."""
+        """Marks the handlers as running: if the process dies now, the runs count as attempts."""
         for job_id, token in items:
             record = self.state.index.get(job_id)
             delivery = None if record is None else record.delivery
@@ -515,16 +525,16 @@ class Peer:
         links = None if record is None else links_of(record)
         return links is not None and bool(links.edges)
 
-    def _holder(self, number: int, name: str, *, heard: bool) -> DeliveryOwner:
+    def _holder(self, number: int, name: str, *, wants_progress: bool) -> DeliveryOwner:
         holder = self._holders.get((number, name))
         if holder is None:
             holder = self._holders[number, name] = DeliveryOwner(name)
-            holder.on_end = partial(self._told, number)
-        holder.on_progress = partial(self.post, "progressed", number) if heard else None
+            holder.on_end = partial(self._run_ended, number)
+        holder.on_progress = partial(self.post, "progressed", number) if wants_progress else None
         return holder
 
-    def _told(self, number: int, job_id: str, token: str, reason: str) -> None:
-        self.post("told", number, job_id, token, reason)
+    def _run_ended(self, number: int, job_id: str, token: str, reason: str) -> None:
+        self.post("run_ended", number, job_id, token, reason)
 
     def cancel_wait(self, queue: str, number: int) -> None:
         with self._lock:
@@ -536,7 +546,7 @@ class Peer:
             pull.cancel_wait(self._engine.state, queue, waiting[1])
 
     def watch(self, number: int, job_id: str) -> None:
-        """Has the process told the outcome of the job once there is one."""
+        """Sends the process an `outcome` notice when the job has finished."""
 
         def done(result: Any, error: BaseException | None) -> None:
             ended.append(True)
@@ -549,55 +559,57 @@ class Peer:
             self._watches.pop(number, None)
 
     def echo(self, number: int) -> None:
-        """Has the process know when it has got all earlier notices."""
+        """Queues a notice that shows the process when all earlier notices have arrived."""
         self.post("outcome", number, True, None)
 
     def cancellation(self, job_id: str, token: str | None) -> str | None:
-        found = workers.cancellation_of(self._engine.state, job_id, token)
-        found.call_when_set(lambda reason: self.post("cancelled", token, reason))
-        return found.reason
+        cancellation = workers.cancellation_of(self._engine.state, job_id, token)
+        cancellation.call_when_set(lambda reason: self.post("cancelled", token, reason))
+        return cancellation.reason
 
-    def walk(self, number: int, queue: str, states: Sequence[JobState]) -> tuple[list[Any], bool]:
+    def next_page(
+        self, number: int, queue: str, states: Sequence[JobState]
+    ) -> tuple[list[Any], bool]:
         """The next page of `iter_jobs`, and whether there is more."""
-        if number not in self._walks:
-            self._walks[number] = self._operations.iter_jobs(queue, states)
-        found = list(islice(self._walks[number], PAGE))
-        more = len(found) == PAGE
+        if number not in self._iterators:
+            self._iterators[number] = self._operations.iter_jobs(queue, states)
+        jobs = list(islice(self._iterators[number], PAGE))
+        more = len(jobs) == PAGE
         if not more:
-            del self._walks[number]
-        return found, more
+            del self._iterators[number]
+        return jobs, more
 
     def forget(self, numbers: list[int]) -> None:
-        """The process has left those walks and watches early."""
+        """Drops the iterators and watches that the process has abandoned."""
         for number in numbers:
-            self._walks.pop(number, None)
+            self._iterators.pop(number, None)
             self._watches.pop(number, bool)()
 
     def set_group_default(self, queue: str, worker: int, bound: int | None) -> None:
         if bound is None:
-            self._defaults.pop(worker, None)
+            self._group_defaults.pop(worker, None)
         else:
-            self._defaults[worker] = queue
+            self._group_defaults[worker] = queue
         control.set_worker_group_concurrency(self.state, queue, (id(self), worker), bound)
 
     # -- workers and listeners ---------------------------------------------------------------
 
-    def attach(self, number: int, worker_id: str, queue: str, name: str, told: list[Any]) -> None:
+    def attach(self, number: int, worker_id: str, queue: str, name: str, values: list[Any]) -> None:
         state = self._engine.state
         worker = RemoteWorker(name)
-        worker.update(told, state.now())
+        worker.update(values, state.now())
         host = worker_id.partition(":")[0]
         entry = WorkerEntry(worker_id, queue, worker, host, self.pid, state.now())
         self._workers[number] = entry
         workers.worker_joined(state, entry)
 
-    def report(self, figures: list[list[Any]]) -> None:
-        """Takes in the number and the figures of each worker."""
-        for number, *told in figures:
+    def update_workers(self, statuses: list[list[Any]]) -> None:
+        """Stores worker statuses. Each is a list that begins with the worker's number."""
+        for number, *values in statuses:
             entry = self._workers.get(number)
             if entry is not None:
                 assert isinstance(entry.status, RemoteWorker)
-                entry.status.update(told, self._engine.state.now())
+                entry.status.update(values, self._engine.state.now())
 
     def detach(self, number: int, died: bool) -> None:
         entry = self._workers.pop(number, None)
@@ -621,37 +633,37 @@ class Peer:
 
     # -- what only the owner can do ----------------------------------------------------------
 
-    def own(self, name: str, *args: Any) -> Any:
-        return _OWN[name](self._engine, *args)
+    def engine_call(self, name: str, *args: Any) -> Any:
+        return _ENGINE_CALLS[name](self._engine, *args)
 
     def webhooks(self, name: str, *args: Any) -> Any:
         if name not in Webhooks.__abstractmethods__:
             raise ValidationError(f"webhooks.{name} is not a known operation")
         return getattr(self._engine.webhooks, name)(*args)
 
-    # -- its end -----------------------------------------------------------------------------
+    # -- disconnecting -----------------------------------------------------------------------
 
     def _has_issued(self, token: str) -> bool:
-        """Whether the run of that token is one of this process."""
+        """Whether the token belongs to a run of this process."""
         return token.startswith(self._prefix) or token in self._adopted
 
     def stop_answering(self) -> None:
-        """Takes no further call. Those that have begun are still answered."""
-        self._is_cut = True
+        """Refuses further calls. Calls in progress are still answered."""
+        self._is_disconnected = True
 
-    def say_farewell(self) -> None:
+    def send_last_commit(self) -> None:
         """Tells the process what is on disk, and waits until that is sent."""
         if self._writer is not None:
             self.post("committed", self._prefix, self._writer.last_committed)
-        self._outgoing.close(FAREWELL_S)
+        self._outgoing.close(LAST_COMMIT_S)
 
-    def cut(self) -> None:
-        """Ends the connections, since the owner closes. The runs of the process go on: it reports
-        them to the next owner."""
-        self._is_cut = True
+    def disconnect(self) -> None:
+        """Ends the connections. The runs of the process continue: if the owner is closing, the
+        process reports them to the next owner."""
+        self._is_disconnected = True
         self._outgoing.end()
         if self._writer is not None:
-            with suppress(ValueError):  # it was never started, or is cut for the second time
+            with suppress(ValueError):  # it was never started, or is disconnected already
                 self._writer.commit_listeners.remove(self._committed)
         with self._lock:
             waiters = list(self._waiters.values())
@@ -661,39 +673,40 @@ class Peer:
             if connection is not None:
                 connection.end()
 
-    def left(self, *, in_order: bool) -> None:
-        """The process has closed its manager, or has died: what it ran is lost then."""
-        self.cut()
-        self.forget([*self._walks, *self._watches])
+    def on_exit(self, *, clean_exit: bool) -> None:
+        """Cleans up after the process has closed its manager (`clean_exit`) or has died. The runs
+        of a dead process are lost."""
+        self.disconnect()
+        self.forget([*self._iterators, *self._watches])
         state = self._engine.state
         for number in list(self._subscriptions):
             self.unlisten(number)
         try:
-            for worker, queue in list(self._defaults.items()):
+            for worker, queue in list(self._group_defaults.items()):
                 control.set_worker_group_concurrency(state, queue, (id(self), worker), None)
-            if not in_order:
+            if not clean_exit:
                 expiry.end_runs_of_process(
                     state, self._has_issued, f"process {self.pid}, which ran it, has died"
                 )
             for number in list(self._workers):
-                self.detach(number, died=not in_order)
+                self.detach(number, died=not clean_exit)
         except (ManagerClosedError, StorageError):
-            pass  # the close has given everything back
+            pass  # the close has requeued all jobs
 
 
-_ANSWERS: dict[str, Callable[..., Any]] = {
-    verb.__name__: verb
-    for verb in (
-        Peer.keep,
+_HANDLERS: dict[str, Callable[..., Any]] = {
+    handler.__name__: handler
+    for handler in (
+        Peer.replayable,
         Peer.once,
         Peer.flush,
         Peer.ping,
-        Peer.repeat,
-        Peer.redo,
+        Peer.replay_unanswered,
+        Peer.replay_accepted,
         Peer.watch_again,
         Peer.adopt,
-        Peer.reported,
-        Peer.do,
+        Peer.end_report,
+        Peer.operation,
         Peer.push,
         Peer.claim,
         Peer.begin,
@@ -702,29 +715,38 @@ _ANSWERS: dict[str, Callable[..., Any]] = {
         Peer.watch,
         Peer.echo,
         Peer.cancellation,
-        Peer.walk,
+        Peer.next_page,
         Peer.forget,
         Peer.set_group_default,
         Peer.attach,
-        Peer.report,
+        Peer.update_workers,
         Peer.detach,
         Peer.listen,
         Peer.set_types,
         Peer.unlisten,
-        Peer.own,
+        Peer.engine_call,
         Peer.webhooks,
     )
 }
 
-_KEPT = frozenset({"keep", "repeat", "redo"})
-"""Their answers return a result and a commit."""
+_RETURN_COMMIT = frozenset({"replayable", "replay_unanswered", "replay_accepted"})
+"""The messages whose handlers return a result and a commit number."""
 
 _REPORTS = frozenset(
-    {"adopt", "repeat", "redo", "set_group_default", "attach", "listen", "watch_again", "reported"}
+    {
+        "adopt",
+        "replay_unanswered",
+        "replay_accepted",
+        "set_group_default",
+        "attach",
+        "listen",
+        "watch_again",
+        "end_report",
+    }
 )
-"""What a process tells a new owner. All other calls wait for the end of the takeover."""
+"""The messages of a process's report to a new owner. All other calls wait for the takeover."""
 
-_ENDS: dict[str, Any] = {
+_RUN_ENDINGS: dict[str, Any] = {
     "ack": APPLIED,
     "ack_batch": APPLIED,
     "fail": FailResult(APPLIED, will_retry=True),
@@ -732,9 +754,9 @@ _ENDS: dict[str, Any] = {
     "release": True,
     "release_unstarted": None,
 }
-"""The verbs that end runs, and what they return where an earlier owner has done that."""
+"""The operations that end runs, and what a replay returns if the run has ended already."""
 
-_OWN: dict[str, Callable[..., Any]] = {
+_ENGINE_CALLS: dict[str, Callable[..., Any]] = {
     "health": MemoryEngine.health,
     "next_due": MemoryEngine.next_due,
     "backup": MemoryEngine.backup,
@@ -772,11 +794,11 @@ class Server:
         engine.joined = lambda: tuple(peer.pid for peer in list(self._peers.values()))
 
     def start(self) -> None:
-        """Begins to let processes in."""
+        """Begins to accept connections."""
         spawn("share", self._accept)
 
     def close(self) -> None:
-        """Lets nobody in any more, and ends all connections."""
+        """Stops accepting connections, and ends the existing ones."""
         with self._lock:
             listening, self._listener = self._listener, None
             peers = list(self._peers.values())
@@ -788,14 +810,14 @@ class Server:
         self._takeover.end()
         try:
             if peers:
-                # they would repeat their last adds, and so bring back jobs that are done and gone
+                # otherwise they would replay their last adds, and bring back deleted jobs
                 with suppress(StorageError, WaitTimeoutError):
-                    peers[0].flush(round(FAREWELL_S * 1000))
+                    peers[0].flush(round(LAST_COMMIT_S * 1000))
             for peer in peers:
-                peer.say_farewell()
+                peer.send_last_commit()
         finally:
             for peer in peers:
-                peer.cut()
+                peer.disconnect()
 
     def _accept(self) -> None:
         faults = self.engine.state.faults
@@ -822,14 +844,14 @@ class Server:
                 faults.end("socket")
 
     def _replace(self, lost: Listener) -> None:
-        made = listen(self._database)
+        new = listen(self._database)
         with self._lock:
             is_open = self._listener is not None
             if is_open:
-                self._listener = made
-        (lost if is_open else made).close()
+                self._listener = new
+        (lost if is_open else new).close()
         if is_open:
-            _log.warning("%s was deleted or replaced; it has been created again", made.path)
+            _log.warning("%s was deleted or replaced; it has been created again", new.path)
 
     def _serve(self, connection: Connection) -> None:
         peer = None
@@ -839,9 +861,9 @@ class Server:
             values, _ = connection.receive()
             connection.watch(None)
             greeting = Greeting(*values[: len(Greeting._fields)])  # type: ignore[arg-type]
-            refused = self._refusal(greeting)
-            if refused is not None:
-                connection.send([*refused], [])
+            refusal = self._refusal(greeting)
+            if refusal is not None:
+                connection.send([*refusal], [])
                 return
             if not greeting.peer:
                 self._serve_notices(connection, greeting)
@@ -854,7 +876,7 @@ class Server:
             while True:
                 peer.serve(connection)
         except (Disconnected, ValueError, TypeError):
-            # who sends something else than messages is nobody that an answer would help
+            # disconnected, or not our protocol: close without a reply
             pass
         finally:
             if peer is not None:
@@ -862,7 +884,7 @@ class Server:
             connection.end()
 
     def _serve_notices(self, connection: Connection, greeting: Greeting) -> None:
-        """The connection that a process keeps open as long as it lives."""
+        """Serves the connection for notices. It stays open as long as the process lives."""
         number = next(self._numbers)
         peer = Peer(self.engine, number, greeting.pid, connection, self._takeover)
         with self._lock:
@@ -870,13 +892,13 @@ class Server:
                 return
             self._peers[number] = peer
         self.count_peers()
-        in_order = False
+        clean_exit = False
         try:
-            # first, or the commit of its first call might pass unnoticed
+            # before the handshake, or the commit of its first call might pass unnoticed
             peer.start()
-            connection.send(["welcome", {"peer": number, **peer.welcome()}], [])
+            connection.send(["welcome", {"peer": number, **peer.handshake()}], [])
             values, _ = connection.receive()
-            in_order = values == ["bye"]
+            clean_exit = values == ["bye"]
         except Disconnected:
             pass
         finally:
@@ -885,11 +907,11 @@ class Server:
                 with self._lock:
                     self._peers.pop(number, None)
                 self.count_peers()
-                peer.left(in_order=in_order)
+                peer.on_exit(clean_exit=clean_exit)
 
     def count_peers(self) -> None:
-        """Notes in the lock file how many will report to the next owner. During a takeover it keeps
-        the number of the owner before."""
+        """Writes to the lock file how many processes will report to the next owner. During a
+        takeover, the previous owner's count stays."""
         storage = self.engine.state.storage
         if isinstance(storage, SqliteStorage) and self._takeover.opened.is_set():
             with self._lock:
@@ -897,21 +919,21 @@ class Server:
                     storage.count_peers(len(self._peers))
 
     def _refusal(self, greeting: Greeting) -> tuple[str, str] | None:
-        """What differs, if that process must not join, and a sentence about it."""
-        here = f"process {os.getpid()}, which owns the file,"
+        """If the process must not connect: what is incompatible, and the error message."""
+        owner = f"process {os.getpid()}, which owns the file,"
         if greeting.protocol != PROTOCOL or greeting.schema != self._schema:
             theirs, ours = self._version, greeting.version
             if theirs == ours:
                 theirs += f" with protocol {PROTOCOL} and schema {self._schema}"
                 ours += f" with protocol {greeting.protocol} and schema {greeting.schema}"
             return "version", (
-                f"{here} runs bunqueue_py {theirs}, and this one {ours}: the versions are "
+                f"{owner} runs bunqueue_py {theirs}, and this one {ours}: the versions are "
                 "incompatible. Stop all processes of the older version"
             )
         serializer = self.engine.state.config.serializer.name
         if greeting.serializer != serializer:
             return "serializer", (
-                f"{here} uses the serializer {serializer!r}, and this one {greeting.serializer!r}: "
-                "give all processes the same one"
+                f"{owner} uses the serializer {serializer!r}, and this one "
+                f"{greeting.serializer!r}: give all processes the same one"
             )
         return None

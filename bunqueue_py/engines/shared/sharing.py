@@ -1,4 +1,4 @@
-"""`Sharing`: whether a manager with `share` owns its file or joins the owner."""
+"""`Sharing`: whether a manager with `share` owns its file or connects to the owner."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink, OtherVersion, SocketLink
 from bunqueue_py.engines.shared.server import PROTOCOL, Greeting, Server, settings_of
-from bunqueue_py.engines.shared.takeover import PATIENCE_S, Takeover
+from bunqueue_py.engines.shared.takeover import REPORT_TIMEOUT_S, Takeover
 from bunqueue_py.engines.shared.transport import Disconnected, NoAddress
 from bunqueue_py.errors import StorageError, StorageLockedError, ValidationError
 from bunqueue_py.model.job import JobRecord
@@ -35,7 +35,7 @@ _log = logging.getLogger("bunqueue_py.share")
 
 Share = bool | Literal["join"]
 
-PATIENCE_MS = 30_000
+OWNER_TIMEOUT_MS = 30_000
 """How long to wait for an owner, unless `lock_timeout` says otherwise."""
 _POLL_MS = 20
 
@@ -43,7 +43,8 @@ _POLL_MS = 20
 def checked_share(
     share: object, storage: Storage | None, *, background: bool
 ) -> tuple[SqliteStorage, Share]:
-    """The two arguments of `QueueManager`; raises `ValidationError` where nothing can be shared."""
+    """Validates these arguments of `QueueManager`. Raises `ValidationError` if the storage cannot
+    be shared."""
     if share is not True and share != "join":
         raise ValidationError(f'share must be True, False or "join", not {shown(share)}')
     if not isinstance(storage, SqliteStorage):
@@ -69,7 +70,7 @@ BeforeRecovery = Callable[[MemoryEngine, list[JobRecord]], None]
 class Sharing:
     """Finds the engine of a manager that shares its file, and another one when the owner has ended.
 
-    `own` opens the file, and raises `StorageLockedError` if another process has it.
+    `open_file` opens the file, and raises `StorageLockedError` if another process has it.
     """
 
     def __init__(
@@ -79,19 +80,19 @@ class Sharing:
         share: Share,
         config: ManagerConfig,
         clock: Clock,
-        own: Callable[[BeforeRecovery], MemoryEngine],
+        open_file: Callable[[BeforeRecovery], MemoryEngine],
     ) -> None:
         self._manager = weakref.ref(manager)
         self._storage = storage
         self._may_own = share != "join"
         self._config = config
         self._clock = clock
-        self._own = own
+        self._open_file = open_file
         self._lock_timeout_ms = inf if storage.lock_timeout_ms is None else storage.lock_timeout_ms
         self._database = storage.real_path
         self._reset()
-        #: the owner may end while the manager is still being made
-        self._is_made = threading.Event()
+        #: the owner may exit while the manager is still being constructed
+        self._is_constructed = threading.Event()
         self._is_closing = self._is_closed = False
         self._pause = threading.Lock()
         self._pause.acquire()
@@ -100,8 +101,8 @@ class Sharing:
     def _reset(self) -> None:
         self._server: Server | None = None
         self._takeover: Takeover | None = None
-        #: it stays when this process takes over: calls that began with it end through it
-        self._joined: SharedEngine | None = None
+        #: kept after this process takes over, so that calls in progress can finish
+        self._remote: SharedEngine | None = None
         self._owned: MemoryEngine | None = None
         #: held while the manager gets another engine
         self._switching = threading.RLock()
@@ -109,27 +110,28 @@ class Sharing:
     # -- the first engine --------------------------------------------------------------------
 
     def find_engine(self) -> Engine:
-        """Owns the file if it is free, or joins its owner. Waits for one that is just opening the
-        file, for one of another version to end, and with `share="join"` for one to come."""
-        begun = own_from = self._clock.effort()[0]
+        """Becomes the owner if the file is free, or connects to its owner. Waits while an owner is
+        opening the file or runs an incompatible version, and with `share="join"` while there is no
+        owner."""
+        start = own_from = self._clock.effort()[0]
         has_warned = False
         while True:
-            limit_ms = self._lock_timeout_ms or PATIENCE_MS
-            now, joined = self._clock.effort()[0], self._new_joined()
+            limit_ms = self._lock_timeout_ms or OWNER_TIMEOUT_MS
+            now, remote = self._clock.effort()[0], self._new_remote()
             try:
-                self._owned = self._own_or_join(joined, self._take_over, now >= own_from)
+                self._owned = self._own_or_connect(remote, self._take_over, now >= own_from)
                 if self._owned is not None:
                     return self._owned
-                self._joined = joined
-                return joined
+                self._remote = remote
+                return remote
             except OtherVersion as error:
                 problem = StorageLockedError(str(error), pid=error.pid)
                 if not has_warned:
                     has_warned = True
                     _log.warning("%s. This process is waiting for the owner", error)
-                # those that have joined it take over first: only they can repeat their last calls
+                # its connected processes take over first: only they can replay their last calls
                 if read_owner(f"{self._database}.lock").peers:
-                    own_from = self._clock.effort()[0] + PATIENCE_S * 1000
+                    own_from = self._clock.effort()[0] + REPORT_TIMEOUT_S * 1000
             except OwnedByOtherPath as error:
                 problem, limit_ms = StorageLockedError(str(error)), self._lock_timeout_ms
             except OwnerSilent as error:
@@ -157,18 +159,18 @@ class Sharing:
                         f'{limit_ms / 1000:g} s, and share="join" never owns a file itself'
                     )
                 problem = StorageLockedError(text, pid=owner.pid)
-            if now - begun >= limit_ms:
+            if now - start >= limit_ms:
                 raise problem
             self._clock.wait(self._pause, _POLL_MS)
 
-    def _own_or_join(
-        self, joined: SharedEngine, take_over: BeforeRecovery, may_own: bool = True
+    def _own_or_connect(
+        self, remote: SharedEngine, take_over: BeforeRecovery, may_own: bool = True
     ) -> MemoryEngine | None:
-        """Opens the file, or links `joined` to its owner and returns `None`. Raises `Disconnected`
-        if neither can be done now."""
+        """Opens the file, or connects `remote` to the owner and returns `None`. Raises
+        `Disconnected` if neither is possible now."""
         if self._may_own and may_own:
             try:
-                return self._own(take_over)
+                return self._open_file(take_over)
             except OwnedByOtherPath:
                 raise
             except StorageLockedError:
@@ -176,16 +178,16 @@ class Sharing:
             except BaseException:
                 self._stop_serving()
                 raise
-        joined.hands_over = False
-        link = self._connect(joined)
+        remote.hands_over = False
+        link = self._connect(remote)
         try:
-            joined.calls.use(link)
+            remote.calls.use(link)
         except BaseException:
             link.close()
             raise
         return None
 
-    def _new_joined(self) -> SharedEngine:
+    def _new_remote(self) -> SharedEngine:
         return SharedEngine(
             self._manager(),
             self._config,
@@ -205,27 +207,29 @@ class Sharing:
         self._compare_settings(link.handshake)
         return link
 
-    def _compare_settings(self, told: dict[str, Any]) -> None:
+    def _compare_settings(self, handshake: dict[str, Any]) -> None:
         """Warns of settings that have no effect here, since the owner has others."""
-        others = [
-            f"{name}={told['settings'].get(name)}, not {value}"
+        differences = [
+            f"{name}={handshake['settings'].get(name)}, not {value}"
             for name, value in settings_of(self._config).items()
-            if told["settings"].get(name) != value
+            if handshake["settings"].get(name) != value
         ]
-        if others:
+        if differences:
             _log.warning(
                 "%s: the ManagerConfig of process %d applies, because that process owns the file: "
                 "%s",
-                *(self._database, told["pid"], "; ".join(others)),
+                self._database,
+                handshake["pid"],
+                "; ".join(differences),
             )
 
     def opened(self) -> None:
-        """The first engine works: jobs may be handed out."""
+        """Called once the first engine works. From now on, jobs may be handed out."""
         if self._owned is not None and self._takeover is not None:
             self._answer_calls()
             self._takeover.end()
-        self._is_made.set()
-        forks.on_fork(self._join_in_child)
+        self._is_constructed.set()
+        forks.on_fork(self._reconnect_in_child)
 
     def _answer_calls(self) -> None:
         if self._takeover is not None and self._server is not None:
@@ -233,14 +237,14 @@ class Sharing:
             self._server.count_peers()
 
     def _stop_serving(self) -> None:
-        """Lets nobody join any more, and ends the connections of those who have."""
+        """Stops accepting connections, and ends the existing ones."""
         if self._server is not None:
             self._server.close()
 
     def abort_open(self) -> None:
-        """The manager could not be made."""
+        """Called if the manager could not be constructed."""
         self._is_closed = True
-        self._is_made.set()
+        self._is_constructed.set()
         self._stop_serving()
 
     def begin_to_close(self) -> None:
@@ -253,8 +257,8 @@ class Sharing:
         """Closes the engines; see `MemoryEngine.close`."""
         ended, problem = True, None
         try:
-            if self._joined is not None:
-                ended, problem = self._joined.close(deadline)
+            if self._remote is not None:
+                ended, problem = self._remote.close(deadline)
         finally:
             with self._switching:
                 self._is_closed = True
@@ -272,34 +276,35 @@ class Sharing:
     # -- another owner -----------------------------------------------------------------------
 
     def _take_over(
-        self, engine: MemoryEngine, lost: list[JobRecord], joined: SharedEngine | None = None
+        self, engine: MemoryEngine, lost: list[JobRecord], remote: SharedEngine | None = None
     ) -> None:
-        """The file is open: hears which runs go on elsewhere, and what was not on disk yet."""
+        """Called between loading and recovery. Collects the other processes' reports: the runs that
+        they continue, and the calls that were not on disk yet."""
         engine.start_writing()
         # the others may report runs of jobs that are only in an outbox
         engine.relay.take_at_start()
         self._takeover = takeover = Takeover(engine.state, lost, self._storage.peers_before)
         self._server = Server(engine, self._database, _version(), SCHEMA, takeover)
         self._server.start()
-        if joined is not None:
-            joined.hands_over = True
-            joined.calls.use(MemoryLink(engine, joined.take_notice, takeover))
+        if remote is not None:
+            remote.hands_over = True
+            remote.calls.use(MemoryLink(engine, remote.take_notice, takeover))
         takeover.wait()
 
-    def _find_next(self, joined: SharedEngine) -> None:
-        """Owns the file, or joins the process that was faster."""
-        calls = joined.calls
+    def _find_next(self, remote: SharedEngine) -> None:
+        """Becomes the next owner, or connects to the process that was faster."""
+        calls = remote.calls
         # a new file would look healthy, and lack all jobs, schedules and limits
         self._storage.share(creates=False)
         while not calls.closed:
             pause_ms = _POLL_MS
             try:
-                engine = self._own_or_join(joined, partial(self._take_over, joined=joined))
+                engine = self._own_or_connect(remote, partial(self._take_over, remote=remote))
             except Disconnected:
                 pass
             except Exception as error:
-                # any kind, or calls would wait for ever: another version may end, a full disk may
-                # get space, and a missing file may be put back
+                # retry after any error: an incompatible owner may exit, a full disk may get space,
+                # and a missing file may be put back
                 calls.lost(calls.link)
                 if calls.problem != str(error):
                     _log.warning("%s. This process keeps looking for an owner", error)
@@ -313,7 +318,7 @@ class Sharing:
     def _become_owner(self, engine: MemoryEngine) -> None:
         assert self._takeover is not None
         engine.open()
-        self._is_made.wait()
+        self._is_constructed.wait()
         self._answer_calls()
         manager = self._manager()
         with self._switching:
@@ -332,16 +337,16 @@ class Sharing:
             self._database,
         )
 
-    def _join_in_child(self) -> None:
-        """In a forked child: the manager joins the owner with its next call."""
-        if self._joined is not None:
-            self._joined.disown()
+    def _reconnect_in_child(self) -> None:
+        """In a forked child: the manager connects to the owner on its next call."""
+        if self._remote is not None:
+            self._remote.disown()
         manager = self._manager()
         if manager is not None and not self._is_closing:
             self._storage.disown()  # the parent may just be taking over
             self._reset()
-            self._joined = self._new_joined()
-            manager._start_anew(self._joined)
+            self._remote = self._new_remote()
+            manager._start_anew(self._remote)
 
 
 @cache

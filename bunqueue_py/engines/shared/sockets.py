@@ -26,7 +26,7 @@ _NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)
 """Without it, writing to a process that has ended kills a program that does not ignore SIGPIPE."""
 _MAX_NAME = 80
 _MAX_ADDRESS = 100
-"""A little less than the shortest address that a system takes."""
+"""A little less than the lowest limit that any system has for a socket address."""
 
 
 _sockets: WeakSet[socket.socket] = WeakSet()
@@ -41,10 +41,10 @@ def _close_inherited() -> None:
 forks.on_fork(_close_inherited)
 
 
-def _ours(made: socket.socket) -> socket.socket:
-    made.settimeout(None)  # whatever the application has given to `socket.setdefaulttimeout`
-    _sockets.add(made)
-    return made
+def _registered(sock: socket.socket) -> socket.socket:
+    sock.settimeout(None)  # whatever the application has given to `socket.setdefaulttimeout`
+    _sockets.add(sock)
+    return sock
 
 
 class SocketStream:
@@ -53,7 +53,7 @@ class SocketStream:
     __slots__ = ("_poll", "_socket", "close", "recv", "settimeout")
 
     def __init__(self, opened: socket.socket) -> None:
-        self._socket = _ours(opened)
+        self._socket = _registered(opened)
         self.recv, self.settimeout, self.close = opened.recv, opened.settimeout, opened.close
         self._poll = select.poll() if hasattr(select, "poll") else None  # eventlet removes it
         if self._poll is not None:
@@ -67,8 +67,8 @@ class SocketStream:
 
     def spin(self, until: float) -> None:
         if self._poll is not None:
-            look, now = self._poll.poll, elapsed.perf_counter
-            while not look(0) and now() < until:
+            poll, now = self._poll.poll, elapsed.perf_counter
+            while not poll(0) and now() < until:
                 os.sched_yield()  # the owner may be waiting for this core
 
     def end(self) -> None:
@@ -78,7 +78,7 @@ class SocketStream:
 
 
 def socket_path(database: str) -> str:
-    """Where the socket of that database stands, given its real path."""
+    """The path of the database's socket, given the database's real path."""
     folder, name = os.path.split(database)
     if len(os.fsencode(name)) > _MAX_NAME:
         name = sha256(os.fsencode(name)).hexdigest()[:32]
@@ -87,7 +87,7 @@ def socket_path(database: str) -> str:
 
 @contextmanager
 def _address(path: str, *, to_bind: bool = False) -> Iterator[str]:
-    """An address for the socket at that path: a long one is reached by a shorter way."""
+    """Yields an address for the socket. A path that is too long is replaced by a shorter alias."""
     if len(os.fsencode(path)) <= _MAX_ADDRESS:
         yield path
         return
@@ -117,24 +117,25 @@ def _address(path: str, *, to_bind: bool = False) -> Iterator[str]:
 
 
 class Listener:
-    """The socket beside the database, for all who may write to that. The caller owns the database:
-    a socket that is there was left by a process that died. See `transport.Listener`."""
+    """The socket beside the database, open to all users who may write to the database. The caller
+    owns the database, so an existing socket was left by a dead process. See
+    `transport.Listener`."""
 
     def __init__(self, database: str) -> None:
         self._database = database
         path = self.path = socket_path(database)
-        made = self._socket = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+        sock = self._socket = _registered(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         try:
             with suppress(FileNotFoundError):
                 os.unlink(path)
             with _address(path, to_bind=True) as address:
-                made.bind(address)
-            # nobody can connect before `listen`, so nobody gets in who may not
+                sock.bind(address)
+            # nobody can connect before `listen`, so the permissions apply from the start
             give_access_like(database, path)
-            made.listen(socket.SOMAXCONN)
+            sock.listen(socket.SOMAXCONN)
             self._file = os.stat(path)
         except OSError as error:
-            made.close()
+            sock.close()
             raise StorageError(
                 f"{shown(path)}: a socket cannot be created ({error.strerror or error}), and "
                 "share needs one beside the file. Put the file on a local disk, or open it without "
@@ -177,22 +178,22 @@ class Listener:
 def connect(database: str) -> SocketStream:
     """A connection to the owner of the database. Raises `Disconnected` if there is none, and
     never waits."""
-    made = _ours(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+    sock = _registered(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
     try:
-        made.setblocking(False)
+        sock.setblocking(False)
         with _address(socket_path(database)) as address:
-            made.connect(address)
+            sock.connect(address)
     except PermissionError as error:
-        made.close()
+        sock.close()
         raise StorageError(
             f"{shown(database)} is shared by another user, and this user may not write to it: "
             "give both users write permission for the file and its folder, then restart the owner"
         ) from error
     except FileNotFoundError as error:
-        made.close()
+        sock.close()
         raise NoAddress from error
     except OSError as error:
-        made.close()
+        sock.close()
         # macOS refuses a connection if the backlog is full, so a refusal does not prove a death
         raise (BacklogFull if isinstance(error, BlockingIOError) else Disconnected) from error
-    return SocketStream(made)
+    return SocketStream(sock)

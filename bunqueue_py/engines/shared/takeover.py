@@ -1,9 +1,9 @@
-"""What happens when the owner of a shared file has ended: another process opens the file, and the
-others tell it what it cannot know.
+"""Takeover: when the owner of a shared file has exited, another process opens the file, and the
+connected processes report what is missing from it.
 
-The file is as of the last commit. Younger are jobs that were added, and runs that were claimed or
-have ended. The processes that joined know of these, and repeat their calls. Only then does the new
-owner judge which runs are lost, and hands out jobs again.
+The file has the state of the last commit. Jobs may have been added since, and runs may have started
+or ended. The connected processes know of these and replay their calls. Only then does the new owner
+decide which runs are lost, and hand out jobs again.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from bunqueue_py.storage.sqlite.reader import Reader, find_metadata
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.storage.sqlite.writer import LAST_COMMIT
 
-PATIENCE_S = 1.0
+REPORT_TIMEOUT_S = 1.0
 """How long a new owner waits for the reports of the other processes."""
 
 
 Step = Callable[[bool], bool]
 """A part of a report. Returns `False` if it needs something that another process may yet report.
-Its argument says that this is its last try."""
+Its argument says whether this is the last try."""
 
 
 class Run(NamedTuple):
@@ -52,9 +52,9 @@ class Run(NamedTuple):
 class Takeover:
     """The time from the opening of the file until its new owner hands out jobs.
 
-    `lost`: the records of the runs that were under way as of the last commit. Those that go on
-    elsewhere are taken out of it. `expected`: how many processes will report, this one included if
-    it had joined the earlier owner.
+    `lost`: the records of the runs that were active at the last commit. Adopted runs are removed
+    from this list. `expected`: how many processes will report, this one included if it was
+    connected to the earlier owner.
     """
 
     def __init__(self, state: State, lost: list[JobRecord], expected: int) -> None:
@@ -62,9 +62,9 @@ class Takeover:
         self._lost = lost
         self._expected = expected
         self._lock = make_lock("takeover", LEAF)
-        #: `None` when the time for reports is over
-        self._later: list[Step] | None = []
-        self._then: set[Callable[[], object]] = set()
+        #: the deferred steps; `None` once the time for reports is over
+        self._deferred: list[Step] | None = []
+        self._callbacks: set[Callable[[], object]] = set()
         self._all_reported = threading.Event()
         #: the opening and the last commit of the earlier owner; read before a report changes them
         self.last_commit = _read_last_commit(state)
@@ -72,40 +72,40 @@ class Takeover:
             # what fell due between two owners is late, not missed, also after a regular close
             state.schedules.missed_by_time = state.now() - LATE_MS
             state.schedules.missed_by_wall = state.wall() - LATE_MS
-            # listeners go on: what they have missed must show as a gap
+            # listeners stay subscribed, so the events that they missed must show as a gap
             for shard in state.shards.shards:
                 shard.first_event_seq = state.wall() * 1000
                 for queue in shard.queues.values():
                     queue.event_seq = shard.first_event_seq
         else:
             self._all_reported.set()
-        #: set once other calls than reports may be made
+        #: set once calls other than reports and claims may be made
         self.opened = threading.Event()
         #: set once jobs may be handed out
         self.ended = threading.Event()
 
     def end(self) -> None:
-        """Lets all calls go on."""
+        """Unblocks all calls."""
         self.opened.set()
         self.ended.set()
 
     def attempt(self, step: Step, then: Callable[[], object]) -> bool:
-        """Makes the step, and returns whether that could be done now. Otherwise it is made when all
-        have reported, and `then` is called once after all such steps."""
-        if self._later is not None and step(False):
+        """Runs the step, and returns whether it could be done now. Otherwise the step is deferred
+        until all processes have reported, and `then` is called once after all deferred steps."""
+        if self._deferred is not None and step(False):
             return True
         with self._lock:
-            if self._later is not None:
-                self._later.append(step)
-                self._then.add(then)
+            if self._deferred is not None:
+                self._deferred.append(step)
+                self._callbacks.add(then)
                 return False
         self.opened.wait()
         step(True)
         return True
 
     def adopt(self, run: Run, owner: str | None, last: bool) -> bool:
-        """A `Step` that lets the run go on under its token. `owner` is notified if it ends
-        otherwise."""
+        """A `Step` that lets the run continue under its token. `owner`, the lock owner, is notified
+        if the job was handed out again."""
         state = self._state
         record = state.index.get(run.job_id)
         if record is None:
@@ -140,26 +140,26 @@ class Takeover:
         return True
 
     def reported(self) -> None:
-        """One more process has told all it knows."""
+        """Notes that one more process has finished its report."""
         with self._lock:
             self._expected -= 1
             if self._expected <= 0:
                 self._all_reported.set()
 
     def wait(self) -> None:
-        """Waits for the reports, then makes the calls that had to wait for them."""
-        wait_for_event(self._all_reported, PATIENCE_S)
+        """Waits for the reports, then runs the deferred steps."""
+        wait_for_event(self._all_reported, REPORT_TIMEOUT_S)
         with self._lock:
-            left, self._later = self._later or [], None
+            steps, self._deferred = self._deferred or [], None
         before = None
-        while len(left) != before:
+        while len(steps) != before:
             # one step may be what another one waits for
-            before, left = len(left), [step for step in left if not step(False)]
-        for step in left:
+            before, steps = len(steps), [step for step in steps if not step(False)]
+        for step in steps:
             step(True)
-        self._lost = []  # the caller judges them now
-        for tell in self._then:
-            tell()
+        self._lost = []  # the caller now recovers the runs that were not adopted
+        for callback in self._callbacks:
+            callback()
 
 
 def _read_last_commit(state: State) -> list[int]:
@@ -167,7 +167,7 @@ def _read_last_commit(state: State) -> list[int]:
         return [0, 0]
     reader = Reader(state.storage.real_path)
     for _, body in reader.read(lambda connection: find_metadata(connection, *LAST_COMMIT)):
-        with suppress(ValueError, TypeError):  # without it, more calls are repeated
+        with suppress(ValueError, TypeError):  # without it, more calls are replayed
             opening, commit = map(int, json.loads(body))
             return [opening, commit]
     return [0, 0]

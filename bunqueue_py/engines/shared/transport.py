@@ -23,7 +23,7 @@ class NoAddress(Disconnected):
 
 
 class BacklogFull(Disconnected):
-    """The owner lives, and has too many connections that it has not accepted."""
+    """The owner is alive, but has too many connections that it has not accepted."""
 
 
 class Stream(Protocol):

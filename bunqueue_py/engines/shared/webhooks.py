@@ -31,7 +31,7 @@ class RemoteWebhooks(Webhooks):
         return str(self._calls.once("webhooks", "add", url, events, name, secret, headers))
 
     def list(self) -> list[Webhook]:
-        return [*self._calls.read("webhooks", "list")]
+        return [*self._calls.repeatable("webhooks", "list")]
 
     def remove(self, hook_id: str | Webhook) -> bool:
         return bool(self._calls.once("webhooks", "remove", hook_id))
@@ -43,5 +43,5 @@ class RemoteWebhooks(Webhooks):
         return bool(self._calls.once("webhooks", "disable", hook_id))
 
     def test(self, hook_id: str | Webhook) -> WebhookTest:
-        result: WebhookTest = self._calls.read("webhooks", "test", hook_id)
+        result: WebhookTest = self._calls.repeatable("webhooks", "test", hook_id)
         return result
