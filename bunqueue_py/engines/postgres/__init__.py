@@ -1,1 +1,1 @@
-"""Queues in a PostgreSQL database. Only `storage` can be imported without the extra `postgres`."""
+"""The engine whose jobs are in a PostgreSQL database. It needs the extra `postgres`."""

@@ -1,5 +1,5 @@
-"""The verbs with which users change jobs and queues. Those for many jobs work in batches, each a
-transaction, so that no lock is held for long."""
+"""The operations that change jobs and queues. Those for many jobs work in batches of one
+transaction each, so that no lock is held for long."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.postgres.query import (
     PAGE,
     count_dead_letters,
     counts,
-    matching_letters,
-    walk,
+    matching_dead_letters,
+    scan_jobs,
 )
 from bunqueue_py.engines.rules.errors import active_jobs_error
 from bunqueue_py.engines.values import ALL_STATES
@@ -35,7 +35,7 @@ def make_queue(engine: PostgresEngine, queue: str) -> None:
 
 
 def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
-    with patience(
+    with call_timeout(
         engine.db.timeout_s if timeout_ms is None else min(timeout_ms / 1000, engine.db.timeout_s)
     ):
         engine.db.change("flush")
@@ -49,8 +49,8 @@ def remove_dependency(engine: PostgresEngine, job_id: str, other: str) -> bool:
 
 
 def _batches(ids: Iterable[str]) -> Iterator[list[str]]:
-    rest = iter(ids)
-    while batch := list(islice(rest, PAGE)):
+    iterator = iter(ids)
+    while batch := list(islice(iterator, PAGE)):
         yield batch
 
 
@@ -59,7 +59,8 @@ def _in_retry_order(jobs: Iterable[Job]) -> Iterator[str]:
 
 
 def _hold_back(jobs: Iterable[Job], last: list[Job]) -> Iterator[Job]:
-    """Yields the jobs, but puts those into `last` that are to be deleted last."""
+    """Yields the jobs, except for those whose deletion would make their parent ready. These are
+    appended to `last`."""
     for job in jobs:
         if job._extras is not None and continues_parent(job._extras.links):
             last.append(job)
@@ -80,52 +81,57 @@ def _delete(
 def drain(engine: PostgresEngine, queue: str, *, delayed: bool) -> int:
     states = (*_READY, JobState.DELAYED) if delayed else _READY
     last: list[Job] = []
-    jobs = _hold_back(walk(engine, queue, states), last)
-    gone = sum(len(_delete(engine, part, states, remember=False)) for part in (jobs, last))
-    if gone:
-        engine.db.change("announce_deletions", queue, "drained", gone, True)
-    return gone
+    jobs = _hold_back(scan_jobs(engine, queue, states), last)
+    deleted = sum(len(_delete(engine, part, states, remember=False)) for part in (jobs, last))
+    if deleted:
+        engine.db.change("announce_deletions", queue, "drained", deleted, True)
+    return deleted
 
 
 def obliterate(engine: PostgresEngine, queue: str, *, force: bool) -> int:
     if not force and (active := counts(engine, queue).active):
         raise active_jobs_error(queue, active)
-    gone = 0
+    deleted = 0
     last: list[Job] = []
-    # dependents first, or they would fail; then as jobs move, so that none gets behind the walk
+    # dependents first, or they would fail; then the states in the order in which jobs pass through
+    # them, so that no job escapes the scan
     waiting = JobState.WAITING_CHILDREN, JobState.DELAYED
     for state in (*waiting, *_READY, JobState.ACTIVE, *_FINISHED):
-        jobs = walk(engine, queue, [state], newest_first=True)
+        jobs = scan_jobs(engine, queue, [state], newest_first=True)
         if state is not JobState.WAITING_CHILDREN:
             jobs = _hold_back(jobs, last)
-        gone += len(_delete(engine, jobs, ALL_STATES, remember=False))
-    gone += len(_delete(engine, last, ALL_STATES, remember=False))
-    engine.db.change("announce_deletions", queue, "obliterated", gone, False)
-    return gone
+        deleted += len(_delete(engine, jobs, ALL_STATES, remember=False))
+    deleted += len(_delete(engine, last, ALL_STATES, remember=False))
+    engine.db.change("announce_deletions", queue, "obliterated", deleted, False)
+    return deleted
 
 
 def clean(
     engine: PostgresEngine, queue: str, age_ms: int, state: JobState, limit: int
 ) -> list[str]:
     bound = engine.db.read("_now") - age_ms
-    old = takewhile(lambda job: job._entered_ms <= bound, walk(engine, queue, [state]))
-    gone = _delete(engine, islice(old, limit), [state], remember=True)
-    if gone:
-        engine.db.change("announce_deletions", queue, "cleaned", len(gone), state not in _FINISHED)
-    return gone
+    old = takewhile(lambda job: job._entered_ms <= bound, scan_jobs(engine, queue, [state]))
+    deleted = _delete(engine, islice(old, limit), [state], remember=True)
+    if deleted:
+        engine.db.change(
+            "announce_deletions", queue, "cleaned", len(deleted), state not in _FINISHED
+        )
+    return deleted
 
 
 def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> int:
-    gone = len(
-        _delete(engine, matching_letters(engine, queue, wanted), [JobState.FAILED], remember=True)
+    deleted = len(
+        _delete(
+            engine, matching_dead_letters(engine, queue, wanted), [JobState.FAILED], remember=True
+        )
     )
-    if gone:
-        engine.db.change("announce_deletions", queue, "cleaned", gone, False)
-    return gone
+    if deleted:
+        engine.db.change("announce_deletions", queue, "cleaned", deleted, False)
+    return deleted
 
 
 def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
-    done, jobs = 0, walk(engine, queue, [state])
+    done, jobs = 0, scan_jobs(engine, queue, [state])
     for ids in _batches(
         _in_retry_order(jobs) if state is JobState.FAILED else (job.id for job in jobs)
     ):
@@ -139,7 +145,7 @@ def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | 
 def retry_dead_letters(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
 ) -> int:
-    batches = list(_batches(_in_retry_order(matching_letters(engine, queue, wanted))))
+    batches = list(_batches(_in_retry_order(matching_dead_letters(engine, queue, wanted))))
     total, done = sum(map(len, batches)), 0
     for ids in batches:
         delays = [spread_ms * (done + i) // total for i in range(len(ids))]
@@ -165,20 +171,20 @@ def configure_stalls(engine: PostgresEngine, queue: str, settings: StallSettings
 
 
 def configure_dead_letters(engine: PostgresEngine, queue: str, settings: DlqSettings) -> None:
-    given = None if settings == DlqSettings() else settings._asdict()
+    fields = None if settings == DlqSettings() else settings._asdict()
     size = count_dead_letters(engine, queue)
-    engine.db.change("configure_dead_letters", queue, given, size=size)
+    engine.db.change("configure_dead_letters", queue, fields, size=size)
 
 
-def _change_lane(engine: PostgresEngine, queue: str, group: str | None, **changes: Any) -> None:
-    lane = "" if group is None else checked_name(group, "group")
-    engine.db.change("change_lane", checked_queue_name(queue), lane, changes)
+def _change_scope(engine: PostgresEngine, queue: str, group: str | None, **changes: Any) -> None:
+    scope = "" if group is None else checked_name(group, "group")
+    engine.db.change("change_lane", checked_queue_name(queue), scope, changes)
 
 
 def set_concurrency(
     engine: PostgresEngine, queue: str, group: str | None, bound: int | None
 ) -> None:
-    _change_lane(engine, queue, group, concurrency=bound)
+    _change_scope(engine, queue, group, concurrency=bound)
 
 
 def set_rate(
@@ -189,15 +195,15 @@ def set_rate(
     per_ms: int | None = None,
     ttl_ms: int | None = None,
 ) -> None:
-    _change_lane(engine, queue, group, max_starts=max_starts, per_ms=per_ms, rate_ends_ms=ttl_ms)
+    _change_scope(engine, queue, group, max_starts=max_starts, per_ms=per_ms, rate_ends_ms=ttl_ms)
 
 
 def cool_down(engine: PostgresEngine, queue: str, group: str | None, duration_ms: int) -> None:
-    _change_lane(engine, queue, group, cool_until_ms=duration_ms)
+    _change_scope(engine, queue, group, cool_until_ms=duration_ms)
 
 
 def set_group_paused(engine: PostgresEngine, queue: str, group: str, paused: bool) -> None:
-    _change_lane(engine, queue, group, paused=paused)
+    _change_scope(engine, queue, group, paused=paused)
 
 
 def set_worker_group_concurrency(

@@ -33,8 +33,8 @@ RESOLVE_S = 8.0
 """How long the name server may take for each host. `connect_timeout` does not cover that."""
 _T = TypeVar("_T")
 
-LOOK_S = 0.1
-"""How often a wait asks whether it should go on."""
+POLL_S = 0.1
+"""How often a wait checks whether it should be aborted."""
 
 _DEFAULTS = {
     "connect_timeout": 4,
@@ -42,8 +42,8 @@ _DEFAULTS = {
     "keepalives_idle": 10,
     "keepalives_interval": 5,
     "keepalives_count": 3,
-    # keepalives cover only idle connections. This also keeps a call that was given up from
-    # arriving minutes later
+    # keepalives cover only idle connections. This also keeps an abandoned call from arriving
+    # minutes later
     "tcp_user_timeout": 15_000,
 }
 _OTHER_DRIVERS = {"ssl": "sslmode", "currentSchema": "schema", "search_path": "schema"}
@@ -74,7 +74,7 @@ class ServerError(Exception):
 
 
 class Address:
-    """A parsed URL. As text it has no password."""
+    """A parsed URL. Its `str` leaves out the password."""
 
     def __init__(self, url: str) -> None:
         try:
@@ -114,20 +114,20 @@ class Address:
     def connect(self) -> Connection:
         """Gives each address of each host its `connect_timeout`. Raises `StorageError`, even if a
         name server does not answer."""
-        found: SimpleQueue[Connection | str | int] = SimpleQueue()
+        results: SimpleQueue[Connection | str | int] = SimpleQueue()
 
         def attempt() -> None:
             try:
-                found.put(len(conninfo_attempts(options)) * timeout_from_conninfo(options))
-                found.put(Connection.connect(**options))
+                results.put(len(conninfo_attempts(options)) * timeout_from_conninfo(options))
+                results.put(Connection.connect(**options))
             except (psycopg.Error, UnicodeError) as error:
-                found.put(self.explain(error))
+                results.put(self.explain(error))
 
         options = self.options
         seconds = RESOLVE_S * (options.get("host", os.environ.get("PGHOST", "")).count(",") + 1)
         spawn("postgres-connect", attempt)
         try:
-            while isinstance(outcome := _next_item(found, seconds), int):
+            while isinstance(outcome := _next_item(results, seconds), int):
                 seconds += outcome
         except Empty:
             outcome = f"no answer for {seconds:g} s"
@@ -153,12 +153,12 @@ def _next_item(queue: SimpleQueue[_T], seconds: float) -> _T:
 def _unknown_option(url: str) -> str | None:
     """The first option of the URL that libpq does not know, unless that may be part of a
     password."""
-    known = {option.keyword.decode() for option in pq.Conninfo.get_defaults()}
+    keywords = {option.keyword.decode() for option in pq.Conninfo.get_defaults()}
     for option in url.rpartition("@")[2].partition("?")[2].split("&"):
         name = option.partition("=")[0]
         if name.endswith("password"):
             break
-        if name not in known and option != "ssl=true" and re.fullmatch(r"[\w.-]+=.*", option):
+        if name not in keywords and option != "ssl=true" and re.fullmatch(r"[\w.-]+=.*", option):
             return name
     return None
 
@@ -166,7 +166,7 @@ def _unknown_option(url: str) -> str | None:
 class Connection(psycopg.Connection[Any]):
     """For one thread at a time. After any exception but `ServerError` it is closed."""
 
-    #: what its session has been told of a virtual clock
+    #: the virtual time that was last set in its session
     virtual_now: int | None = None
     #: in a pool: when it was opened, and whether it is out of the pool now
     opened_at = 0.0
@@ -178,34 +178,35 @@ class Connection(psycopg.Connection[Any]):
 
     @classmethod
     def connect(cls, *args: Any, **options: Any) -> Any:
-        made = super().connect(*args, **options)
+        connection = super().connect(*args, **options)
         if hasattr(os, "fork"):
-            made._origin = os.getpid(), os.fstat(made.pgconn.socket)
-            _opened.add(made)
-        return made
+            connection._origin = os.getpid(), os.fstat(connection.pgconn.socket)
+            _opened.add(connection)
+        return connection
 
     @cached_property
     def _statements(self) -> dict[str, bytes]:
         return {}
 
-    def is_direct(self, gives_up: Callable[[], bool]) -> bool:
-        """Whether it has one session of the server to itself. A pooler makes up a process id."""
+    def is_direct(self, should_abort: Callable[[], bool]) -> bool:
+        """Whether the connection has a server session to itself, without a pooler in between. A
+        pooler reports a made-up process id."""
         if self._is_direct is None:
-            ((pid,),) = self.run("select pg_backend_pid()", None, gives_up)
+            ((pid,),) = self.run("select pg_backend_pid()", None, should_abort)
             self._is_direct = int(pid) == self.pgconn.backend_pid
         return self._is_direct
 
-    def prepare(self, statement: str, gives_up: Callable[[], bool]) -> None:
-        """Has the server keep the statement for `run`, unless a pooler is in between."""
-        if statement not in self._statements and self.is_direct(gives_up):
+    def prepare(self, statement: str, should_abort: Callable[[], bool]) -> None:
+        """Prepares the statement for `run`, unless a pooler is in between."""
+        if statement not in self._statements and self.is_direct(should_abort):
             name = f"s{len(self._statements)}"
-            self.run(f"prepare {name} as {statement}", None, gives_up)
+            self.run(f"prepare {name} as {statement}", None, should_abort)
             self._statements[statement] = name.encode()
 
     def run(
-        self, statement: str, values: Sequence[Any] | None, gives_up: Callable[[], bool]
+        self, statement: str, values: Sequence[Any] | None, should_abort: Callable[[], bool]
     ) -> Rows:
-        """Runs a statement; without `values`, several."""
+        """Runs a statement. Without `values`, the text may contain several statements."""
         raw = self.pgconn
         try:
             if values is None:
@@ -220,11 +221,11 @@ class Connection(psycopg.Connection[Any]):
                     result_format=_BINARY,
                 )
             while raw.flush():
-                self._await(gives_up, writing=True)
+                self._await(should_abort, writing=True)
             results = []
             while True:
                 while raw.is_busy():
-                    self._await(gives_up)
+                    self._await(should_abort)
                 if (result := raw.get_result()) is None:
                     break
                 results.append(result)
@@ -239,9 +240,9 @@ class Connection(psycopg.Connection[Any]):
         columns, value_at = range(last.nfields), last.get_value
         return [tuple([value_at(row, i) for i in columns]) for row in range(last.ntuples)]
 
-    def _await(self, gives_up: Callable[[], bool], *, writing: bool = False) -> None:
-        while not is_ready([self.pgconn.socket], LOOK_S, writing=writing):
-            if gives_up():
+    def _await(self, should_abort: Callable[[], bool], *, writing: bool = False) -> None:
+        while not is_ready([self.pgconn.socket], POLL_S, writing=writing):
+            if should_abort():
                 raise Disconnected("the server has not answered in time")
         self.pgconn.consume_input()
 
@@ -275,8 +276,8 @@ def is_ready(sockets: list[int], seconds: float, *, writing: bool = False) -> bo
 
 
 def parameter(value: Any) -> bytes | None:
-    """A value as the server takes it; collections as JSON. Its texts can hold neither NUL nor half
-    a surrogate pair, so these are replaced."""
+    """Encodes a query parameter; collections become JSON. NUL and lone surrogates are replaced,
+    because PostgreSQL cannot store them in text."""
     if value is None or isinstance(value, bytes):
         return value
     if isinstance(value, str):
@@ -286,5 +287,5 @@ def parameter(value: Any) -> bytes | None:
     else:
         text = _to_json(value)
         if "\\u0000" in text:
-            text = _ESCAPED_NUL.sub(lambda found: found[1] or "\ufffd", text)
+            text = _ESCAPED_NUL.sub(lambda match: match[1] or "\ufffd", text)
     return text.encode(errors="replace")

@@ -1,5 +1,5 @@
-"""`Database`: calls of the SQL functions over a pool of connections, sent again until they are
-answered or their time is up."""
+"""`Database`: calls the SQL functions over a pool of connections, and retries each call until it is
+answered or times out."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ from bunqueue_py.storage.postgres import PostgresStorage
 CLOSING_S = 2.0
 """How long a call may take while the manager closes."""
 FAIL_FAST_S = 5.0
-"""How long a `hurried` call may take, unless another one has already found the server away."""
+"""How long a fail-fast call may take. It fails at once if an outage is already known."""
 LOCK_WAIT_S = 0.25
 """How long one try of `change_unless_locked` waits for a lock."""
 FAULT_MS = 60_000
 """How long a refused call counts as a fault if it is not made again. Workers retry sooner."""
 COLLIDING_S = 2.0
-"""A call that has collided for so long counts as refused, although it is still tried."""
+"""A call that has had conflicts for this long counts as a fault, although it is still retried."""
 
 _OURS, _DISK_FULL, _LOCKED = "BQ001", "53100", "55P03"
 _COLLISIONS = frozenset({"40001", "40P01", "23505", _LOCKED})
@@ -62,21 +62,21 @@ _JOB_PATH = {
 }
 """The functions whose failure is a fault, and what then cannot happen to jobs."""
 
-_patience: ContextVar[float] = ContextVar("bunqueue_py patience")
+_call_timeout: ContextVar[float] = ContextVar("bunqueue_py call timeout")
 
 Note = Sequence[Any]
-"""A kind and a subject: what an SQL function has left for after its commit."""
+"""A kind and a subject: something that an SQL function asks Python to do after the commit."""
 
 
 @contextmanager
-def patience(seconds: float) -> Iterator[None]:
-    """Gives the calls in the block that long each, in place of the storage's `timeout`. Of nested
-    blocks, the shortest time counts."""
-    before = _patience.set(min(seconds, _patience.get(inf)))
+def call_timeout(seconds: float) -> Iterator[None]:
+    """Sets the timeout of each call in the block, in place of the storage's `timeout`. In nested
+    blocks, the shortest timeout applies."""
+    before = _call_timeout.set(min(seconds, _call_timeout.get(inf)))
     try:
         yield
     finally:
-        _patience.reset(before)
+        _call_timeout.reset(before)
 
 
 class Database:
@@ -91,8 +91,8 @@ class Database:
         self.address = Address(storage._address)
         self.timeout_s = storage._timeout_ms / 1000
         self.on_notes: Callable[[Sequence[Note]], None] = lambda notes: None
-        #: since when calls fail, and why
-        self.trouble: tuple[int, str] | None = None
+        #: during an outage: when it began, and the latest error
+        self.outage: tuple[int, str] | None = None
         self.commits = 0
         self._prefix = f'"{storage.schema}".'
         self._clock = clock
@@ -106,15 +106,17 @@ class Database:
         self._closing_since = inf
         self._has_given_up = False
         self._closed = threading.Event()
-        #: held for a try by calls that have met a lock, so that together they use one connection
-        self._turn = threading.Lock()
+        #: calls that wait for a database lock retry one at a time, so that together they use only
+        #: one connection
+        self._lock_retry = threading.Lock()
         self._connect_error: str | None = None
-        self._at_hand: dict[str, Connection] = {}
-        #: lent connections that Ctrl-C has kept from being given back
-        self._dropped: list[Connection] = []
-        #: when the last try began that lost its connection. Older ones may be dead without a sign
+        self._spare: dict[str, Connection] = {}
+        #: borrowed connections that were not returned because of Ctrl-C
+        self._leaked: list[Connection] = []
+        #: the start of the last try that lost its connection. Connections that were opened earlier
+        #: may be dead too
         self._lost_at = -inf
-        #: the same, as of the end of the last outage: tries on older connections wait no longer
+        #: `_lost_at` at the end of the last outage. Tries on older connections are aborted
         self._outage_at = -inf
         self._pool = ConnectionPool(
             connection_class=self._connection_class(),
@@ -123,28 +125,29 @@ class Database:
             max_size=storage._connections,
             name="postgres",
             num_workers=1,
-            # the pool's own pauses would grow to minutes; a waiting call has it try again
+            # the pool's back-off would grow to minutes; a waiting call triggers the next attempt
+            # instead
             reconnect_timeout=1,
             open=False,
         )
 
     def _connection_class(self) -> type[Connection]:
-        dropped = self._dropped
+        leaked = self._leaked
 
         class Pooled(Connection):
             @classmethod
             def connect(cls, *args: Any, **options: Any) -> Any:
                 try:
-                    made = super().connect(*args, **options)
+                    connection = super().connect(*args, **options)
                 except psycopg.Error as error:
                     self._connect_error = str(error)  # the pool only logs it
                     raise
-                self._connect_error, made.opened_at = None, elapsed.monotonic()
-                return made
+                self._connect_error, connection.opened_at = None, elapsed.monotonic()
+                return connection
 
             def __del__(self, *_: Any) -> None:
                 if self.is_lent:
-                    dropped.append(self)
+                    leaked.append(self)
 
         return Pooled
 
@@ -170,7 +173,7 @@ class Database:
 
     def close(self) -> None:
         self._closed.set()
-        if (connection := self._at_hand.pop("last", None)) is not None:
+        if (connection := self._spare.pop("last", None)) is not None:
             connection.close()
         self._pool.close(timeout=0.5)
 
@@ -182,9 +185,9 @@ class Database:
         return self._commit(_finished(function, len(values)), values, self._new_call_id(), size)
 
     def change_unless_locked(self, function: str, *values: Any, size: int) -> Any:
-        """`change` for a function that a transaction of the application may hold up. It waits in
-        short tries, or such calls would take all connections, and stay on the server after their
-        time is up."""
+        """`change` for a function that an application's transaction may block. It waits in short
+        tries. Otherwise such calls would use up all connections, and stay on the server after their
+        timeout."""
         setting = f"set_config('lock_timeout', ${len(values) + 3}, true)"
         statement = f"{_finished(function, len(values))} from {setting}"
         wait_ms = round(LOCK_WAIT_S * 1000) + size
@@ -226,8 +229,8 @@ class Database:
 
     def value(self, query: str, *values: Any) -> Any:
         """The only value of a query; `None` if it has no row."""
-        found = self._send(f"select to_json(({query}))::text", values)[0][0]
-        return None if found is None else json.loads(found)
+        text = self._send(f"select to_json(({query}))::text", values)[0][0]
+        return None if text is None else json.loads(text)
 
     def table(self, query: str, *values: Any) -> list[dict[str, Any]]:
         """The rows of a query."""
@@ -239,9 +242,9 @@ class Database:
     # -- tries -------------------------------------------------------------------------------
 
     def check_fail_fast(self) -> None:
-        """Raises `StorageError` if the caller is `hurried` and the server is known to be away."""
-        if (trouble := self.trouble) is not None and should_fail_fast():
-            raise StorageError(trouble[1])
+        """Raises `StorageError` if the caller wants to fail fast and an outage is known."""
+        if (outage := self.outage) is not None and should_fail_fast():
+            raise StorageError(outage[1])
 
     def _send(
         self,
@@ -255,26 +258,26 @@ class Database:
         self.check_not_inherited()
         self.check_fail_fast()
         began, extra = elapsed.monotonic(), size / 1000
-        allowed = _patience.get(self.timeout_s)
+        allowed = _call_timeout.get(self.timeout_s)
         in_doubt, is_locked, pause = False, False, 0.002
-        # a connection that is silent for half of the time is given up for another one
+        # a connection that is silent for half of the timeout is replaced by another one
         end_of_try = began + allowed / 2 + extra
 
         def is_late() -> bool:
             grace = 0 if self._has_given_up else CLOSING_S + extra
             limit = min(end_of_try, max(began, self._closing_since) + grace)
             if should_fail_fast():
-                limit = min(limit, began + (0 if self.trouble else FAIL_FAST_S))
+                limit = min(limit, began + (0 if self.outage else FAIL_FAST_S))
             return elapsed.monotonic() >= limit or self._closed.is_set()
 
         def ends_try() -> bool:
             return connection.opened_at < self._outage_at or is_late()
 
         while True:
-            tried_at, has_turn = elapsed.monotonic(), False
+            tried_at, may_retry = elapsed.monotonic(), False
             try:
-                has_turn = is_locked and self._turn.acquire(timeout=LOCK_WAIT_S)
-                if is_locked and not has_turn:
+                may_retry = is_locked and self._lock_retry.acquire(timeout=LOCK_WAIT_S)
+                if is_locked and not may_retry:
                     raise PoolTimeout
                 is_locked = False
                 connection = self._borrow()
@@ -304,12 +307,12 @@ class Database:
                     connection.close()
                     raise
                 finally:
-                    self._give_back(connection)
+                    self._return(connection)
             finally:
-                if has_turn:
-                    self._turn.release()
+                if may_retry:
+                    self._lock_retry.release()
             end_of_try = began + allowed + extra
-            # after a lock, no try begins that would have to be broken off
+            # after a lock timeout, do not begin a try that would have to be aborted
             if is_late() or (is_locked and elapsed.monotonic() > began + allowed - 3 * LOCK_WAIT_S):
                 raise self._give_up(problem, in_doubt and receipt is not None, is_locked)
             self._closed.wait(pause)
@@ -317,16 +320,16 @@ class Database:
 
     def _borrow(self) -> Connection:
         while True:
-            connection = self._at_hand.pop("last", None) or self._from_pool()
+            connection = self._spare.pop("last", None) or self._from_pool()
             if connection.opened_at > self._lost_at:
                 return connection
             connection.close()
-            self._give_back(connection)
+            self._return(connection)
 
     def _from_pool(self) -> Connection:
-        while self._dropped:
+        while self._leaked:
             with suppress(IndexError):  # another thread took the last one
-                self._to_pool(self._dropped.pop())
+                self._to_pool(self._leaked.pop())
         connection = self._pool.getconn(0.25)
         connection.is_lent = True
         return connection
@@ -335,11 +338,11 @@ class Database:
         connection.is_lent = False
         self._pool.putconn(connection)
 
-    def _give_back(self, connection: Connection) -> None:
-        """Keeps one connection out of the pool, which uses them in turn: a server process that has
-        just worked answers sooner."""
+    def _return(self, connection: Connection) -> None:
+        """Returns the connection, but keeps one out of the pool. The pool uses its connections
+        round-robin, and a server process that has just worked answers sooner."""
         kept = self._pool.max_size > 1 and not connection.closed and not self._closed.is_set()
-        if not kept or self._at_hand.setdefault("last", connection) is not connection:
+        if not kept or self._spare.setdefault("last", connection) is not connection:
             self._to_pool(connection)
 
     def _try(
@@ -348,11 +351,12 @@ class Database:
         statement: str,
         values: Sequence[Any],
         receipt: Sequence[Any] | None,
-        gives_up: Callable[[], bool],
+        should_abort: Callable[[], bool],
     ) -> Rows:
-        """`receipt`: that of an earlier try, which may have been committed."""
+        """Makes one try. `receipt` identifies an earlier try that may have been committed; if this
+        one fails, the stored answer of that one is returned."""
         try:
-            rows = self._run(connection, statement, values, gives_up)
+            rows = self._run(connection, statement, values, should_abort)
         except ServerError as error:
             if not error.code or error.code.startswith(_WRONG_SERVER):
                 connection.pgconn.finish()
@@ -361,11 +365,13 @@ class Database:
                 "select jsonb_build_array(answer, null)::text from $.receipt "
                 "where sent_ms = $1 and call = $2"
             )
-            rows = [] if receipt is None else self._try(connection, query, receipt, None, gives_up)
+            rows = (
+                [] if receipt is None else self._try(connection, query, receipt, None, should_abort)
+            )
             if not rows:
                 raise
-        if self.trouble is not None:
-            self.trouble, self._has_given_up, self._outage_at = None, False, self._lost_at
+        if self.outage is not None:
+            self.outage, self._has_given_up, self._outage_at = None, False, self._lost_at
         return rows
 
     def _run(
@@ -373,31 +379,33 @@ class Database:
         connection: Connection,
         statement: str,
         values: Sequence[Any],
-        gives_up: Callable[[], bool],
+        should_abort: Callable[[], bool],
     ) -> Rows:
-        # calls of functions only: the plan of a query would outlast the statistics it was made for
+        # prepare only function calls: a query's plan would outlast the statistics that it was made
+        # for
         is_call = not statement.startswith("select to_json(")
         statement = statement.replace("$.", self._prefix)
         if is_call:
-            connection.prepare(statement, gives_up)
+            connection.prepare(statement, should_abort)
         begin = BEGIN if self._needs_begin else None
         if self._is_virtual and connection.virtual_now != (now := self._clock.timeline_ms()):
-            if connection.is_direct(gives_up):
-                connection.run(f"set bunqueue.now = {now:d}", None, gives_up)
+            if connection.is_direct(should_abort):
+                connection.run(f"set bunqueue.now = {now:d}", None, should_abort)
                 connection.virtual_now = now
-            else:  # other clients get this session, and would go by that clock
+            else:  # behind a pooler, other clients share this session and would see that time
                 begin = f"{BEGIN}; set local bunqueue.now = {now:d}"
         if begin is None:
-            return connection.run(statement, values, gives_up)
-        connection.run(begin, None, gives_up)
+            return connection.run(statement, values, should_abort)
+        connection.run(begin, None, should_abort)
         try:
-            return connection.run(statement, values, gives_up)
+            return connection.run(statement, values, should_abort)
         finally:
             if not connection.closed:
-                connection.run("commit", None, gives_up)  # after an error, this rolls back
+                connection.run("commit", None, should_abort)  # after an error, this rolls back
 
     def _begin_fault(self, statement: str, error: ServerError) -> None:
-        """`trouble` does not show a server that answers, but refuses one kind of call."""
+        """Records that the server refuses one kind of call. `outage` does not cover that, since the
+        server answers."""
         function = _on_job_path(statement)
         if function is not None and not error.code.startswith(_BAD_INPUT):
             text = f"jobs cannot be {_JOB_PATH[function]}: {self._error_of(error)}"
@@ -409,7 +417,8 @@ class Database:
             self._faults.end(function)
 
     def forget_old_failures(self) -> None:
-        """A process that is taken out of service for its health may never repeat the call."""
+        """Ends faults after `FAULT_MS`. A process that was taken out of service as unhealthy may
+        never repeat the call that would end them."""
         for function, at_ms in self._refused_ms.copy().items():
             if self._clock.timeline_ms() - at_ms >= FAULT_MS:
                 self._end_fault(function)
@@ -428,12 +437,12 @@ class Database:
         else:
             self._has_given_up = self._closing_since < inf
             text = f"{self.address}: {self.address.explain(problem)}"
-            self.trouble = (self.trouble or (self._clock.timeline_ms(),))[0], text
+            self.outage = (self.outage or (self._clock.timeline_ms(),))[0], text
         return StorageError(f"{text}. The call may have taken effect" if may_be_done else text)
 
 
 BEGIN = "begin isolation level read committed; set local idle_in_transaction_session_timeout = '5s'"
-"""With a timeout, so that a process that stands still cannot keep its locks."""
+"""With a timeout, so that a frozen process cannot keep its locks."""
 
 
 def error_from(described: dict[str, Any]) -> BunqueueError:

@@ -1,4 +1,4 @@
-"""`PostgresEngine`: keeps no jobs, and has SQL functions do each operation."""
+"""`PostgresEngine`: keeps no jobs in memory, and runs each operation as SQL on the server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from bunqueue_py.engines.postgres.connection import drop_inherited_connections
 from bunqueue_py.engines.postgres.database import Database, Note
 from bunqueue_py.engines.postgres.maintenance import Maintenance, ServerClock
 from bunqueue_py.engines.postgres.operations import PostgresOperations
-from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, JoinedAdder, OwnAdder
+from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, PoolAdder, TransactionAdder
 from bunqueue_py.engines.postgres.rows import failure_from
 from bunqueue_py.engines.postgres.runs import Claim, Runs
 from bunqueue_py.engines.postgres.schema import Server, prepare
@@ -48,7 +48,8 @@ _log = logging.getLogger("bunqueue_py.postgres")
 
 
 _inherited: list[PostgresEngine] = []
-"""The engines of a parent process. If collected, their pools would wait for its threads."""
+"""Keeps the engines inherited from a parent process alive. If they were collected, their pools
+would wait for threads that exist only in the parent."""
 
 
 class PostgresEngine(EngineBase, PostgresOperations):
@@ -61,7 +62,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
     is_inert = False
     is_in_memory = False
     is_remote = True
-    #: whatever was accepted is with the server
+    #: every accepted change is on the server already
     storage_is_open = False
 
     def __init__(
@@ -87,7 +88,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
             persistent=True,
             max_data_bytes=min(config.max_data_bytes, MAX_CALL_BYTES),
         )
-        # all processes go by the server's clock
+        # all processes use the server's clock
         context = replace(context, wall=clock.timeline_ms)
         super().__init__(context, threaded=threaded)
         self.storage, self.server = storage, server
@@ -97,22 +98,22 @@ class PostgresEngine(EngineBase, PostgresOperations):
         self.is_closed = self._has_started = False
         self._start_lock = threading.Lock()
         #: set when a newer release has migrated the schema
-        self.outdated: SchemaVersionError | None = None
+        self.version_error: SchemaVersionError | None = None
         self.db = Database(storage, clock, context.faults, needs_begin=server.needs_begin)
         self.db.on_notes = self._take_notes
         self.place = f"schema {storage.schema!r} of {self.db.address}"
         self.checks = metrics.DatabaseChecks(self)
-        # soon, however long the server was away: leases are spared only for a few seconds
+        # retry soon even after a long outage: leases get only a few seconds of grace
         self.retry = RetryPolicy(500, 1_000, self.checks.task_changed)
         self.signals = Signals(
             self.db, storage, context.faults, self._take_signal, threaded=threaded
         )
         self.session = Session(self)
-        self.adder = OwnAdder(self)
+        self.adder = PoolAdder(self)
         self.runs = Runs(self)
-        #: for the log, the tracebacks that are being reported, by job id and error. The server only
-        #: gets the lines that it stores
-        self.whole_stacks: dict[tuple[str, str], tuple[str, ...]] = {}
+        #: the full tracebacks of the failures that are being reported, by job id and error. They
+        #: are for the log; the server gets only the lines that it stores
+        self.full_stacks: dict[tuple[str, str], tuple[str, ...]] = {}
         self.maintenance = Maintenance(self)
         self.feed = EventFeed(self)
         self.webhooks = StoredWebhooks(self)
@@ -120,12 +121,12 @@ class PostgresEngine(EngineBase, PostgresOperations):
         forks.on_fork(self._replace_in_child)
 
     def __repr__(self) -> str:
-        return f"in {self.place}{', leader' if self.maintenance.leads else ''}"
+        return f"in {self.place}{', leader' if self.maintenance.is_leader else ''}"
 
-    # -- life --------------------------------------------------------------------------------
+    # -- opening and closing -----------------------------------------------------------------
 
     def open(self) -> None:
-        """Opens the pool and starts the background tasks; in a forked child, at its first call."""
+        """Opens the pool and starts the maintenance tasks; in a forked child, at its first call."""
         with self._start_lock:
             if not self._has_started:
                 self.db.open()
@@ -146,8 +147,8 @@ class PostgresEngine(EngineBase, PostgresOperations):
         return self.db.is_inherited
 
     def check_version(self) -> None:
-        if self.outdated is not None:
-            raise SchemaVersionError(*self.outdated.args)
+        if self.version_error is not None:
+            raise SchemaVersionError(*self.version_error.args)
 
     def check_not_forked(self) -> None:
         """A forked child gets an engine of its own, so there is nothing to refuse."""
@@ -177,7 +178,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         self.db.begin_to_close()
 
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
-        """Returns whether all threads have ended in time. A server that is away is no error."""
+        """An unreachable server is not an error here."""
         self.is_closed = True
         self.db.begin_to_close()
         self.signals.wake_all()
@@ -191,7 +192,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
                 self.webhooks.close,
             ):
                 ended = end(self._seconds_left(deadline)) and ended
-            if self._has_started and self.outdated is None:
+            if self._has_started and self.version_error is None:
                 self.feed.read()
                 self.session.end()
         except StorageError as error:
@@ -226,7 +227,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         return due
 
     def health(self) -> HealthReport:
-        with suppress(SchemaVersionError):  # it is among the problems
+        with suppress(SchemaVersionError):  # the report lists it as a problem
             self.check_open()
         return metrics.health_report(self)
 
@@ -243,7 +244,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
     # -- calls -------------------------------------------------------------------------------
 
     def transaction(self, connection: Any) -> Transaction:
-        return JoinedAdder(self, connection)
+        return TransactionAdder(self, connection)
 
     def timed(self, operation: str) -> AbstractContextManager[None]:
         """Measures the block, with `ManagerConfig.measure_times`."""
@@ -263,8 +264,8 @@ class PostgresEngine(EngineBase, PostgresOperations):
             ):
                 signals.append((kind, subject))
             elif kind == "failure":
-                queue, name, job_id, attempt, (reason, text, kept), wait_ms = subject
-                failure = failure_from((reason, text, self.whole_stacks.get((job_id, text), kept)))
+                queue, name, job_id, attempt, (reason, text, stack), wait_ms = subject
+                failure = failure_from((reason, text, self.full_stacks.get((job_id, text), stack)))
                 self.context.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
             elif kind == "deliveries":
                 self.webhooks.wake()
@@ -362,7 +363,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
     def _worker_died(self, entry: WorkerEntry) -> None:
         entry.lost_ms = self.context.now()
         name = entry.status.name
-        if self.outdated is None and not self.context.workers.has_owner(name, besides=entry):
+        if self.version_error is None and not self.context.workers.has_owner(name, besides=entry):
             self.runs.release_all_of(name)
 
     def listen(

@@ -1,7 +1,8 @@
-"""The background tasks of a manager on PostgreSQL.
+"""The maintenance tasks of a manager on PostgreSQL.
 
-Every second it sends a pulse, which elects a leader and says what is due next. The leader does that
-at its time; the others look a little later, so the death of a leader delays nothing for long.
+Every second the manager sends a pulse, which elects a leader and returns what is due next. The
+leader does that work on time. The other processes check a little later, so the death of a leader
+causes no long delay.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.postgres import schedules, sequences
-from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.postgres.runs import back_off
 from bunqueue_py.engines.postgres.schema import VERSION, emptied_error, newer_schema_error
 from bunqueue_py.engines.postgres.session import REPORT_S
@@ -26,13 +27,14 @@ if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
 PULSE_MS = 1_000
-TERM_MS = 5_000
-FOLLOWER_MS = 250
+LEADER_TERM_MS = 5_000
+FOLLOWER_DELAY_MS = 250
 """How much later than the leader another process does what is due."""
 GAP_MS = 3_000
-"""After so long without a pulse, the server was out of reach or its clock has jumped."""
-AT_ONCE = 256
-STEPS_A_PASS = 8
+"""A gap this long between pulses means that the server was unreachable or that its clock has
+jumped."""
+BATCH_SIZE = 256
+STEPS_PER_PASS = 8
 _HOUR_MS = 3_600_000
 
 
@@ -58,21 +60,21 @@ class ServerClock:
 
 
 class Maintenance:
-    """Used by the thread of the background tasks alone, except for the due times."""
+    """The maintenance tasks. Other threads may use only their due times."""
 
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
         self._db = engine.db
         self._context = context = engine.context
-        self.leads = False
-        #: by version: schedulers whose times this machine cannot work out, and why
-        self.stuck: dict[int | None, str] = {}
+        self.is_leader = False
+        #: by version: why this machine cannot compute a scheduler's times
+        self.schedule_problems: dict[int | None, str] = {}
         self._opened_ms = context.now()
         #: since when this process has run without being frozen, and when it last noted that
         self._running_since = self._awake_ms = self._opened_ms
         self._pulse_ms: int | None = None
-        self._heard_ms = 0
-        self._gaps = self._sparing_until = self._next_cleanup = self._next_hourly = 0
+        self._pulse_local_ms = 0
+        self._gaps = self._grace_until = self._next_cleanup = self._next_hourly = 0
         self._cleanup: Iterator[object] | None = None
         self._pulse_due = self._add("pulse", self._pulse)
         self.deadlines_due = self._add("deadlines", self._apply_deadlines)
@@ -107,15 +109,16 @@ class Maintenance:
         return now - self._running_since
 
     def make_due(self) -> None:
-        """Has the next pass look at everything. Without threads, that needs no election."""
+        """Makes the pulse due. Without threads there is no election, so the other tasks become due
+        too."""
         now = self._context.now()
         self._pulse_due.arm(now)
         if self._engine.storage._duties and not self._engine.runs_threads:
             self.deadlines_due.arm(now)
             self.schedules_due.arm(now)
-            self._plan_chores(now)
+            self._arm_leader_tasks(now)
 
-    def _plan_chores(self, now: int) -> None:
+    def _arm_leader_tasks(self, now: int) -> None:
         self._workers_due.arm(now)
         if now >= self._next_cleanup:
             self._next_cleanup = now + self._context.periods.cleanup_interval
@@ -123,59 +126,65 @@ class Maintenance:
 
     def _pulse(self) -> PassResult:
         engine, asked_ms = self._engine, self._context.now()
-        elected = engine.storage._duties and engine.runs_threads
-        with patience(REPORT_S):
-            told = self._db.repeatable("pulse", engine.session.id, TERM_MS if elected else None)
-            if told["version"] is None:
+        is_candidate = engine.storage._duties and engine.runs_threads
+        with call_timeout(REPORT_S):
+            reply = self._db.repeatable(
+                "pulse", engine.session.id, LEADER_TERM_MS if is_candidate else None
+            )
+            if reply["version"] is None:
                 raise emptied_error(engine.place)
-            if told["version"] > VERSION:
-                engine.outdated = newer_schema_error(engine.place, told["version"])
-                raise engine.outdated
+            if reply["version"] > VERSION:
+                engine.version_error = newer_schema_error(engine.place, reply["version"])
+                raise engine.version_error
             if isinstance(engine.clock, ServerClock):
-                engine.clock.follow(asked_ms, told["now"])
+                engine.clock.follow(asked_ms, reply["now"])
             engine.session.report()
             engine.runs.check()
-        self.leads = told["leads"]
-        engine.webhooks.set_sending(told["has_webhooks"] and engine.storage._duties)
+        self.is_leader = reply["leads"]
+        engine.webhooks.set_sending(reply["has_webhooks"] and engine.storage._duties)
         if not engine.runs_threads:
             return PassResult(0, None)
         now = self._context.now()
-        self._note_pulse(told["now"], told["uptime_ms"])
-        for due, moment in (
-            (self.deadlines_due, told["deadline"]),
-            (self.schedules_due, told["firing"]),
+        self._note_pulse(reply["now"], reply["uptime_ms"])
+        for due, due_ms in (
+            (self.deadlines_due, reply["deadline"]),
+            (self.schedules_due, reply["firing"]),
         ):
-            if elected and moment is not None:
-                due.arm(self._time_to_act(moment - told["now"]))
-        if self.leads:
-            self._plan_chores(now)
+            if is_candidate and due_ms is not None:
+                due.arm(self._time_to_act(due_ms - reply["now"]))
+        if self.is_leader:
+            self._arm_leader_tasks(now)
         else:
             self._context.faults.end("sequences")  # only the leader checks them again
         return PassResult(0, now + PULSE_MS)
 
     def _note_pulse(self, server_ms: int, uptime_ms: int) -> None:
-        """Workers could send no heartbeats while the server was away, so they get time for one."""
-        # a process that has just begun tells an outage by the silence of the others
+        """Starts a grace period after an outage, in which workers can send the heartbeats that they
+        missed."""
+        # a new process detects an outage from the last reports of the other processes
         before = self._pulse_ms or self._db.value("select min(seen_ms) from $.session")
         had_gap = before is not None and server_ms - before > GAP_MS
         self._gaps = self._gaps + 1 if had_gap else 0
-        self._pulse_ms, self._heard_ms = server_ms, self._context.now()
+        self._pulse_ms, self._pulse_local_ms = server_ms, self._context.now()
         left = MIN_LEFT_MS if 0 < self._gaps <= MAX_EXTENSIONS else MIN_LEFT_MS - int(uptime_ms)
-        self._sparing_until = max(self._sparing_until, self._heard_ms + left)
+        self._grace_until = max(self._grace_until, self._pulse_local_ms + left)
 
     @property
-    def _is_sparing(self) -> bool:
-        """Whether missing heartbeats prove nothing now."""
+    def _in_grace_period(self) -> bool:
+        """Whether missing heartbeats must be ignored now, because of a recent outage."""
         now = self._context.now()
         return self._engine.runs_threads and (
-            now < self._sparing_until or now - self._heard_ms > GAP_MS
+            now < self._grace_until or now - self._pulse_local_ms > GAP_MS
         )
 
     def _time_to_act(self, due_in_ms: int) -> int:
-        return self._context.now() + max(0, due_in_ms + (0 if self.leads else FOLLOWER_MS))
+        return self._context.now() + max(
+            0, due_in_ms + (0 if self.is_leader else FOLLOWER_DELAY_MS)
+        )
 
     def _result(self, done: int, column: str, table: str) -> PassResult:
-        """What stays due although nothing was done is left to the next pulse."""
+        """Returns a task's result with its next due time. If nothing was done, work that is still
+        due is left to the next pulse."""
         if not self._engine.runs_threads:
             return PassResult(done, None)
         due_in_ms = self._db.value(
@@ -189,35 +198,37 @@ class Maintenance:
     def _apply_deadlines(self) -> PassResult:
         self._engine.check_version()
         done = 0
-        for _ in range(STEPS_A_PASS):
-            sparing = self._is_sparing
-            due = self._db.read("due_jobs", AT_ONCE, sparing)
-            if not due or sparing != self._is_sparing:
+        for _ in range(STEPS_PER_PASS):
+            in_grace = self._in_grace_period
+            due = self._db.read("due_jobs", BATCH_SIZE, in_grace)
+            if not due or in_grace != self._in_grace_period:
                 break
             plans = [
                 (
                     job_id,
                     token,
-                    0 if error is None else back_off(self._engine, made, options, error),
+                    0 if error is None else back_off(self._engine, attempts_made, options, error),
                 )
-                for job_id, token, made, options, error in due
+                for job_id, token, attempts_made, options, error in due
             ]
             done += self._db.repeatable(
                 "apply_deadlines", plans, self._context.periods.stall_check_interval
             )
-            if len(due) < AT_ONCE:
+            if len(due) < BATCH_SIZE:
                 break
         return self._result(done, "due_ms", "job")
 
     def _fire_schedules(self) -> PassResult:
-        engine, firings, stuck = self._engine, schedules.Firings(self._engine), {}
+        engine, firings, problems = self._engine, schedules.Firings(self._engine), {}
         engine.check_version()
         clauses = "where planned_ms <= $._now() order by planned_ms, version limit $1"
-        found = schedules.read_schedules(engine, clauses, AT_ONCE + len(self.stuck))
+        due_schedules = schedules.read_schedules(
+            engine, clauses, BATCH_SIZE + len(self.schedule_problems)
+        )
         running_ms = self._running_ms()
         # the leader may have run for longer, so a newcomer lets it decide what was missed
-        is_new = engine.runs_threads and not self.leads and running_ms < LATE_MS
-        for due in found:
+        is_new = engine.runs_threads and not self.is_leader and running_ms < LATE_MS
+        for due in due_schedules:
             # `run_pending` is never late
             began = due.now - running_ms if engine.runs_threads else self._opened_ms
             if is_new and (due.progress.planned_ms or 0) < began - LATE_MS:
@@ -225,17 +236,17 @@ class Maintenance:
             try:
                 firings.add(due, began - LATE_MS)
             except (CronError, ValidationError) as error:
-                stuck[due.version] = (
+                problems[due.version] = (
                     f"scheduler {due.id!r} of queue {due.queue!r} does not run here: {error}"
                 )
         firings.send()
-        self.stuck = stuck
+        self.schedule_problems = problems
         return self._result(firings.done, "planned_ms", "schedule")
 
     def _check_workers(self) -> PassResult:
         periods = self._context.periods
-        if not self._is_sparing:
-            with patience(2):  # not across an outage
+        if not self._in_grace_period:
+            with call_timeout(2):  # not across an outage
                 self._db.repeatable(
                     "check_workers", periods.worker_stale_after, periods.worker_removed_after
                 )
@@ -243,18 +254,18 @@ class Maintenance:
 
     def _clean_up(self) -> PassResult:
         steps, self._cleanup = self._cleanup or self._cleanup_steps(), None
-        most = STEPS_A_PASS if self._engine.runs_threads else None
+        most = STEPS_PER_PASS if self._engine.runs_threads else None
         if len(list(islice(steps, most))) != most:
             return PassResult(0, None)
         self._cleanup = steps
         return PassResult(0, self._context.now())
 
     def _check_sequences(self) -> None:
-        """The address may lead to another server by now."""
+        """After a failover, the address may lead to a server whose sequences are behind."""
         try:
             sequences.catch_up(self._db.value, self._engine.place)
         except StorageError as error:
-            if self._db.trouble is not None:
+            if self._db.outage is not None:
                 raise
             self._context.faults.begin("sequences", str(error))
         else:

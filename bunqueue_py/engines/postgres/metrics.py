@@ -1,5 +1,5 @@
-"""MetricsSnapshot and health. Those of jobs and workers are about all processes; times, listeners
-and background tasks are this process's own."""
+"""Metrics and health. The metrics of jobs and workers cover all processes. Timings, listeners and
+maintenance tasks cover only this process."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import ms_to_datetime
-from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
 from bunqueue_py.engines.postgres.schema import VERSION
 from bunqueue_py.engines.rules import health
@@ -52,18 +52,21 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
         )
         for name, by_state, paused, totals, rates in db.read("queue_stats", RATE_WEIGHT)
     }
-    whole = summed([QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()])
+    total = summed([QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()])
     hooks = db.table(
         "select (select count(*) from $.webhook) webhooks, "
         "(select count(*) from $.delivery where not is_claimed) webhook_deliveries"
     )
     return ManagerStats(
         at=ms_to_datetime(engine.context.now()),
-        counts=whole.counts,
-        totals=whole.totals,
-        throughput=whole.throughput,
+        counts=total.counts,
+        totals=total.totals,
+        throughput=total.throughput,
         queues=queues,
-        times={name: latency_of(found) for name, found in engine.runs.distributions().items()},
+        times={
+            name: latency_of(distribution)
+            for name, distribution in engine.runs.distributions().items()
+        },
         storage=StorageStats(0.0, 0, db.commits, 0, 0, None),
         memory=dict.fromkeys(_COLLECTIONS, 0) | {"workers": len(engine.context.workers)} | hooks[0],
         listeners=listener_stats(engine.context),
@@ -135,29 +138,29 @@ def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
 
 
 def health_report(engine: PostgresEngine) -> HealthReport:
-    """Asks the server, unless that is known to be away."""
-    context, trouble, workers = engine.context, engine.db.trouble, []
-    if trouble is None or not engine.runs_threads:
+    """Asks the server, unless an outage is known."""
+    context, outage, workers = engine.context, engine.db.outage, []
+    if outage is None or not engine.runs_threads:
         try:
-            with patience(HEALTH_S):
-                workers, trouble = worker_infos(engine), None
+            with call_timeout(HEALTH_S):
+                workers, outage = worker_infos(engine), None
         except StorageError as error:
-            trouble = engine.db.trouble or (context.now(), str(error))
+            outage = engine.db.outage or (context.now(), str(error))
     storage = (
         StorageStatus(True)
-        if trouble is None
-        else StorageStatus(True, ms_to_datetime(trouble[0]), trouble[1])
+        if outage is None
+        else StorageStatus(True, ms_to_datetime(outage[0]), outage[1])
     )
     engine.db.forget_old_failures()
-    known = [*engine.checks.problems(), *engine.maintenance.stuck.values()]
+    problems = [*engine.checks.problems(), *engine.maintenance.schedule_problems.values()]
     behind_ms = engine.loop.behind_ms(context.now()) if engine.runs_threads else 0
     return health.report_from(
-        context, storage, workers, engine.checks.overdue(context.now()), behind_ms, known
+        context, storage, workers, engine.checks.overdue(context.now()), behind_ms, problems
     )
 
 
 def verify(engine: PostgresEngine) -> Report:
-    with patience(3_600):
+    with call_timeout(3_600):
         problems = tuple(engine.db.read("find_problems"))
     size = engine.db.value(
         "select sum(pg_total_relation_size(oid)) from pg_class "
@@ -168,7 +171,7 @@ def verify(engine: PostgresEngine) -> Report:
 
 
 class DatabaseChecks(health.Checks):
-    """Looks at every queue in each round: this process does not hear what others do."""
+    """Checks every queue in each round, because this process is not notified of what others do."""
 
     def __init__(self, engine: PostgresEngine) -> None:
         super().__init__(engine.context)
@@ -188,12 +191,12 @@ class DatabaseChecks(health.Checks):
 
     def _read_queue(self, name: str) -> health.QueueLoad | None:
         engine = self._engine
-        found, limits = counts(engine, name), limits_of(engine, name)
-        ready = found.waiting + found.prioritized
+        job_counts, limits = counts(engine, name), limits_of(engine, name)
+        ready = job_counts.waiting + job_counts.prioritized
         return health.QueueLoad(
-            pending=ready + found.paused + found.delayed,
+            pending=ready + job_counts.paused + job_counts.delayed,
             ready=ready,
-            active=found.active,
+            active=job_counts.active,
             may_start=limits.opens_ms is None,
             next_ms=None,
             started_ms=engine.db.read("last_activity", name) or 0,

@@ -1,7 +1,7 @@
-"""Takes the queues of a file into PostgreSQL, in one transaction.
+"""Moves the queues of a file into PostgreSQL, in one transaction.
 
-A copy of the file is restored into memory as a manager would do it. So older versions, lost runs
-and changes that were saved beside the file need no rules here.
+A copy of the file is restored into memory, as when a manager opens it. So older file versions, lost
+runs and unflushed changes need no special handling here.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ from bunqueue_py.types import JobState
 
 BATCH_ROWS = 1_000
 BATCH_BYTES = 4 * 1024 * 1024
-PATIENCE_S = 120
+TIMEOUT_S = 120
 """How long each side waits for the other."""
 _BLOCK = 131_072
 """The step of the sequence `positions`."""
@@ -73,7 +73,7 @@ Row = dict[str, Any]
 
 
 class Moved(NamedTuple):
-    """How many of each the database has got."""
+    """How many of each were moved."""
 
     queues: int
     jobs: int
@@ -82,8 +82,9 @@ class Moved(NamedTuple):
 
 
 def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) -> Moved:
-    """Copies all that the file has, or nothing. Creates the schema if it is missing. Raises
-    `StorageError` if either side cannot be used, `BunqueueError` if they collide."""
+    """Copies everything in the file, or nothing. Creates the schema if it is missing. Raises
+    `StorageError` if either side cannot be used, and `BunqueueError` if the schema has conflicting
+    queues or webhooks."""
     clock = clock or SystemClock()
     virtual = getattr(clock, "is_virtual", False)
     address = Address(storage._address)
@@ -156,11 +157,11 @@ class _Copy:
         connection, path = self._connection, self._path
         state = build_state(_KEEP_ALL, clock, SystemIds(), None)
         state.dependencies.apply_effects = partial(apply_effects, state)
-        rest = stored_metadata(connection, path)
+        metadata = stored_metadata(connection, path)
         with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:
-            restore(state, Recovered(self._clean, jobs, rest))
+            restore(state, Recovered(self._clean, jobs, metadata))
         for (job_id,) in connection.execute("SELECT id FROM jobs"):
-            # a lost run may have been the last of a job that is not kept
+            # recovery deletes a job whose last run was lost, if failed jobs are not kept
             if job_id not in state.index and state.tombstones.get(job_id) is None:
                 raise StorageError(
                     f"nothing was moved: the row of job {shown(job_id)} in {shown(path)} is "
@@ -185,30 +186,31 @@ class _Copy:
             ) from error
 
     def result_of(self, job_id: str) -> bytes | None:
-        found = self._connection.execute(
+        row = self._connection.execute(
             "SELECT result FROM jobs WHERE id = :id AND typeof(result) = 'blob' "
             "UNION ALL SELECT data FROM results WHERE id = :id AND typeof(data) = 'blob'",
             {"id": job_id},
         ).fetchone()
-        return None if found is None else found[0]
+        return None if row is None else row[0]
 
 
 # -- the database ----------------------------------------------------------------------------------
 
 
 class _Target:
-    """The transaction. Nothing is sent again: when its connection ends, the server undoes it."""
+    """The transaction of the move. No statement is retried: if the connection ends, the server
+    rolls everything back."""
 
     def __init__(self, connection: Connection, schema: str) -> None:
         self._connection, self._schema = connection, schema
 
     def begin(self, virtual_now: int | None) -> None:
-        self.run(f"{BEGIN}; set local idle_in_transaction_session_timeout = '{PATIENCE_S}s'")
+        self.run(f"{BEGIN}; set local idle_in_transaction_session_timeout = '{TIMEOUT_S}s'")
         if virtual_now is not None:
             self.run(f"set local bunqueue.now = {virtual_now:d}")
 
     def run(self, statement: str, *values: Any) -> Any:
-        end = elapsed.monotonic() + PATIENCE_S
+        end = elapsed.monotonic() + TIMEOUT_S
         return self._connection.run(statement, values or None, lambda: elapsed.monotonic() > end)
 
     def call(self, function: str, *values: Any) -> Any:
@@ -245,9 +247,9 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
         "outcome": _outcomes(state, file, now),
         "log_line": _log_lines(state),
         "unique_key": _keys(state, now),
-        "lane": _lanes(state),
+        "lane": _limit_scopes(state),
         "lane_start": _starts(state),
-        "lane_change": _turns(state),
+        "lane_change": _group_order(state),
         "schedule": _schedules(state, blocks),
         "scheduled_job": _histories(state),
     }.items():
@@ -300,12 +302,12 @@ def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Ro
             pass
         listed = queue.listing(list(JobState), now, now)
         arrivals = {record.id: n for n, record in enumerate(listed, first)}
-        line = set(queue.ready.lane.live())
+        in_lane = set(queue.ready.lane.live())
         for n, record in enumerate(sorted(queue.records(), key=lambda r: seq_of(r) or 0), first):
             yield _job(record, now) | {
                 "seq": _position(blocks, n),
                 "arrival": _position(blocks, arrivals[record.id]),
-                "in_line": record in line,
+                "in_line": record in in_lane,
                 "result": None if record.result_size < 0 else _bytea(file.result_of(record.id)),
             }
         first += len(arrivals)
@@ -391,7 +393,8 @@ def _settings(queue: QueueState, now: int) -> Row:
 
 
 def _all_limits(state: State) -> Iterator[tuple[str, str, bool, Limits]]:
-    """Queue, lane, whether it is paused, and its limits."""
+    """For each limit scope: its queue, its group ("" for the queue itself), whether it is paused,
+    and its limits."""
     for queue in state.queues.values():
         if queue.limits is not None:
             yield queue.name, "", False, queue.limits
@@ -399,7 +402,7 @@ def _all_limits(state: State) -> Iterator[tuple[str, str, bool, Limits]]:
             yield queue.name, group.name, group.paused, group.limits or Limits()
 
 
-def _lanes(state: State) -> Iterator[Row]:
+def _limit_scopes(state: State) -> Iterator[Row]:
     for queue, name, paused, limits in _all_limits(state):
         window = limits.window
         yield {
@@ -421,8 +424,8 @@ def _starts(state: State) -> Iterator[Row]:
             yield {"queue": queue, "lane": name, "at_ms": at_ms, "first": n, "last": n}
 
 
-def _turns(state: State) -> Iterator[Row]:
-    """The first claim gives the groups their turns in this order."""
+def _group_order(state: State) -> Iterator[Row]:
+    """The groups in their round-robin order, which the first claim takes over."""
     for queue in state.queues.values():
         if queue.groups is not None:
             for name in dict.fromkeys([*queue.groups.line, *queue.groups.by_name]):

@@ -37,7 +37,7 @@ def even_if_outdated(
     has migrated the schema."""
 
     def method(engine: PostgresEngine, /, *args: P.args, **options: P.kwargs) -> T:
-        if engine.outdated is None:
+        if engine.version_error is None:
             engine.check_open()
         return function(engine, *args, **options)
 

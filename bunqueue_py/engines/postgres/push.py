@@ -1,6 +1,6 @@
 """Adding jobs: through the manager's own connections, or in a transaction of the application.
 
-The functions of `ops` check and encode them. They go to the server in *units*: jobs in a row that
+`engines/rules` checks and encodes them. They go to the server in *units*: consecutive jobs that
 differ only in id, name and data, and that one statement inserts. A unit is a JSON object:
 
 | key | value |
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
 MAX_CALL_BYTES = 256 * 1024 * 1024
-"""The most data in one call. The server takes no message of 1 GB."""
+"""The maximum size of the data in one call. The server refuses messages of 1 GB."""
 
 Unit = dict[str, Any]
 
@@ -98,16 +98,17 @@ class Units:
         return b"".join(self._payloads)
 
     def added(self, context: Context, answer: Any) -> tuple[list[Job], BunqueueError | None]:
-        """The jobs that `add_jobs` has added or found, and the error of the next one."""
-        now, told = answer[0], dict(answer[1])
+        """The jobs that `add_jobs` has added or found, and the error of the job that it refused, if
+        any."""
+        now, replies = answer[0], dict(answer[1])
         jobs: list[Job] = []
         for i, (unit, records) in enumerate(zip(self.units, self._records, strict=True)):
-            if i not in told:
-                jobs += _as_given(context, unit, records, now)
-            elif "error" in told[i]:
-                return jobs, error_from(told[i]["error"])
+            if i not in replies:
+                jobs += _jobs_from_records(context, unit, records, now)
+            elif "error" in replies[i]:
+                return jobs, error_from(replies[i]["error"])
             else:
-                jobs.append(_as_told(context, unit, records[0], now, told[i]))
+                jobs.append(_job_from_reply(context, unit, records[0], now, replies[i]))
         return jobs, None
 
     def only_job(self, context: Context, answer: Any) -> Job:
@@ -129,8 +130,12 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
         return unit
     extras = extras_parts(ExtrasRow(tags=per_job.tags, group=per_job.group, trace=per_job.trace))
     if extras:
-        kept = record.need_extras()
-        kept.tags, kept.group, kept.trace = per_job.tags, per_job.group, per_job.trace
+        record_extras = record.need_extras()
+        record_extras.tags, record_extras.group, record_extras.trace = (
+            per_job.tags,
+            per_job.group,
+            per_job.trace,
+        )
     links, key = links_of(record), record.unique_key
     if links is not None:
         extras["links"] = links.parent_id, links.on_failure, []
@@ -150,7 +155,9 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
     return unit
 
 
-def _as_given(context: Context, unit: Unit, records: list[JobRecord], now: int) -> list[Job]:
+def _jobs_from_records(
+    context: Context, unit: Unit, records: list[JobRecord], now: int
+) -> list[Job]:
     first, queue = records[0], _Queue(unit["queue"])
     run_at = unit.get("run_at", now + unit.get("delay", 0))
     if "edges" in unit:
@@ -166,22 +173,22 @@ def _as_given(context: Context, unit: Unit, records: list[JobRecord], now: int) 
     return [Job.of(context.manager, row_of(record, 0), job_state) for record in records]
 
 
-def _as_told(
-    context: Context, unit: Unit, record: JobRecord, now: int, told: dict[str, Any]
+def _job_from_reply(
+    context: Context, unit: Unit, record: JobRecord, now: int, reply: dict[str, Any]
 ) -> Job:
-    duplicate = told["id"] != record.id
-    if "fields" in told:
-        data = None if told["data"] is None else bytes.fromhex(told["data"])
-        row = told["id"].encode(), None, data if duplicate else record.data, told["fields"]
+    duplicate = reply["id"] != record.id
+    if "fields" in reply:
+        data = None if reply["data"] is None else bytes.fromhex(reply["data"])
+        row = reply["id"].encode(), None, data if duplicate else record.data, reply["fields"]
         (job,) = jobs_from(context, [row])
     else:
         # a deleted job that holds the key, or the new one, which has failed and is not kept
-        record.id = told["id"]
+        record.id = reply["id"]
         if not duplicate:
             record.need_extras().failure = Failure(
                 FailureReason.DEPENDENCY_FAILED, "a job that it depends on has failed"
             )
-        job = _as_given(context, unit, [record], now)[0].detach(with_data=not duplicate)
+        job = _jobs_from_records(context, unit, [record], now)[0].detach(with_data=not duplicate)
         job._state = JobState.UNKNOWN if duplicate else JobState.FAILED
     job.duplicate = duplicate
     return job
@@ -230,25 +237,25 @@ class Adder(ABC):
         flow = draft_flow(self._context, plan)
         link_flow(flow, chain=chain, parent_id=None if parent is None else parent.job_id)
         new = Units()
-        coming: Counter[tuple[str, str | None]] = Counter()
+        group_sizes: Counter[tuple[str, str | None]] = Counter()
         custom_ids: set[tuple[str, str | None]] = set()
         for i, (node, record, per_job) in enumerate(
             zip(plan.nodes, flow.records, flow.per_job_options, strict=True)
         ):
             unit = new.add(node.queue, record, per_job)
-            coming[node.queue, per_job.group] += 1
+            group_sizes[node.queue, per_job.group] += 1
             if record.custom_id or per_job.group_limit or per_job.depends_on:
-                unit.update(path=plan.path(i), nth_of_group=coming[node.queue, per_job.group])
+                unit.update(path=plan.path(i), nth_of_group=group_sizes[node.queue, per_job.group])
             if record.custom_id and (node.queue, record.custom_id) in custom_ids:
                 raise FlowError(
                     f"{plan.path(i)}: custom_id {record.custom_id!r} of queue {node.queue!r} "
                     "comes twice"
                 )
             custom_ids.add((node.queue, record.custom_id))
-        whole = {}
+        flow_options = {}
         if parent is not None:
             policy = checked_policy(plan.nodes[-1].on_failure)
-            whole["parent"] = {
+            flow_options["parent"] = {
                 "id": parent.job_id,
                 "token": parent.token,
                 "levels": plan.levels,
@@ -257,10 +264,10 @@ class Adder(ABC):
                     (u["path"], other) for u in new.units for other in u.get("outside", ())
                 ],
             }
-        return new.added(self._context, self._send(new, whole))[0]
+        return new.added(self._context, self._send(new, flow_options))[0]
 
 
-class OwnAdder(Adder):
+class PoolAdder(Adder):
     """Adds through the manager's connections."""
 
     def _add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Job:
@@ -270,10 +277,16 @@ class OwnAdder(Adder):
         engine.check_open()
         with engine.timed("push"):
             now = engine.db.change_directly(
-                *("add_ready_job", queue, record.id, record.name, record.data, record.priority),
-                *(_options_text(options) or "{}", options.max_timeline),
+                "add_ready_job",
+                queue,
+                record.id,
+                record.name,
+                record.data,
+                record.priority,
+                _options_text(options) or "{}",
+                options.max_timeline,
             )
-        return _as_given(self._context, {"queue": queue}, [record], now)[0]
+        return _jobs_from_records(self._context, {"queue": queue}, [record], now)[0]
 
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         self._engine.check_open()
@@ -284,7 +297,7 @@ class OwnAdder(Adder):
             )
 
 
-class JoinedAdder(Adder):
+class TransactionAdder(Adder):
     """The `Transaction` that adds through a connection of the application."""
 
     def __init__(self, engine: PostgresEngine, connection: Any) -> None:
@@ -318,8 +331,8 @@ class JoinedAdder(Adder):
         return answer
 
 
-def _ask(given: Any, query: str, *values: Any) -> Any:
-    connection = driver_connection(given)
+def _ask(app_connection: Any, query: str, *values: Any) -> Any:
+    connection = driver_connection(app_connection)
     if not isinstance(connection, psycopg.Connection):
         kind = type(connection)
         raise ValidationError(

@@ -1,4 +1,4 @@
-"""The verbs that read jobs, counts and settings."""
+"""The operations that read jobs, counts and settings."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def get_by_custom_id(engine: PostgresEngine, queue: str, custom_id: str) -> Job 
 
 
 def get_state(engine: PostgresEngine, job_id: str) -> JobState:
-    found = engine.db.read("state_of", job_id)
-    return JobState(found or JobState.UNKNOWN)
+    state = engine.db.read("state_of", job_id)
+    return JobState(state or JobState.UNKNOWN)
 
 
 def get_result(engine: PostgresEngine, job_id: str) -> Any:
@@ -82,7 +82,7 @@ def _begin_listing(engine: PostgresEngine, queue: str) -> int:
     return int(newest)
 
 
-def walk(
+def scan_jobs(
     engine: PostgresEngine,
     queue: str,
     states: Sequence[JobState],
@@ -90,22 +90,22 @@ def walk(
     *,
     newest_first: bool = False,
 ) -> Iterator[Job]:
-    """The jobs that are in those states at the start, in the order of entering them, with the first
-    `data_bytes` of their data. Reads a page at a time."""
-    newest, past = _begin_listing(engine, queue), None
+    """The jobs that are in those states at the start, in the order in which they entered them, with
+    the first `data_bytes` of their data. Reads a page at a time."""
+    newest, cursor = _begin_listing(engine, queue), None
     while True:
         engine.check_open()
         rows = engine.db.rows(
-            "list_jobs", queue, states, newest_first, 0, PAGE, data_bytes, past, newest
+            "list_jobs", queue, states, newest_first, 0, PAGE, data_bytes, cursor, newest
         )
         yield from jobs_from(engine.context, rows)
         if len(rows) < PAGE:
             return
-        past = rows[-1][1].decode()
+        cursor = rows[-1][1].decode()
 
 
 def iter_jobs(engine: PostgresEngine, queue: str, states: Sequence[JobState]) -> Iterator[Job]:
-    return walk(engine, queue, states, ALL_DATA)
+    return scan_jobs(engine, queue, states, ALL_DATA)
 
 
 def get_jobs(
@@ -123,9 +123,9 @@ def get_jobs(
     )
 
 
-def _page(engine: PostgresEngine, queue: str, *of_list_jobs: Any) -> list[Job]:
+def _page(engine: PostgresEngine, queue: str, *args: Any) -> list[Job]:
     _begin_listing(engine, queue)
-    return jobs_from(engine.context, engine.db.rows("list_jobs", queue, *of_list_jobs))
+    return jobs_from(engine.context, engine.db.rows("list_jobs", queue, *args))
 
 
 def find_jobs(
@@ -145,7 +145,7 @@ def find_jobs(
         jobs = _page(engine, queue, states, True, offset, most, INLINE_BYTES + 1)
     else:
         jobs, matches = [], 0
-        newest = walk(engine, queue, states, _searched_bytes(wanted), newest_first=True)
+        newest = scan_jobs(engine, queue, states, _searched_bytes(wanted), newest_first=True)
         for job in islice(newest, look_at):
             if wanted.matches(record_of(job)):
                 matches += 1
@@ -174,10 +174,10 @@ def recent_flows(engine: PostgresEngine, limit: int, look_at: int) -> Found:
 
 
 def counts_from(by_state: dict[str, int], paused: bool) -> JobCounts:
-    found = {state.replace("-", "_"): n for state, n in by_state.items()}
+    fields = {state.replace("-", "_"): n for state, n in by_state.items()}
     if paused:
-        found["paused"] = found.pop("waiting", 0) + found.pop("prioritized", 0)
-    return JobCounts(**found)
+        fields["paused"] = fields.pop("waiting", 0) + fields.pop("prioritized", 0)
+    return JobCounts(**fields)
 
 
 def counts(engine: PostgresEngine, queue: str | None = None) -> JobCounts:
@@ -230,9 +230,12 @@ def group_of(engine: PostgresEngine, queue: str, group: str) -> GroupView:
 # -- dead letters ----------------------------------------------------------------------------------
 
 
-def matching_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> Iterator[Job]:
-    """In the order in which they failed. Long data is read at the first access."""
-    for job in walk(engine, queue, [JobState.FAILED], _searched_bytes(wanted.search)):
+def matching_dead_letters(
+    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter
+) -> Iterator[Job]:
+    """The matching dead letters, in the order in which they failed. Long data is loaded on first
+    access."""
+    for job in scan_jobs(engine, queue, [JobState.FAILED], _searched_bytes(wanted.search)):
         record = record_of(job)
         if wanted.matches_entry(record) and wanted.search.matches(record):
             yield _without_cut_data(job)
@@ -243,7 +246,7 @@ def list_dead_letters(
 ) -> list[Job]:
     if wanted == ALL_DEAD_LETTERS:
         return _page(engine, queue, [JobState.FAILED], False, offset, limit, ALL_DATA)
-    return list(islice(matching_letters(engine, queue, wanted), offset, offset + limit))
+    return list(islice(matching_dead_letters(engine, queue, wanted), offset, offset + limit))
 
 
 def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
@@ -274,7 +277,7 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> DeadLetterStats:
 def dead_letter_causes(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter
 ) -> list[CauseCount]:
-    return count_causes(map(record_of, matching_letters(engine, queue, wanted)))
+    return count_causes(map(record_of, matching_dead_letters(engine, queue, wanted)))
 
 
 # -- dependencies ----------------------------------------------------------------------------------
@@ -309,13 +312,13 @@ def _dependencies(
 def dependency_results(
     engine: PostgresEngine, job_id: str, offset: int, limit: int | None
 ) -> dict[str, Any]:
-    found = {}
+    results = {}
     for other in _dependencies(engine, job_id, True, offset, limit):
         if other.standing == "done":
-            found[other.id] = decoded_result(engine, other.id, other.result)
+            results[other.id] = decoded_result(engine, other.id, other.result)
         elif (other.standing, other.status) == ("gone", "met"):
             raise expired_dependency_error(job_id, other.id)
-    return found
+    return results
 
 
 def failed_dependencies(engine: PostgresEngine, job_id: str) -> dict[str, str]:

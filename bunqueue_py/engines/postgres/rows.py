@@ -23,18 +23,21 @@ options_from = lru_cache(1024)(read_options)
 def jobs_from(
     context: Context, rows: Iterable[Sequence[Any]], *, claimed: bool = False
 ) -> list[Job]:
-    """`claimed`: the tags of the rows are tokens."""
+    """Makes jobs from `sent_job` rows. With `claimed`, the tag of each row is a token."""
     jobs, last = [], None
     for job_id, tag, data, fields in rows:
         if fields != last:
             last = fields
-            queue, seen, *middle, options, custom_id, terms, extras, size = json.loads(fields)
-            job_state = JobState(seen)
+            queue, state_name, *middle, options, custom_id, dedup, extras, size = json.loads(fields)
+            job_state = JobState(state_name)
             common = (
-                *(queue, 0, _CODES.get(seen, PENDING), *middle),
+                queue,
+                0,
+                _CODES.get(state_name, PENDING),
+                *middle,
                 options_from(options, context.config.max_timeline),
                 custom_id,
-                None if terms is None else read_dedup(terms),
+                None if dedup is None else read_dedup(dedup),
                 read_extras(extras) if extras else None,
             )
         row: Any = (job_id.decode(), *common, data, None, -1 if size is None else size)
@@ -43,7 +46,7 @@ def jobs_from(
 
 
 def record_of(job: Job) -> JobRecord:
-    """The job as the filters of `model` take it."""
+    """The job as a record, for the filters in `model`."""
     return record_from(job._row, None, job._row[DATA] or b"")
 
 

@@ -1,4 +1,4 @@
-"""Runs: claims, their ends, and what handlers report in between."""
+"""Runs: claims, outcomes, and what handlers report in between."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cachetools import LRUCache
 
-from bunqueue_py.engines.postgres.connection import LOOK_S, Rows
+from bunqueue_py.engines.postgres.connection import POLL_S, Rows
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, Unit, Units
 from bunqueue_py.engines.postgres.query import get_job
 from bunqueue_py.engines.postgres.rows import jobs_from, options_from, record_of
@@ -38,11 +38,11 @@ from bunqueue_py.types import ANY, FailureReason, GroupChoice, Outcome
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
-FROM_THE_TOP_MS = 1_000
-"""How often a claim begins at the head of the line, where a job may have been committed late."""
+RESCAN_MS = 1_000
+"""How often a claim scans from the head of the queue, where a job may have been committed late."""
 
 LINGER_S = 0.001
-"""How long an ack waits for other threads, if more of them shared the last call."""
+"""How long an ack waits for the acks of other threads, if the last call had more of them."""
 
 Held = Sequence[tuple[str, "str | None"]]
 Finished = Sequence[tuple[str, "str | None", "bytes | None"]]
@@ -73,29 +73,29 @@ class _Acks:
     outcomes: list[Outcome] | None = None
     error: BaseException | None = None
     #: wakes the thread, at a fraction of the cost of an `Event`
-    bell: SimpleQueue[None] = field(default_factory=SimpleQueue)
+    wakeup: SimpleQueue[None] = field(default_factory=SimpleQueue)
 
     def wait(self) -> bool:
         try:
-            self.bell.get(timeout=LOOK_S)
+            self.wakeup.get(timeout=POLL_S)
         except Empty:
             return False
         return True
 
 
 class Runs:
-    """The runs in this process that must be told if something else ends them, by token."""
+    """The runs in this process, by token. They are notified if something else ends them."""
 
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
         self._lock = threading.Lock()
         self._runs: dict[str | None, _Run] = {}
-        #: by queue: where in its line the next claim begins, and until when that holds
-        self._places: LRUCache[str, tuple[int, int]] = LRUCache(1024)
+        #: by queue: the position at which the next claim begins, and when that position expires
+        self._cursors: LRUCache[str, tuple[int, int]] = LRUCache(1024)
         self._acks: list[_Acks] = []
         self._times = RunTimes()
-        self._last_sharers = 0
-        self._all_here = threading.Event()
+        self._last_batch_size = 0
+        self._batch_is_full = threading.Event()
 
     def __contains__(self, token: object) -> bool:
         return token in self._runs
@@ -106,17 +106,17 @@ class Runs:
         engine.check_open()
         queue, limit, lease_ms, owner, group, prefetch = claim
         with self._lock:
-            past, until = self._places.get(queue, (0, 0))
+            cursor, until = self._cursors.get(queue, (0, 0))
         if now >= until:
-            past, until = 0, now + FROM_THE_TOP_MS
+            cursor, until = 0, now + RESCAN_MS
         only_group = None if group is ANY else group or ""
         tokens = f"{engine.context.new_token()}."
-        values = queue, limit, only_group, tokens, lease_ms, owner, prefetch, past
+        values = queue, limit, only_group, tokens, lease_ms, owner, prefetch, cursor
         with engine.timed("pull"):
             *rows, last = engine.db.rows("claim", *values, False, if_resent=(*values, True))
-        past, wait_ms, notes = json.loads(last[3])
+        cursor, wait_ms, notes = json.loads(last[3])
         with self._lock:
-            self._places[queue] = past, until
+            self._cursors[queue] = cursor, until
         jobs = jobs_from(engine.context, self._with_long_jobs(rows), claimed=True)
         if jobs:
             if isinstance(owner, DeliveryOwner) or engine.context.timings is not None:
@@ -128,35 +128,36 @@ class Runs:
         return jobs, wait_ms
 
     def _with_long_jobs(self, rows: Rows) -> Rows:
-        """Reads the jobs of which a claim has sent only id and token. They may be gone by now."""
-        lacking = [row[0].decode() for row in rows if row[3] is None]
-        if not lacking:
+        """Loads the long jobs, for which a claim returns only id and token. They may be gone by
+        now."""
+        missing = [row[0].decode() for row in rows if row[3] is None]
+        if not missing:
             return rows
-        found = {row[0]: row[2:] for row in self._engine.db.rows("get_jobs", lacking)}
-        whole = [row[:2] + found.get(row[0], row[2:]) for row in rows]
+        loaded = {row[0]: row[2:] for row in self._engine.db.rows("get_jobs", missing)}
+        whole = [row[:2] + loaded.get(row[0], row[2:]) for row in rows]
         return [row for row in whole if row[3] is not None]
 
     # -- acks --------------------------------------------------------------------------------
 
     def ack(self, items: Finished) -> list[Outcome]:
-        """Completes the jobs. Threads that come while one call is under way share the next one: the
-        first of them makes it."""
+        """Completes the jobs. Acks that arrive during a call are batched into the next call, which
+        the first of their threads makes."""
         mine = _Acks(items)
         batch = [mine]
         try:
             with self._lock:
                 self._acks.append(mine)
                 first = len(self._acks) == 1
-                if len(self._acks) >= self._last_sharers:
-                    self._all_here.set()
+                if len(self._acks) >= self._last_batch_size:
+                    self._batch_is_full.set()
             while not first and not mine.wait():
                 self._engine.db.check_fail_fast()
             if mine.error is not None:
                 raise mine.error
             if mine.outcomes is None:
-                self._all_here.wait(LINGER_S)
+                self._batch_is_full.wait(LINGER_S)
                 batch = self._acks.copy()
-                self._last_sharers = len(batch)
+                self._last_batch_size = len(batch)
                 self._send_acks(batch)
             assert mine.outcomes is not None
             return mine.outcomes
@@ -172,10 +173,10 @@ class Runs:
         with self._lock:
             done = [a for a in batch if a is mine or a.outcomes is not None or a.error]
             self._acks = [a for a in self._acks if a not in done]
-            if len(self._acks) < self._last_sharers:
-                self._all_here.clear()
+            if len(self._acks) < self._last_batch_size:
+                self._batch_is_full.clear()
             for acks in (*done, *self._acks[:1]):
-                acks.bell.put(None)
+                acks.wakeup.put(None)
 
     def _send_acks(self, batch: list[_Acks]) -> None:
         items = [item for acks in batch for item in acks.items]
@@ -194,7 +195,8 @@ class Runs:
         runs: dict[str, list[Any]] = {}
         start = 1
         for n, (job_id, token, data) in enumerate(items):
-            if job_id.isprintable():  # no job has another id, and it would come back changed
+            # every real id is printable, and any other would come back changed
+            if job_id.isprintable():
                 runs[job_id] = [token, n, None if data is None else start, len(data or b"")]
             start += len(data or b"")
         results = b"".join([data for _, _, data in items if data])
@@ -216,10 +218,10 @@ class Runs:
         if job is None:
             return None
         now = context.now()
-        found = next_run(context, record_of(job), now, lambda log: log())
-        if found is None:
+        planned = next_run(context, record_of(job), now, lambda log: log())
+        if planned is None:
             return None
-        record, per_job = found
+        record, per_job = planned
         return Units().add(
             job.queue,
             record,
@@ -291,7 +293,8 @@ class Runs:
             run.owner.on_progress(run.job_id, str(token))
 
     def release_all_of(self, worker: str) -> None:
-        """Gives back what a worker still holds. Workers elsewhere may have its name."""
+        """Requeues the jobs that a worker still holds. It goes by token, since workers in other
+        processes may have the same name."""
         held = {
             run.job_id: token for token, run in self._runs.copy().items() if run.owner == worker
         }
@@ -301,7 +304,7 @@ class Runs:
 
 
 def _parts(items: Finished) -> Iterator[Finished]:
-    """Cuts acks into parts that one call can take, in which no job comes twice."""
+    """Splits acks into parts that fit into one call, and in which no job comes twice."""
     seen: set[str] = set()
     first = size = 0
     for i, (job_id, _, data) in enumerate(items):
@@ -345,24 +348,30 @@ def fail(
         token,
     )
     wait_ms = back_off(engine, run[0], run[1], error) if run and run[2] else 0
-    kept = trimmed(stack, options_from(run[1], 1).stack_trace_limit) if run else ()
+    stored_stack = trimmed(stack, options_from(run[1], 1).stack_trace_limit) if run else ()
     reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
     if undecodable_of(error) == job_id:
         reason = FailureReason.UNDECODABLE
-    engine.whole_stacks[job_id, text] = stack
+    engine.full_stacks[job_id, text] = stack
     try:
         refused, will_retry = engine.db.change(
-            "fail", job_id, token, Failure(reason, text, kept), wait_ms, error_type, work_done
+            "fail",
+            job_id,
+            token,
+            Failure(reason, text, stored_stack),
+            wait_ms,
+            error_type,
+            work_done,
         )
     finally:
-        engine.whole_stacks.pop((job_id, text), None)
+        engine.full_stacks.pop((job_id, text), None)
     return FailResult(Outcome(refused is None, refused), will_retry)
 
 
 def back_off(
     engine: PostgresEngine, attempts_made: int, stored: str, error: BaseException | str
 ) -> int:
-    """The wait after the current run of a job with those options."""
+    """The back-off after the current run of a job with those stored options."""
     options, attempt = options_from(stored, 1), attempts_made + 1
     if attempt >= options.attempts:
         return 0
@@ -373,10 +382,10 @@ def renew_batch(engine: PostgresEngine, items: Held) -> list[bool]:
     renewed = []
     # an old and a new run of one job may both be held
     for part in _parts([(job_id, token, None) for job_id, token in items]):
-        lasting = set(
+        still_active = set(
             engine.db.repeatable("renew_runs", {job_id: token for job_id, token, _ in part})
         )
-        renewed += [job_id in lasting for job_id, _, _ in part]
+        renewed += [job_id in still_active for job_id, _, _ in part]
     return renewed
 
 

@@ -1,4 +1,4 @@
-"""Schedulers. Their times are worked out here, by the rules of `engines/memory/ops/schedule.py`."""
+"""Schedulers. Their times are computed here, by the rules in `engines/rules/schedules.py`."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("bunqueue_py.schedules")
 
-FIRINGS_AT_ONCE = 50
+FIRINGS_PER_CALL = 50
 """Each is a subtransaction, and more than 64 in one transaction slow the whole server down."""
 FIRING_BYTES = 1024 * 1024
 _FIRE_ALL = (
@@ -72,12 +72,12 @@ class Stored(NamedTuple):
 
     def store(self, engine: PostgresEngine) -> bool:
         """Returns False if the row has changed since it was read."""
-        body, planned = definition_body(self.definition), self.progress.planned_ms
+        body, scheduled_ms = definition_body(self.definition), self.progress.planned_ms
         stored = engine.db.change(
             "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
         )
-        if planned is not None and engine.storage._duties:
-            engine.maintenance.schedules_due.arm(max(planned, engine.context.now()))
+        if scheduled_ms is not None and engine.storage._duties:
+            engine.maintenance.schedules_due.arm(max(scheduled_ms, engine.context.now()))
         return bool(stored)
 
 
@@ -138,36 +138,36 @@ def set_schedule_paused(
 
 
 def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Job | None:
-    found = _find(engine, queue, schedule_id)
-    if found is None:
+    stored = _find(engine, queue, schedule_id)
+    if stored is None:
         return None
-    new = found.new_job(engine)
+    new = stored.new_job(engine)
     answer = engine.db.change("run_schedule", schedule_id, new.units, new.payloads())
     return None if answer is None else new.only_job(engine.context, answer)
 
 
 def get_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> Scheduler | None:
-    found = _find(engine, queue, schedule_id)
-    return None if found is None else found.view(engine)
+    stored = _find(engine, queue, schedule_id)
+    return None if stored is None else stored.view(engine)
 
 
 def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -> list[Scheduler]:
     views = []
-    for found in read_schedules(
+    for stored in read_schedules(
         engine, "where $1::text is null or queue = $1 order by queue, id", queue
     ):
         try:
-            views.append(found.view(engine, with_data))
+            views.append(stored.view(engine, with_data))
         except SerializationError as error:
-            _log.warning("scheduler %s/%s is skipped: %s", found.queue, found.id, error)
+            _log.warning("scheduler %s/%s is skipped: %s", stored.queue, stored.id, error)
     return views
 
 
 def preview_schedule(
     engine: PostgresEngine, queue: str, schedule_id: str, n: int
 ) -> list[datetime] | None:
-    found = _find(engine, queue, schedule_id)
-    return None if found is None else scheduled_times(found.definition, found.progress, n)
+    stored = _find(engine, queue, schedule_id)
+    return None if stored is None else scheduled_times(stored.definition, stored.progress, n)
 
 
 def schedule_history(
@@ -192,7 +192,7 @@ class Firings:
         self.done = 0
 
     def add(self, due: Stored, missed_until: int) -> None:
-        """Raises `CronError` or `ValidationError` if this machine cannot work out the scheduler's
+        """Raises `CronError` or `ValidationError` if this machine cannot compute the scheduler's
         times."""
         engine, definition = self._engine, due.definition
         plan = plan_firing(definition, due.progress, due.now, missed_until, MAX_COUNTED)
@@ -208,7 +208,7 @@ class Firings:
         payload, start = new.payloads(), len(self._payloads) + 1
         self._calls.append((due.id, due.version, firing, new.units, start, len(payload)))
         self._payloads += payload
-        if len(self._calls) >= FIRINGS_AT_ONCE or len(self._payloads) >= FIRING_BYTES:
+        if len(self._calls) >= FIRINGS_PER_CALL or len(self._payloads) >= FIRING_BYTES:
             self.send()
 
     def send(self) -> None:

@@ -1,5 +1,5 @@
 """Creates the schema, brings it up to date, or refuses it. Its version is the number of files in
-`sql/migrations`; all of `sql/functions` is replaced with each."""
+`sql/migrations`; every migration also replaces all of `sql/functions`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SETTINGS = (
     # a queue's statistics are always out of date, so its plans must not depend on them
     "set plan_cache_mode = force_generic_plan set enable_seqscan = off "
     "set enable_bitmapscan = off set jit = off "
-    # so that a call whose process has given up does not wait for ever
+    # so that an abandoned call does not wait for ever
     "set lock_timeout = 5000"
 )
 
@@ -45,9 +45,9 @@ server has the same names, OIDs and system identifier, but not the same start ti
 
 def scripts(folder: str) -> list[str]:
     """The texts of the files in that folder of `sql`, in order."""
-    found = (files(__package__) / "sql" / folder).iterdir()
+    paths = (files(__package__) / "sql" / folder).iterdir()
     return [
-        each.read_text("utf-8") for each in sorted(found, key=str) if each.name.endswith(".sql")
+        each.read_text("utf-8") for each in sorted(paths, key=str) if each.name.endswith(".sql")
     ]
 
 
@@ -92,10 +92,10 @@ class _Schema:
         self._quoted = f'"{storage.schema}"'
         self._place = f"schema {storage.schema!r} of {address}"
         self._timeout_s = storage._timeout_ms / 1000
-        self._patience_s = min(5, self._timeout_s)
+        self._statement_timeout_s = min(5, self._timeout_s)
 
     def _run(self, statement: str, *values: Any) -> Any:
-        deadline = elapsed.monotonic() + self._patience_s
+        deadline = elapsed.monotonic() + self._statement_timeout_s
         return self._connection.run(
             statement, values or None, lambda: elapsed.monotonic() > deadline
         )
@@ -120,7 +120,7 @@ class _Schema:
         self._check_rights()
         if not self._value(f"exists (select from {self._quoted}.leader)"):
             raise emptied_error(self._place)
-        self._patience_s = max(self._timeout_s, 30)
+        self._statement_timeout_s = max(self._timeout_s, 30)
         sequences.catch_up(
             lambda query: self._value(query.replace("$.", f"{self._quoted}.")), self._place
         )
@@ -142,35 +142,35 @@ class _Schema:
         )
         if not names:
             return None
-        found: dict[str, Any] = {}
+        row: dict[str, Any] = {}
         if "bunqueue_schema" in names:
-            found = self._value(f"select s from {self._quoted}.bunqueue_schema s") or {}
-        if not found and {"bunqueue_schema", "add_ready_job"} <= set(names):
+            row = self._value(f"select s from {self._quoted}.bunqueue_schema s") or {}
+        if not row and {"bunqueue_schema", "add_ready_job"} <= set(names):
             raise emptied_error(self._place)
-        if not isinstance(found.get("version"), int):
+        if not isinstance(row.get("version"), int):
             raise StorageError(
                 f"{self._place} belongs to something else, and was not touched: name another "
                 "schema with ?schema=... in the address"
             )
-        if found["version"] > VERSION:
-            raise newer_schema_error(self._place, found["version"])
-        return found
+        if row["version"] > VERSION:
+            raise newer_schema_error(self._place, row["version"])
+        return row
 
     def _checked_version(self, serializer: str, virtual_clock: bool) -> int:
-        found = self.settings()
-        if found is None:
+        row = self.settings()
+        if row is None:
             return 0
-        if found["serializer"] != serializer:
+        if row["serializer"] != serializer:
             raise StorageError(
-                f"{self._place} uses the serializer {found['serializer']!r}, and this manager "
+                f"{self._place} uses the serializer {row['serializer']!r}, and this manager "
                 f"{serializer!r}: give all processes the same one"
             )
-        if found["virtual_clock"] != virtual_clock:
+        if row["virtual_clock"] != virtual_clock:
             raise StorageError(
                 f"{self._place} runs on {'the real' if virtual_clock else 'a virtual'} clock, and "
                 "this manager does not: give tests a schema of their own"
             )
-        return int(found["version"])
+        return int(row["version"])
 
     def _is_renamed(self) -> bool:
         """Whether its functions look for their tables in a schema of another name."""
@@ -194,9 +194,9 @@ class _Schema:
             )
 
     def _migrate(self, serializer: str, virtual_clock: bool) -> None:
-        self._patience_s = max(self._timeout_s, 30)
+        self._statement_timeout_s = max(self._timeout_s, 30)
         # the role's limits are meant for the application's queries
-        wait_ms = round(self._patience_s * 1000)
+        wait_ms = round(self._statement_timeout_s * 1000)
         self._run(f"{BEGIN}; set local lock_timeout = {wait_ms}; set local statement_timeout = 0")
         self._run(
             "select pg_advisory_xact_lock(hashtextextended($1, 0))", f"{self._name} migration"
@@ -206,7 +206,7 @@ class _Schema:
         if version < VERSION or self._is_renamed():
             if version == VERSION:
                 self._check_owner()
-            # IF NOT EXISTS would ask for the right to create one all the same
+            # IF NOT EXISTS would ask for the right to create a schema even if it exists
             if not self._value("select true from pg_namespace where nspname = $1", self._name):
                 self._run(f"create schema {self._quoted}")
             path = f"search_path = {self._quoted}, pg_temp"

@@ -1,4 +1,4 @@
-"""What a manager tells the others about itself (`Session`), and the events that it gets for that
+"""What a manager reports about itself to the database (`Session`), and the events that it receives
 (`EventFeed`)."""
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.clock import new_secret
-from bunqueue_py.engines.postgres.database import patience
+from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.subscriptions import Subscription
@@ -22,9 +22,9 @@ from bunqueue_py.model.fail_fast import fail_fast
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
-EVENTS_AT_ONCE = 1_000
-GATHER_MS = 50
-"""The pause between two readings of events, so that a busy queue has them read in batches."""
+EVENTS_PER_PAGE = 1_000
+READ_PAUSE_MS = 50
+"""The pause between two reads of events, so that the events of a busy queue are read in batches."""
 
 _RESUME = (
     "select case when exists (select from $.event where id = $1 and at_ms <= $2) then $1"
@@ -32,11 +32,11 @@ _RESUME = (
     "  (select min(id) - 1 from $.event where at_ms > $2), (select max(id) from $.event), 0)) end"
 )
 """The id after which to go on reading, given the last id and the latest time that were read. A
-failover to a standby that lagged takes the newest events back, and gives their ids to others."""
+failover to a standby that lagged loses the newest events, and reuses their ids."""
 
 
 class Session:
-    """The workers of this process, what they ask of groups, and which events are wanted here."""
+    """The workers of this process, their group concurrency, and the events that it listens to."""
 
     def __init__(self, engine: PostgresEngine) -> None:
         self.id = new_secret()
@@ -44,7 +44,7 @@ class Session:
         #: held during a report, or an older one could arrive last
         self._lock = threading.RLock()
         self._group_concurrency: dict[object, tuple[str, int]] = {}
-        self._is_known = False
+        self._has_reported = False
 
     def interests(self) -> list[tuple[str, str]]:
         """The types and queues of the events that have a listener; the queue '' stands for all."""
@@ -69,14 +69,14 @@ class Session:
         engine.check_version()
         with self._lock:
             now = engine.context.now()
-            workers = [_figures(entry, now) for entry in engine.context.workers.entries()]
+            workers = [_worker_status(entry, now) for entry in engine.context.workers.entries()]
             # the smallest of each queue comes last
             bounds = dict(sorted(self._group_concurrency.copy().values(), reverse=True))
             interests = self.interests()
-            if workers or bounds or interests or self._is_known:
-                self._is_known = True
+            if workers or bounds or interests or self._has_reported:
+                self._has_reported = True
                 stale_after = engine.context.periods.worker_stale_after
-                with patience(min(REPORT_S, engine.db.timeout_s)):
+                with call_timeout(min(REPORT_S, engine.db.timeout_s)):
                     engine.db.repeatable("report", self.id, workers, interests, bounds, stale_after)
 
     def try_to_report(self) -> None:
@@ -85,7 +85,7 @@ class Session:
             self.report()
 
     def workers(self) -> list[dict[str, Any]]:
-        """The figures of the workers of all processes, in the order of their start."""
+        """The statuses of the workers of all processes, in the order of their start."""
         context = self._engine.context
         if len(context.workers):
             self.report()
@@ -96,7 +96,8 @@ class Session:
         return [{**row.pop("figures"), **row} for row in rows]
 
     def end(self) -> None:
-        """Its commit also takes all earlier ones of this process to the disk."""
+        """Ends the session. This commit also flushes all earlier commits of this process to
+        disk."""
         self._engine.db.change("end_session", self.id, "closed")
 
 
@@ -104,7 +105,7 @@ REPORT_S = 4.0
 """Short, since other threads wait for a report."""
 
 
-def _figures(entry: WorkerEntry, now: int) -> dict[str, Any]:
+def _worker_status(entry: WorkerEntry, now: int) -> dict[str, Any]:
     status = entry.status
     if status.alive:
         entry.lost_ms = None
@@ -129,8 +130,8 @@ class EventFeed:
         self._engine = engine
         self._lock = threading.RLock()
         #: the id of the last event that was read; `None` without a listener
-        self._past: int | None = None
-        #: no event up to `_past` is later than this
+        self._last_id: int | None = None
+        #: no event up to `_last_id` is later than this
         self._latest_ms = 0
         self._read_ms = 0
         self._alarm = Alarm()
@@ -149,8 +150,8 @@ class EventFeed:
         with self._lock:
             # earlier events are not for the new listener
             self.read(always=True)
-            if self._past is None:
-                self._past, self._latest_ms = engine.db.value(
+            if self._last_id is None:
+                self._last_id, self._latest_ms = engine.db.value(
                     "select array[coalesce(max(id), 0), $._now()] from $.event"
                 )
             local = engine.context.events.add(inbox, queue, types)
@@ -165,12 +166,12 @@ class EventFeed:
         return _Subscription(self, local)
 
     def change(self, change: Callable[[], None]) -> None:
-        """Changes a subscription, after it has had the events so far."""
+        """Delivers the pending events, then changes a subscription."""
         if self._engine.is_forked or self._engine.is_closed:
             change()
             return
         with self._lock:
-            with suppress(BunqueueError), patience(2):
+            with suppress(BunqueueError), call_timeout(2):
                 self.read()
             change()
         self._engine.session.try_to_report()
@@ -181,15 +182,15 @@ class EventFeed:
         self.loop.start()
 
     def announce(self) -> None:
-        """There are new events."""
+        """Called when there are new events to read."""
         if self._engine.runs_threads:
-            self._alarm.set(self._read_ms + GATHER_MS)
+            self._alarm.set(self._read_ms + READ_PAUSE_MS)
         else:
             with suppress(BunqueueError):  # the call that wrote them has succeeded
                 self.read()
 
     def _tick(self) -> PassResult:
-        with patience(REPORT_S):
+        with call_timeout(REPORT_S):
             read = self.read()
         return PassResult(read, self._engine.context.now() + self._engine.signals.poll_ms)
 
@@ -199,18 +200,18 @@ class EventFeed:
         with self._lock:
             self._read_ms = engine.context.now()
             if not engine.context.events.registrations:
-                self._past = None
-            is_wanted = always or self._past is not None or engine.webhooks.is_sending
+                self._last_id = None
+            is_wanted = always or self._last_id is not None or engine.webhooks.is_sending
             return self._publish_all() if is_wanted else 0
 
     def _publish_all(self) -> int:
         published, more = 0, True
         while more:
             more = self._engine.db.repeatable("number_events")
-            while self._past is not None:
+            while self._last_id is not None:
                 page = self._publish_page()
                 published += page
-                if page < EVENTS_AT_ONCE:
+                if page < EVENTS_PER_PAGE:
                     break
         return published
 
@@ -219,16 +220,18 @@ class EventFeed:
         wanted: dict[str, list[str]] = {}
         for kind, queue in engine.session.interests():
             wanted.setdefault(kind, []).append(queue)
-        if self._past:
-            self._past = engine.db.value(_RESUME, self._past, self._latest_ms)
-        rows = engine.db.rows("read_events", wanted, self._past, EVENTS_AT_ONCE)
+        if self._last_id:
+            self._last_id = engine.db.value(_RESUME, self._last_id, self._latest_ms)
+        rows = engine.db.rows("read_events", wanted, self._last_id, EVENTS_PER_PAGE)
         if rows:
             self._latest_ms = engine.db.value(
                 "select greatest(max(at_ms), $3) from $.event where id > $1 and id <= $2",
-                *(self._past, int(rows[-1][1]), self._latest_ms),
+                self._last_id,
+                int(rows[-1][1]),
+                self._latest_ms,
             )
         for job_id, position, result, fields in rows:
-            self._past = int(position)
+            self._last_id = int(position)
             if fields is None:
                 continue
             kind, queue, at_ms, number, details = json.loads(fields)

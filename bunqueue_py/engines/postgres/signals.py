@@ -1,5 +1,5 @@
 """`Signals`: tells this and other processes what a commit has changed. A signal only saves a poll,
-so one that is lost costs time and nothing else."""
+so a lost signal causes only a delay."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from bunqueue_py._util.sync import spawn
 from bunqueue_py.clock import elapsed, new_secret
 from bunqueue_py.engines.postgres.connection import Address, Connection, is_ready
-from bunqueue_py.engines.postgres.database import Database, patience
+from bunqueue_py.engines.postgres.database import Database, call_timeout
 from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.engines.runtime.waiters import Waiter
 from bunqueue_py.errors import BunqueueError
@@ -21,20 +21,21 @@ from bunqueue_py.storage.postgres import PostgresStorage
 
 _log = logging.getLogger("bunqueue_py.postgres")
 
-POLL_MS, DEAF_POLL_MS = 1_000, 200
+POLL_MS, NO_LISTEN_POLL_MS = 1_000, 200
 """How long a waiter sleeps at most: while LISTEN works, and while it does not."""
-GATHER_S = 0.02
-"""The pause between two NOTIFYs of one process. Each takes a lock of the whole server."""
+NOTIFY_PAUSE_S = 0.02
+"""The pause between two NOTIFYs of one process. Each takes a server-wide lock."""
 CHECK_S = 5.0
-SIGNALS_A_MESSAGE = 25
-"""So many of the longest fit the 8,000 bytes of a NOTIFY."""
+SIGNALS_PER_MESSAGE = 25
+"""This many signals of the maximum length fit into the 8,000 bytes of a NOTIFY."""
 
 Signal = tuple[str, str]
 """A kind and a subject: `ready` and a queue, `outcome` and a job, or one that `on_signal` knows."""
 
 
 class Signals:
-    """Has a thread that sends, and one that listens. Each starts when it is first needed."""
+    """Sends signals with NOTIFY and receives them with LISTEN. Each direction has a thread that
+    starts when it is first needed."""
 
     def __init__(
         self,
@@ -52,7 +53,8 @@ class Signals:
         self._on_signal = on_signal
         self._threaded = threaded
         self._name = new_secret()
-        self._lock = threading.RLock()  # a coroutine may be collected, and so leave, at any time
+        # reentrant: the garbage collector may end a waiting coroutine at any time
+        self._lock = threading.RLock()
         self._waiters: dict[Signal, dict[Waiter, None]] = {}
         self._unsent: dict[Signal, None] = {}
         self._last_signal = 0.0
@@ -60,13 +62,13 @@ class Signals:
         self._closed = threading.Event()
         self._threads: dict[str, threading.Thread] = {}
         self._stop_listening: socket.socket | None = None
-        self.poll_ms = DEAF_POLL_MS
+        self.poll_ms = NO_LISTEN_POLL_MS
 
     # -- in this process ---------------------------------------------------------------------
 
     @contextmanager
     def waking(self, waiter: Waiter, signal: Signal) -> Iterator[None]:
-        """Has the signal wake the waiter while the block lasts."""
+        """Registers the waiter for the signal during the block."""
         self.listen()
         try:
             with self._lock:
@@ -115,7 +117,7 @@ class Signals:
             self._deliver(signal)
         # after a quiet time, waking the thread would take longer than sending
         before, self._last_signal = self._last_signal, elapsed.monotonic()
-        if not self._threaded or self._last_signal - before > GATHER_S:
+        if not self._threaded or self._last_signal - before > NOTIFY_PAUSE_S:
             self._notify()
         elif not self._has_unsent.is_set():
             self._has_unsent.set()
@@ -126,20 +128,20 @@ class Signals:
             self._has_unsent.wait()
             self._has_unsent.clear()
             self._notify()
-            self._closed.wait(GATHER_S)
+            self._closed.wait(NOTIFY_PAUSE_S)
 
     def _notify(self) -> None:
         with self._lock:
             signals, self._unsent = list(self._unsent), {}
-        with suppress(BunqueueError), patience(2):
-            for i in range(0, len(signals), SIGNALS_A_MESSAGE):
-                message = [self._name, *signals[i : i + SIGNALS_A_MESSAGE]]
+        with suppress(BunqueueError), call_timeout(2):
+            for i in range(0, len(signals), SIGNALS_PER_MESSAGE):
+                message = [self._name, *signals[i : i + SIGNALS_PER_MESSAGE]]
                 self._db.notify(self._channel, message)
 
     # -- listening ---------------------------------------------------------------------------
 
     def listen(self) -> None:
-        """Begins to take the signals of other processes."""
+        """Begins to receive the signals of other processes."""
         self._start("postgres-listen", self._keep_listening)
 
     def _keep_listening(self) -> None:
@@ -152,7 +154,7 @@ class Signals:
                         self._listen_on(connection, stop)
                         return
                 except Exception as error:  # any kind: nothing would start this thread again
-                    self.poll_ms = DEAF_POLL_MS
+                    self.poll_ms = NO_LISTEN_POLL_MS
                     if not self._closed.is_set():
                         text = f"LISTEN fails, so this process polls: {address.explain(error)}"
                         self._faults.begin("listen", text)
@@ -172,7 +174,7 @@ class Signals:
         connection.run(f'listen "{self._channel}"', None, soon())
         self._faults.end("listen")
         self.poll_ms = POLL_MS
-        self.wake_all()  # for what was missed
+        self.wake_all()  # signals may have been missed
         while not self._closed.is_set():
             while (message := raw.notifies()) is not None:
                 self._receive(message.extra)

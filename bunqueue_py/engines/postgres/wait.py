@@ -1,5 +1,5 @@
-"""Waiting for a job to take, for an outcome, or for a queue to be empty. A waiter looks, then
-sleeps until a signal comes or it is time to look again."""
+"""Waiting for a job to claim, for an outcome, or for a queue to be empty. A waiter polls, then
+sleeps until a signal comes or it is time to poll again."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
 SOON_MS = 10
-"""When to look again at a job that another call has locked."""
+"""When to poll again for a job that another call has locked."""
 
-Look = Callable[[], tuple[Any, "int | None"]]
-"""Returns what was awaited; or something false, and in how many ms to look again at the latest."""
+Poll = Callable[[], tuple[Any, "int | None"]]
+"""Returns what was awaited, or a false value; and in how many ms to poll again at the latest."""
 
 
 def _sleep_ms(engine: PostgresEngine, hint_ms: int | None, deadline: int | None) -> int:
@@ -40,58 +40,58 @@ def _sleep_ms(engine: PostgresEngine, hint_ms: int | None, deadline: int | None)
     return sleep_ms if deadline is None else max(0, min(sleep_ms, deadline - engine.context.now()))
 
 
-def _ending(engine: PostgresEngine, look: Look, waiter: Waiter, deadline: int | None) -> Look:
-    """The same look, but it waits for a server that is away only while the wait lasts."""
+def _bounded(engine: PostgresEngine, poll: Poll, waiter: Waiter, deadline: int | None) -> Poll:
+    """Wraps `poll` so that it stops retrying an unreachable server once the wait is over."""
 
     def is_over() -> bool:
         return waiter.cancelled or (deadline is not None and engine.context.now() >= deadline)
 
-    def ending() -> tuple[Any, int | None]:
+    def bounded() -> tuple[Any, int | None]:
         with fail_fast(is_over):
-            return look()
+            return poll()
 
-    return ending
+    return bounded
 
 
 def _wait(
-    engine: PostgresEngine, look: Look, signal: Signal, waiter: Waiter, timeout_ms: int | None
+    engine: PostgresEngine, poll: Poll, signal: Signal, waiter: Waiter, timeout_ms: int | None
 ) -> Any:
     """Returns `None` if the time is up or the waiter was cancelled."""
     if timeout_ms == 0:
-        return None if waiter.cancelled else look()[0]
+        return None if waiter.cancelled else poll()[0]
     deadline = None if timeout_ms is None else engine.context.now() + timeout_ms
-    look = _ending(engine, look, waiter, deadline)
+    poll = _bounded(engine, poll, waiter, deadline)
     with engine.signals.waking(waiter, signal):
         while True:
             engine.signals.rearm(waiter)
             if waiter.cancelled:
                 return None
-            found, hint_ms = look()
-            if found or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
-                return found
+            result, hint_ms = poll()
+            if result or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
+                return result
             engine.clock.wait(waiter.lock, sleep_ms)
 
 
 async def _wait_async(
-    engine: PostgresEngine, look: Look, signal: Signal, waiter: LoopWaiter, timeout_ms: int | None
+    engine: PostgresEngine, poll: Poll, signal: Signal, waiter: LoopWaiter, timeout_ms: int | None
 ) -> Any:
     deadline = None if timeout_ms is None else engine.context.now() + timeout_ms
-    look = _ending(engine, look, waiter, None if timeout_ms == 0 else deadline)
+    poll = _bounded(engine, poll, waiter, None if timeout_ms == 0 else deadline)
     with engine.signals.waking(waiter, signal):
         while True:
             engine.signals.rearm(waiter)
             if waiter.cancelled:
                 return None
-            found, hint_ms = await engine.off_loop(look) if engine.runs_threads else look()
-            if found or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
-                return found
+            result, hint_ms = await engine.off_loop(poll) if engine.runs_threads else poll()
+            if result or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
+                return result
             await waiter.sleep(sleep_ms)
 
 
 # -- jobs to take ----------------------------------------------------------------------------------
 
 
-def _give_back(engine: PostgresEngine, jobs: list[Job]) -> None:
+def _release(engine: PostgresEngine, jobs: list[Job]) -> None:
     if jobs:
         with suppress(BunqueueError):  # then their leases run out
             release_unstarted(engine, [(job.id, job.token) for job in jobs])
@@ -101,14 +101,14 @@ def _claim(engine: PostgresEngine, claim: Claim, waiter: Waiter) -> tuple[list[J
     jobs, hint_ms = engine.runs.claim(claim)
     if waiter.cancelled:
         # they may have been added after `pause()` returned
-        _give_back(engine, jobs)
+        _release(engine, jobs)
         return [], 0
     return jobs, hint_ms
 
 
 def take(engine: PostgresEngine, claim: Claim, waiter: Waiter, timeout_ms: int | None) -> list[Job]:
-    look = partial(_claim, engine, claim, waiter)
-    return _wait(engine, look, ("ready", claim.queue), waiter, timeout_ms) or []
+    poll = partial(_claim, engine, claim, waiter)
+    return _wait(engine, poll, ("ready", claim.queue), waiter, timeout_ms) or []
 
 
 def pull(
@@ -127,23 +127,23 @@ def pull(
 async def take_async(
     engine: PostgresEngine, claim: Claim, waiter: LoopWaiter, timeout_ms: int | None
 ) -> list[Job]:
-    """If the caller is cancelled, a claim that is under way gives its jobs back."""
+    """If the caller is cancelled, the jobs of a claim in progress are requeued."""
     taken: list[Job] = []
     abandoned = False
 
-    def look() -> tuple[list[Job], int | None]:
+    def poll() -> tuple[list[Job], int | None]:
         jobs, hint_ms = _claim(engine, claim, waiter)
         taken.extend(jobs)
         if abandoned:
-            _give_back(engine, taken)
+            _release(engine, taken)
         return jobs, hint_ms
 
     try:
-        return await _wait_async(engine, look, ("ready", claim.queue), waiter, timeout_ms) or []
+        return await _wait_async(engine, poll, ("ready", claim.queue), waiter, timeout_ms) or []
     except BaseException:
         abandoned = True
         if taken:
-            engine.post(partial(_give_back, engine, taken))
+            engine.post(partial(_release, engine, taken))
         raise
 
 
@@ -155,22 +155,22 @@ class _OutcomeWait:
         self._engine = engine
         self._job_id = job_id
         self._caller = explain.Caller.here(engine.context, blocking=blocking)
-        self._was_there = False
+        self._has_existed = False
 
-    def look(self) -> tuple[Any, int | None]:
+    def poll(self) -> tuple[Any, int | None]:
         engine, job_id = self._engine, self._job_id
         engine.check_open()
         rows = engine.db.rows("await_outcome", job_id)
         if not rows:
-            raise explain.removed_error(job_id) if self._was_there else not_found_error(job_id)
+            raise explain.removed_error(job_id) if self._has_existed else not_found_error(job_id)
         _, tag, data, failure = rows[0]
         if tag == b"failed":
             raise JobFailedError(job_id, *json.loads(failure))
         if tag == b"completed":
             return [query.decoded_result(engine, job_id, data)], None
-        if not self._was_there and any(self._caller) and (job := query.get_job(engine, job_id)):
+        if not self._has_existed and any(self._caller) and (job := query.get_job(engine, job_id)):
             _warn(engine, _held_up(engine, self._caller, job.queue, job))
-        self._was_there = True
+        self._has_existed = True
         return None, SOON_MS if tag == b"busy" else None
 
     @fail_fast()
@@ -192,37 +192,37 @@ class _OutcomeWait:
 
 def wait_for_result(engine: PostgresEngine, job_id: str, timeout_ms: int | None) -> Any:
     outcome = _OutcomeWait(engine, job_id, blocking=True)
-    found = _wait(engine, outcome.look, ("outcome", job_id), Waiter(), timeout_ms)
-    if not found:
+    result = _wait(engine, outcome.poll, ("outcome", job_id), Waiter(), timeout_ms)
+    if not result:
         raise outcome.timeout_error()
-    return found[0]
+    return result[0]
 
 
 async def wait_for_result_async(
     engine: PostgresEngine, job_id: str, timeout_ms: int | None = None
 ) -> Any:
     outcome = _OutcomeWait(engine, job_id, blocking=False)
-    found = await _wait_async(
-        engine, outcome.look, ("outcome", job_id), engine.async_handle(), timeout_ms
+    result = await _wait_async(
+        engine, outcome.poll, ("outcome", job_id), engine.async_handle(), timeout_ms
     )
-    if not found:
+    if not result:
         raise await engine.off_loop(outcome.timeout_error)
-    return found[0]
+    return result[0]
 
 
 def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None) -> None:
     began = engine.context.now()
 
-    def look() -> tuple[bool, int]:
+    def poll() -> tuple[bool, int]:
         engine.check_open()
         # nothing announces this, since every ack would have to check
         return engine.db.read("is_idle", queue), min(200, 5 + (engine.context.now() - began) // 20)
 
-    if _ending(engine, look, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
+    if _bounded(engine, poll, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
         return
     held_up = _held_up(engine, explain.Caller.here(engine.context, blocking=True), queue, None)
     _warn(engine, held_up)
-    if _wait(engine, look, ("empty", queue), Waiter(), timeout_ms):
+    if _wait(engine, poll, ("empty", queue), Waiter(), timeout_ms):
         return
     left = query.counts(engine, queue)
     ready = left.waiting + left.prioritized + left.paused
@@ -273,10 +273,10 @@ def _warn(engine: PostgresEngine, held_up: str | None) -> None:
 
 
 def _obstacles(engine: PostgresEngine, queue: str, group: str | None) -> list[str]:
-    def limit(lane: str, default: int | None = None) -> explain.Limit:
-        found = query.limits_of(engine, queue, lane)
-        bound = found.concurrency or default
-        return explain.Limit(bound is not None and found.active >= bound, found.opens_ms)
+    def limit(scope: str, default: int | None = None) -> explain.Limit:
+        limits = query.limits_of(engine, queue, scope)
+        bound = limits.concurrency or default
+        return explain.Limit(bound is not None and limits.active >= bound, limits.opens_ms)
 
     of_group = None
     if group is not None:

@@ -1,4 +1,5 @@
-"""Webhooks in the database. Any process sends their deliveries, and a lease gives each to one."""
+"""Webhooks in the database. Any process sends their deliveries, and a lease keeps two processes
+from sending the same one."""
 
 from __future__ import annotations
 
@@ -93,7 +94,7 @@ class StoredWebhooks(SendingWebhooks):
             self.wake()
 
     def wake(self) -> None:
-        """Has an idle sender look for a delivery."""
+        """Wakes an idle sender to look for a delivery."""
         idle = next((i for i in range(SENDERS) if i not in self._busy), None)
         if self.is_sending and idle is not None:
             self._alarms[idle].set(self._context.now())
@@ -118,10 +119,10 @@ class StoredWebhooks(SendingWebhooks):
 
     def step(self) -> int:
         """Makes the tries that are due on this thread; for `background=False`."""
-        made = 0
+        sent = 0
         while self.is_sending and not self._engine.runs_threads and self._send_next(0):
-            made += 1
-        return made
+            sent += 1
+        return sent
 
     def _send_next(self, sender: int) -> bool:
         with self._lock:

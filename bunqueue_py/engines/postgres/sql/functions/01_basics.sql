@@ -1,5 +1,5 @@
--- What all other functions use. Python calls only those without a leading underscore; `schema.py`
--- gives these their search path and planner settings.
+-- Helpers for all other functions. Python calls only the functions without a leading underscore;
+-- `schema.py` gives these their search path and planner settings.
 
 create or replace function _now() returns bigint language sql stable as $$
   select coalesce(
@@ -84,7 +84,7 @@ begin
   end if;
 end $$;
 
--- The caller has asked `_is_heard`.
+-- The caller has checked `_is_heard`.
 create or replace function _emit_each(queue_name text, event_type text, ids text[], more jsonb default null)
 returns void language plpgsql as $$
 begin
@@ -117,7 +117,7 @@ create or replace function _dlq(q queue) returns jsonb language sql immutable as
   select coalesce(q.dlq, '{"auto_retry": false, "max_age_ms": 604800000, "max_entries": 10000}')
 $$;
 
--- Does what a call has left for its end, and returns its notes.
+-- Does the work that a call has deferred to its end, and returns its notes.
 create or replace function _settle(joined boolean default false) returns jsonb language plpgsql as $$
 declare
   queue_name text;
@@ -156,7 +156,7 @@ begin
   return jsonb_build_array(reply, _settle());
 end $$;
 
--- Writing its receipt takes all earlier commits to the disk.
+-- Writing this call's receipt flushes all earlier commits to disk.
 create or replace function flush() returns text language sql as $$
   select _commit_durably()
 $$;

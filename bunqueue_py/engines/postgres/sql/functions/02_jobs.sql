@@ -1,5 +1,5 @@
 -- One job: its row, its deadline, and the changes of state that several calls share. A call locks
--- the row, changes a copy of it, and has `_save` work out what follows from the changes.
+-- the row, changes a copy of it, and passes that to `_save`, which derives the other columns.
 
 create or replace view listed as select * from job where arrival > 0;
 
@@ -105,7 +105,7 @@ begin
   return j;
 end $$;
 
--- Adds a step to the timeline, if the job keeps one. See `JobExtras` for those that do not.
+-- Adds a step to the timeline, if the job keeps one. See `JobExtras` for jobs that do not.
 create or replace function _with_step(extras jsonb, step text, most int) returns jsonb language plpgsql stable as $$
 begin
   if jsonb_typeof(extras->'timeline') = 'array' then
@@ -114,7 +114,8 @@ begin
   return extras;
 end $$;
 
--- Adds a step that the job's times cannot tell, so it keeps a timeline from now on.
+-- Adds a step that cannot be derived from the job's timestamps, so the job keeps a timeline from
+-- now on.
 create or replace function _add_step(j job, step text) returns job language plpgsql as $$
 declare
   steps jsonb := j.extras->'timeline';
@@ -152,7 +153,7 @@ begin
   return j;
 end $$;
 
--- Ends the current run, and has its handler told why: a reason of `model/cancel.py`.
+-- Ends the current run, and notifies its handler. `why` is a reason from `model/cancel.py`.
 create or replace function _retire(j job, why text, lost boolean default false) returns job language plpgsql as $$
 begin
   j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);
@@ -171,7 +172,7 @@ create or replace function _max_attempts(j job) returns int language sql immutab
   select coalesce((j.options->'attempts')::int, 3)
 $$;
 
--- Stores the failure and has it logged. `wait` is null if no attempt follows.
+-- Stores the failure and notes it for the log. `wait` is null if no attempt follows.
 create or replace function _with_failure(j job, failure jsonb, wait bigint) returns job language plpgsql as $$
 begin
   perform _note('failure', jsonb_build_array(
@@ -200,7 +201,8 @@ begin
   return j;
 end $$;
 
--- Every job that fails for good ends here. The caller has charged and retired its run, if it ran.
+-- Every job that fails permanently ends here. If the job ran, the caller has counted the attempt
+-- and retired the run.
 create or replace function _fail_for_good(j job, failure jsonb) returns void language plpgsql as $$
 begin
   -- the caller's lock may be one that lets others begin to depend on the job
@@ -247,7 +249,7 @@ begin
   return cardinality(ids);
 end $$;
 
--- Deletes locked jobs. `remember` keeps the outcome of finished ones; a dependent does so, too.
+-- Deletes locked jobs. A finished job gets a tombstone if `remember` is set or it has a dependent.
 create or replace function _delete(ids text[], remember boolean) returns void language plpgsql as $$
 declare
   j record;

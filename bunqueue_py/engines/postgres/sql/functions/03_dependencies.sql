@@ -88,7 +88,8 @@ begin
   return null;
 end $$;
 
--- The same for all its edges. `locking` is needed unless other calls have been able to see them.
+-- `_review_edge` for all edges of a job. `locking` is needed unless other calls can already see the
+-- edges.
 create or replace function _review(job_id text, locking boolean default false) returns jsonb language plpgsql as $$
 declare
   others text[] := array(
@@ -105,7 +106,7 @@ begin
   return failure;
 end $$;
 
--- The edges of a waiting job have changed: it fails, becomes pending, or waits on.
+-- The edges of a waiting job have changed: it fails, becomes pending, or keeps waiting.
 create or replace function _settle_waiting(j job, failure jsonb default null) returns void language plpgsql as $$
 begin
   if j.state <> 'waiting-children' then
@@ -158,7 +159,7 @@ begin
   end if;
 end $$;
 
--- Returns whether there were any.
+-- Updates the dependents of the jobs in `loss`. Returns whether there were any.
 create or replace function _apply_losses() returns boolean language plpgsql as $$
 declare
   lost loss;

@@ -24,8 +24,9 @@ create or replace function get_by_custom_id(queue_name text, wanted text) return
   select id, null, data, fields from shown where queue = queue_name and custom_id = wanted
 $$;
 
--- A page of the jobs in those states, in the order of entering them. `past` is the tag of the last
--- job of the page before, `newest` a value of `positions`. Data is cut to `data_bytes`; null: left out.
+-- A page of the jobs in those states, in the order in which they entered them. `past` is the tag of
+-- the last job of the page before, `newest` a value of `positions`. Data is cut to `data_bytes`;
+-- null: left out.
 create or replace function list_jobs(
   queue_name text, states jsonb, backwards boolean, skipped bigint, most bigint, data_bytes int,
   past bigint[] default null, newest bigint default null
@@ -54,7 +55,7 @@ create or replace function recent_dependents(most int) returns setof sent_job la
   where id = any(array(select id from (select id, has_edges from job order by id desc limit most) j where has_edges))
 $$;
 
--- By state. A pause changes nothing here.
+-- The number of jobs by state. Jobs of a paused queue are counted as if it were not paused.
 create or replace function count_jobs(queue_name text) returns jsonb language plpgsql stable as $$
 declare
   now bigint := _now();
@@ -81,7 +82,7 @@ create or replace function ready_since(queue_name text) returns bigint language 
     (select min(run_at_ms) from job where queue = queue_name and state = 'delayed' and run_at_ms <= _now()))
 $$;
 
--- The latest sign that workers take the queue's jobs. Starts themselves leave none.
+-- The time of the latest sign that workers take the queue's jobs. Starts are not recorded.
 create or replace function last_activity(queue_name text) returns bigint language sql stable as $$
   select greatest(
     (select max(at_ms) from tally where queue = queue_name and added = 0),
@@ -130,12 +131,13 @@ begin
   from outcome where id = job_id;
 end $$;
 
--- The same, and has the end of a live job announced. The tag is 'busy' if that must be asked again.
+-- `get_outcome`, which also asks for a signal when an unfinished job ends. The tag is 'busy' if the
+-- call must be repeated.
 create or replace function await_outcome(job_id text) returns setof sent_job language plpgsql as $$
 begin
   if (select state <= 'active' and not awaited from job where id = job_id) then
     perform _commit_lazily();
-    -- claims wait for this moment, or they would pass over the locked job
+    -- make claims wait briefly, or they would skip the locked job
     perform pg_advisory_xact_lock(_lock_id('settings', queue)) from job where id = job_id and state < 'active';
     update job set awaited = true where id = (select id from job where id = job_id for no key update skip locked);
     if not found then
@@ -161,7 +163,7 @@ begin
   ) e, _standing(other) seen;
 end $$;
 
--- What is wrong with the tables, in sentences. Stable, so all of it is read at one moment.
+-- What is wrong with the tables, in sentences. Stable, so everything is read from one snapshot.
 create or replace function find_problems() returns text[] language sql stable as $$
   select array(select format(problem, subject) from (
     select problem, j.id::text from job j, lateral (values

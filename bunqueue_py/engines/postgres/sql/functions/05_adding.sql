@@ -1,9 +1,10 @@
--- Adding jobs. `adding.py` describes the units in which they come.
+-- Adding jobs. `push.py` describes the units in which they come.
 --
 -- Two calls that take the same custom id or key at once collide in a unique index. The second is
 -- then repeated, and finds the job of the first.
 
--- `terms` is [key, ttl, mode, held, ...]; the modes 0, 1 and 2 are skip, extend and replace.
+-- `terms` is the deduplication policy, [key, ttl, mode, held, ...]; the modes 0, 1 and 2 are skip,
+-- extend and replace.
 create or replace function _free_key(job_id text, queue_name text, terms jsonb)
 returns void language plpgsql strict as $$
 begin
@@ -76,7 +77,7 @@ create or replace function _group_lock_id(unit jsonb) returns bigint language sq
   select _lock_id('group', (hashtext(concat(unit->>'queue', ' ', unit#>>'{extras,group}')) & 1023)::text)
 $$;
 
--- The error of a job that must be refused for what is in the queue; null if there is none.
+-- The error if the job must be refused because of other jobs in the queue; otherwise null.
 create or replace function _refusal(unit jsonb, prior job) returns jsonb language plpgsql as $$
 declare
   queue_name text := unit->>'queue';
@@ -147,7 +148,8 @@ begin
   end if;
 end $$;
 
--- For the answer of a call, which is stored. So long data is left out.
+-- Describes a job for a call's answer. Long data is left out, since the answer is stored in the
+-- receipt.
 create or replace function _described(job_id text) returns jsonb language plpgsql as $$
 begin
   return jsonb_build_object('id', job_id) || coalesce((
@@ -155,7 +157,7 @@ begin
     from shown where id = job_id), '{}');
 end $$;
 
--- Adds a unit. Returns null if it came in as it was given; otherwise the `error`, or the job as it is
+-- Adds a unit. Returns null if it was added unchanged; otherwise the `error`, or the job as it is
 -- now, which may be another one. `joined`: this is a transaction of the application.
 create or replace function _admit(unit jsonb, payloads bytea, joined boolean default false)
 returns jsonb language plpgsql as $$
@@ -313,8 +315,8 @@ begin
   return jsonb_build_array(_now(), answers);
 end $$;
 
--- `finish(add_jobs(...))` for one job that is ready at once and has no place but the end of its
--- priority. That is the most frequent call, and takes half the time like this. Its answer is the time.
+-- `finish(add_jobs(...))` for one job that is ready at once and goes to the end of its priority.
+-- That is the most frequent call, and takes half the time like this. Its answer is the time.
 create or replace function add_ready_job(
   sent bigint, call_id text, queue_name text, job_id text, job_name text, payload bytea, level int, settings jsonb,
   steps int
@@ -351,8 +353,8 @@ create or replace function _refuse_flow(unit jsonb, error jsonb) returns void la
   select _raise(error || jsonb_build_object('message', concat(unit->>'path', ': ', error->>'message')))
 $$;
 
--- `add_jobs` in a transaction of the application, which a refusal must not abort. Nobody could tell
--- the workers after its commit, so this has the server do it.
+-- `add_jobs` in a transaction of the application, which a refusal must not abort. Python cannot
+-- signal the workers after that commit, so this function sends the NOTIFY.
 create or replace function add_jobs_joined(units jsonb, payloads bytea, flow jsonb, channel text, virtual_now text)
 returns text language plpgsql as $$
 declare

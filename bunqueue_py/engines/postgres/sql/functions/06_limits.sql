@@ -1,4 +1,5 @@
--- Groups and limits. Claims on a queue that has either take turns; all others run side by side.
+-- Groups and limits. Claims on a queue that has either run one at a time; all other claims run
+-- concurrently.
 
 create or replace function _touch_lanes(queue_name text, names text[]) returns void language plpgsql as $$
 begin
@@ -40,7 +41,8 @@ begin
     where queue = l.queue and lane = l.name and at_ms > _now() - l.per_ms order by at_ms, first limit 1), 0);
 end $$;
 
--- How many jobs may start now. `usual` is the concurrency of a lane that has none of its own.
+-- How many jobs may start now. `usual` is the concurrency of a limit scope that has none of its
+-- own.
 create or replace function _room(l lane, usual int default null) returns int language plpgsql stable as $$
 begin
   if l.paused or l.cool_until_ms > _now() then
@@ -52,7 +54,7 @@ begin
     case when _has_rate(l) then l.max_starts - _used(l) end));
 end $$;
 
--- When time alone will allow a start; null if it does now.
+-- When the rate limit and the cool-down will allow a start; null if they do now.
 create or replace function _opens(l lane) returns bigint language plpgsql stable as $$
 declare
   window_opens bigint;
@@ -65,7 +67,7 @@ begin
   return greatest(window_opens, case when l.cool_until_ms > _now() then l.cool_until_ms end);
 end $$;
 
--- `names` has a lane once for each start.
+-- `names` has the name of a limit scope once for each start.
 create or replace function _count_starts(queue_name text, names text[]) returns void language plpgsql as $$
 declare
   counts jsonb := (select jsonb_object_agg(name, n) from (select name, count(*) n from unnest(names) name group by 1) c);
@@ -76,8 +78,8 @@ begin
   insert into lane_start select queue, name, _now(), starts - (counts->name)::int + 1, starts from counted;
 end $$;
 
--- Gives each of these groups a turn if it may start a job, or takes it away. Those that had none, or
--- that were just `served`, come last in the order given.
+-- Puts each of these groups into the round-robin if it may start a job, or takes it out. Groups
+-- that are new to it, or that were just `served`, come last in the given order.
 create or replace function _update_turns(q queue, names text[], served boolean default false)
 returns void language plpgsql as $$
 declare
@@ -97,7 +99,7 @@ begin
   where queue = q.name and name = any(names);
 end $$;
 
--- Locks the lanes of the queue until the commit, and brings their turns up to date.
+-- Locks the queue's limit scopes until the commit, and updates their round-robin positions.
 create or replace function _lock_lanes(q queue) returns void language plpgsql as $$
 declare
   names text[];
@@ -114,7 +116,7 @@ begin
     select name::text from lane where queue = q.name and opens_ms <= _now() order by opens_ms));
 end $$;
 
--- Waits for the claims that are under way, so that none goes by the old settings after this call.
+-- Waits for the claims that are under way, so that none uses the old settings after this call.
 create or replace function _lock_settings(queue_name text) returns queue language plpgsql as $$
 begin
   perform pg_advisory_xact_lock(_lock_id('settings', queue_name)), _note('ready', queue_name);

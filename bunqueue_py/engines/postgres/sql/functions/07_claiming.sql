@@ -33,8 +33,9 @@ select queue, grp, state, in_line, rank, place, seq, (
   due_ms is not null or options ? 'timeout_ms'
 )::candidate as candidate from job;
 
--- Locks the next jobs without a group. In the line it begins behind `past`: while some transaction
--- stays open, the entries of all jobs that have left since remain at the head of the index.
+-- Locks the next jobs without a group. Among the `in_line` jobs it begins after `past`: while any
+-- transaction stays open, the dead entries of all jobs claimed since then remain at the head of the
+-- index.
 create or replace function _next_plain(queue_name text, most int, past bigint) returns candidate[] language plpgsql as $$
 declare
   locked candidate[];
@@ -99,7 +100,7 @@ begin
     or exists (select from lane where queue = queue_name and opens_ms <= _now());
 end $$;
 
--- When time alone will let a job of the queue start.
+-- When a delay or limit will next let a job of the queue start.
 create or replace function _next_start(q queue) returns bigint language plpgsql as $$
 declare
   opens bigint;
@@ -114,8 +115,8 @@ begin
     (select min(opens_ms) from lane where queue = q.name));
 end $$;
 
--- Starts up to `most` jobs: those without a group first, then the groups in turn. `again`: there
--- may be more, although no call will announce them.
+-- Starts up to `most` jobs: those without a group first, then the groups round-robin. `again`:
+-- there may be more, although no call will announce them.
 create or replace function _take(
   q queue, most int, only_group text, tokens text, lease bigint, holder text, prefetch boolean,
   inout past bigint, out taken text[], out again boolean
@@ -173,12 +174,12 @@ begin
         exit when grouped;
         continue;
       elsif prefetch and c.runs_alone then
-        -- its time would run while it waits for its handler
+        -- its timeout would run while it waits for its handler
         most := greatest(1, cardinality(taken) + cardinality(ids));
       end if;
       -- Expired jobs count: beyond the number asked for, a job that is not locked may come first.
       if cardinality(taken) + cardinality(ids) + expired - expired_before >= most then
-        -- other claims may have passed over it
+        -- other claims may have skipped it
         perform _note('ready', q.name);
         exit;
       end if;
@@ -188,7 +189,7 @@ begin
     end loop;
     if ids <> '{}' then
       if has_lanes or q.limited then
-        -- a run that has made room may have ended since the lanes were locked
+        -- a run that has made room may have ended since the limit scopes were locked
         perform _read_clock();
       end if;
       perform _start(q.name, ids, cardinality(taken), tokens, lease, holder, prefetch);
@@ -245,8 +246,8 @@ begin
     end if;
   end if;
   if taken <> '{}' then
-    -- The commit comes after the reply. One that does not fit the socket's buffer would keep the locks
-    -- for as long as its reader stands still, so long jobs are read separately.
+    -- The commit comes after the reply. A reply that does not fit the socket's buffer would keep
+    -- the locks while its reader is frozen, so long jobs are read separately.
     return query select id::text, token, case when fits then data end, case when fits then fields end
     from (select id, token, data, fields from shown where id = any(taken) order by arrival offset 0) j,
       lateral (select octet_length(data) + octet_length(fields) <= 98304 / cardinality(taken) fits) size;

@@ -128,7 +128,7 @@ begin
   end if;
 end $$;
 
--- What only some completed jobs need.
+-- The work after a completion that only some jobs need.
 create or replace function _after_completions(queue_name text, ids text[], runs jsonb) returns void language plpgsql as $$
 declare
   j record;
@@ -167,7 +167,8 @@ begin
   perform _delete_finished(unwanted), _keep_newest(queue_name, kept);
 end $$;
 
--- Charges the attempt of an active job, and plans a retry or fails the job. Returns whether it runs again.
+-- Counts the attempt of an active job, and schedules a retry or fails the job. Returns whether it
+-- runs again.
 create or replace function _fail_run(j job, failure jsonb, wait bigint, error_type text default null, lost boolean default false)
 returns boolean language plpgsql as $$
 declare
@@ -211,7 +212,7 @@ begin
   return jsonb_build_array(refused, false);
 end $$;
 
--- Makes an active job pending without charging an attempt.
+-- Makes an active job pending without using an attempt.
 create or replace function _give_back(j job, delay bigint, started boolean, lost boolean default false)
 returns void language plpgsql as $$
 begin
@@ -234,7 +235,7 @@ begin
   return true;
 end $$;
 
--- The jobs of those runs, {id: token}, that still last; locked.
+-- Locks the jobs of those runs, {id: token}, that are still active.
 create or replace function _lasting(runs jsonb) returns setof job language plpgsql as $$
 declare
   ids text[] := array(select jsonb_object_keys(runs));
@@ -278,7 +279,7 @@ create or replace function renew_runs(runs jsonb) returns text[] language sql as
   select array(select _renew(j, null) from _lasting(runs) j)
 $$;
 
--- For each [id, token] why that run has ended, or 'not_issued'; null if it lasts.
+-- For each [id, token] why that run has ended, or 'not_issued'; null if it is still active.
 create or replace function why_ended(runs jsonb) returns text[] language sql stable as $$
   select array(
     select case when refused is null or refused = 'not_issued' then refused
@@ -301,7 +302,7 @@ begin
   return j;
 end $$;
 
--- Returns whether it is announced, which happens at most ten times a second.
+-- Returns whether an event is emitted, which happens at most ten times a second.
 create or replace function update_progress(job_id text, run_token text, percent numeric, message text)
 returns boolean language plpgsql as $$
 declare

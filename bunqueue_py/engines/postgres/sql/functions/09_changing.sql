@@ -55,7 +55,7 @@ begin
   end if;
 end $$;
 
--- The live job that has taken the key of this finished one.
+-- The unfinished job that has taken the deduplication key of this finished one.
 create or replace function _key_rival(j job) returns text language plpgsql as $$
 declare
   owner_id text := key_owner(j.queue, j.terms->>0);
@@ -83,7 +83,7 @@ begin
     order by number limit 1);
 end $$;
 
--- Has a finished job run again. An `automatic` retry counts towards the maximum of its queue.
+-- Requeues a finished job. An `automatic` retry counts towards the maximum of its queue.
 create or replace function _revive(j job, delay bigint default 0, automatic boolean default false)
 returns void language plpgsql as $$
 declare
@@ -167,7 +167,7 @@ begin
   return done;
 end $$;
 
--- Has a pending job run `delay` from now. Returns whether that changes anything.
+-- Schedules a pending job to run `delay` from now. Returns whether that changes anything.
 create or replace function _reschedule(j job, delay bigint) returns boolean language plpgsql as $$
 begin
   if j.run_at_ms = _now() + delay or (delay = 0 and _seen_state(j.state, j.priority, j.run_at_ms) <> 'delayed') then

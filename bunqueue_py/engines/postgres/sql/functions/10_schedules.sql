@@ -1,5 +1,5 @@
--- Schedulers. Python works out their times from a version of the row, and a change is made only if
--- the row still has that version. So one planned time gives one job, however many processes try.
+-- Schedulers. Python computes their times from a version of the row, and a change is made only if
+-- the row still has that version. So one scheduled time gives one job, however many processes try.
 
 -- `seen` is null for a new one. Returns whether it was stored.
 create or replace function put_schedule(queue_name text, schedule_id text, seen bigint, defined text, reached jsonb)
@@ -55,7 +55,7 @@ begin
   if (firing->'needs_worker')::boolean and not exists (select from worker where queue = s.queue and not stale) then
     return 'no_worker';
   end if;
-  -- the last planned job, and those that were added by hand since
+  -- the last scheduled job, and those that were added by hand since
   if (firing->'prevent_overlap')::boolean and ((_standing(last_id)).kind = 'live' or exists (
       select from scheduled_job where queue = s.queue and schedule = s.id and (_standing(job)).kind = 'live'
         and number > coalesce((select number from scheduled_job where job = last_id), 0))) then
@@ -108,7 +108,8 @@ begin
   end if;
   return put_schedule(s.queue, s.id, seen, s.definition, reached);
 exception when lock_not_available then
-  -- an application may keep its key or group locked. It stays due, and the other duties go on
+  -- an application may keep the key or group locked. The scheduler stays due, and other maintenance
+  -- continues
   return false;
 end $$;
 

@@ -1,4 +1,4 @@
--- Background work. The election only saves effort: each function here may run in two processes at once.
+-- Maintenance. The election only saves effort: each function here may run in two processes at once.
 
 create or replace function _set_wishes(s session, new_interests jsonb, bounds jsonb) returns void language plpgsql as $$
 begin
@@ -15,8 +15,8 @@ create or replace function _remove_worker(worker_id text, reason text) returns v
   select _emit(queue, 'worker_left', null, jsonb_build_object('subject', worker_id, 'reason', reason)) from gone
 $$;
 
--- Takes all that a manager says about itself, so that the next report mends whatever was lost.
--- `workers` is [{id, queue, silent_ms, ...}].
+-- Stores a manager's complete status, so that each report repairs whatever was lost. `workers` is
+-- [{id, queue, silent_ms, ...}].
 create or replace function report(session_id text, workers jsonb, new_interests jsonb, bounds jsonb, stale_after bigint)
 returns void language plpgsql as $$
 declare
@@ -76,7 +76,7 @@ begin
     'has_webhooks', exists (select from webhook where enabled));
 end $$;
 
--- When time alone will let a job of that queue start; of any queue for null.
+-- When a delay or limit will next let a job of that queue start; of any queue for null.
 create or replace function next_start(queue_name text) returns bigint language plpgsql as $$
 declare
   q queue;
@@ -110,7 +110,7 @@ create or replace function _overdue(j job) returns jsonb language sql stable as 
       'the lock%s expired: no heartbeat for %s s', ' of ' || j.owner, j.lease_ms::float8 / 1000)) end
 $$;
 
--- The jobs whose deadlines have passed. For a run, Python must work out the back-off, so each is
+-- The jobs whose deadlines have passed. For a run, Python must compute the back-off, so each is
 -- [id, token, attempts made, options, error]. `sparing` leaves out runs that only lack heartbeats.
 create or replace function due_jobs(most int, sparing boolean) returns jsonb[] language sql stable as $$
   select array(

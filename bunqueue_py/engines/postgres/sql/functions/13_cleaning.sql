@@ -68,7 +68,7 @@ create or replace function delete_old_logs(kept bigint) returns void language sq
     select job from log_line group by job order by max(at_ms) desc, job desc offset kept))
 $$;
 
--- The last 30 s stay as they are, since the throughput is worked out from them.
+-- The last 30 s stay as they are, since the throughput is computed from them.
 create or replace function sum_tallies(kept_days int) returns void language plpgsql as $$
 begin
   perform _commit_lazily(), pg_advisory_xact_lock(_lock_id('counters', ''));
@@ -120,7 +120,8 @@ begin
   update lane set max_starts = null, per_ms = null, rate_ends_ms = null where queue = queue_name and rate_ends_ms <= _now();
   delete from lane_start s where queue = queue_name
     and at_ms <= _now() - coalesce((select per_ms from lane where queue = queue_name and name = s.lane), 0);
-  -- OFFSET keeps this from becoming a join, which may read the jobs of all groups for each lane
+  -- OFFSET keeps this from becoming a join, which may read the jobs of all groups for each limit
+  -- scope
   delete from lane where queue = queue_name and turn is null and not _has_settings(lane)
     and not exists (select from job where queue = queue_name and grp = lane.name and state <= 'prioritized' offset 0);
   update queue set limited = false

@@ -1,4 +1,4 @@
--- Taking over the queues of a file. `moving.py` calls all of these in one transaction. Rows come as
+-- Taking over the queues of a file. `move.py` calls all of these in one transaction. Rows come as
 -- arrays of objects by column; as json, since jsonb has no room for the longest payloads.
 
 -- Returns what the move would collide with; null if it may go on.
@@ -39,7 +39,7 @@ create or replace function move_edges(given json) returns void language sql as $
   select _add_edges(job, edges) from json_to_recordset(given) as (job text, edges jsonb)
 $$;
 
--- For tables in which nothing has to be worked out. The first row says which columns are given.
+-- For tables in which no column has to be computed. The first row says which columns are given.
 create or replace function move_rows(given json, target text) returns void language plpgsql as $$
 begin
   execute format(

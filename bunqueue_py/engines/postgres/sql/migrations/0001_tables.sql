@@ -13,9 +13,9 @@ create table queue (
   name label primary key,
   number bigint generated always as identity,
   paused_ms bigint,
-  -- whether it has a limit of its own, in its lane ''
+  -- whether the queue itself has a limit, in the row of `lane` with the name ''
   limited boolean not null default false,
-  -- the smallest that a running worker asks for
+  -- the smallest group concurrency that a running worker asks for
   group_concurrency int,
   -- `StallSettings` and `DlqSettings` by field; null for the defaults
   stalls jsonb,
@@ -23,13 +23,13 @@ create table queue (
   -- as far as clean-up has seen; null while it is in use
   unused_since_ms bigint,
   event_number bigint not null default 0,
-  -- without what is still in `tally`
+  -- without the counts that are still in `tally`
   added bigint not null default 0,
   completed bigint not null default 0,
   failed bigint not null default 0
 );
 
--- Their order is used: <= 'prioritized' is ready, <= 'delayed' is pending, <= 'active' is live.
+-- The order matters: <= 'prioritized' is ready, <= 'delayed' is pending, <= 'active' is unfinished.
 create type job_state as enum (
   'waiting', 'prioritized', 'delayed', 'waiting-children', 'active', 'completed', 'failed'
 );
@@ -56,7 +56,8 @@ create table job (
   due_ms bigint,
   attempts_made int not null default 0,
   max_timeline int not null,
-  -- whether `seq` alone gives its place: it has not changed since it was added without a priority
+  -- whether `seq` alone gives its position: it has no priority and has not changed since it was
+  -- added
   in_line boolean not null default false,
   has_edges boolean not null default false,
   -- added in a transaction of the application, during which a dependency may have ended unseen
@@ -106,7 +107,7 @@ create index job_group_others on job (queue, grp, state)
   where state in ('delayed', 'active') and grp is not null;
 create unique index job_custom_id on job (queue, custom_id) where custom_id is not null;
 
--- How a deleted job had ended, for `result()` and for its dependents.
+-- A tombstone: how a deleted job had ended, for `result()` and for its dependents.
 create table outcome (
   id label primary key,
   queue label not null,
@@ -153,21 +154,21 @@ create table edge (
 create index edge_listed on edge (job, number) where number > 0;
 create index edge_unmet on edge (job) where status = 'unmet';
 
--- Failed and deleted jobs whose dependents have yet to be told. A list in place of recursion, since
--- a chain may be 10,000 jobs long. No row outlasts its transaction.
+-- Failed and deleted jobs whose dependents have yet to be updated. A list in place of recursion,
+-- since a chain may be 10,000 jobs long. No row outlasts its transaction.
 create unlogged table loss (
   number bigint generated always as identity primary key,
   job label not null,
   queue label not null
 );
 
--- A group, or under the name '' the limits of the queue itself. Changed only under `_lock_lanes`.
+-- A limit scope: a group, or under the name '' the queue itself. Changed only under `_lock_lanes`.
 create table lane (
   queue label,
   name label,
-  -- its place among the groups that may start a job; null if it may not
+  -- its round-robin position among the groups that may start a job; null if it may not
   turn bigint,
-  -- when time alone will let it start one
+  -- when its rate limit or cool-down will let it start a job
   opens_ms bigint,
   paused boolean not null default false,
   concurrency int,
@@ -182,7 +183,7 @@ create index lane_turn on lane (queue, turn) where turn is not null;
 create index lane_opens on lane (queue, opens_ms) where opens_ms is not null;
 create index lane_bound on lane (queue) where coalesce(concurrency, max_starts) is not null;
 
--- The recent starts of a lane with a rate limit: those with the numbers `first` to `last`.
+-- The recent starts of a limit scope with a rate limit: those with the numbers `first` to `last`.
 create table lane_start (
   queue label,
   lane label,
@@ -192,7 +193,8 @@ create table lane_start (
   primary key (queue, lane, at_ms, first)
 );
 
--- Tells the next claim to look at a group. So adding and ending jobs takes no lock on their lane.
+-- Tells the next claim to look at a group. So adding and ending jobs takes no lock on their limit
+-- scope.
 create table lane_change (
   queue label,
   number bigint generated always as identity,
@@ -203,7 +205,7 @@ create table lane_change (
 create table schedule (
   queue label,
   id label,
-  -- new with each change, which must name the version that it was worked out from
+  -- changes with each update; an update must name the version that it was computed from
   version bigint not null,
   definition text not null,
   -- `Progress` by field
@@ -224,7 +226,8 @@ create table scheduled_job (
   unique (queue, schedule, number)
 );
 
--- Calls append here, since one counter would make them wait for each other. Clean-up sums it up.
+-- Increments of the counters. Calls append here, since one shared row would make them wait for each
+-- other. Clean-up sums the rows.
 create table tally (
   queue label not null,
   at_ms bigint not null,
@@ -292,7 +295,7 @@ create table new_event (
   result bytea
 );
 
--- `id` orders all events, `number` counts those of one queue. Both are given after the commit.
+-- `id` orders all events, `number` counts those of one queue. Both are assigned after the commit.
 create table event (like new_event, number bigint not null, primary key (id));
 
 create table webhook (
@@ -318,7 +321,8 @@ create table delivery (
 );
 create index delivery_due on delivery (webhook, due_ms, id);
 
--- The queues that came from a file. Outlasts their jobs, or a second move would run them again.
+-- The queues that came from a file. The rows outlast the jobs, so that a second move cannot run
+-- them again.
 create table moved_queue (name label primary key);
 
 -- A table without a primary key needs this. Otherwise its rows cannot be changed in a database that
