@@ -28,9 +28,9 @@ _log = logging.getLogger("bunqueue_py.manager")
 
 
 class EngineBase(Engine):
-    """Has the threads, workers and listeners of an `Engine`."""
+    """Manages the threads, workers and listeners of an `Engine`."""
 
-    #: how a background task or heartbeat that has failed is tried again
+    #: how a maintenance task or heartbeat that has failed is retried
     retry: RetryPolicy
 
     def __init__(self, context: Context, *, threaded: bool) -> None:

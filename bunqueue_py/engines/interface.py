@@ -156,7 +156,8 @@ class Engine(Operations):
 
     @abstractmethod
     def transaction(self, connection: Any) -> Transaction:
-        """Returns what adds jobs in the connection's transaction; see `QueueManager.joining`."""
+        """Returns the object that adds jobs in the connection's transaction; see
+        `QueueManager.joining`."""
 
     webhooks: Webhooks
     """See `QueueManager.webhooks`."""
@@ -205,9 +206,9 @@ class Engine(Operations):
 
     @abstractmethod
     def begin(self, job_id: str, token: str | None) -> bool:
-        """Marks a claimed job as started, for each but the first of a batch. Returns False if the
-        job was taken away meanwhile. An engine in another process is not asked each time: it learns
-        of the start together with the outcome, or by `mark_begun`."""
+        """Marks a prefetched job (any but the first of a claim) as started. Returns False if the
+        job was taken away meanwhile. An engine in another process is not called for each job: it
+        learns of the start with the outcome, or from `mark_begun`."""
 
     @abstractmethod
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
@@ -274,7 +275,7 @@ class Engine(Operations):
 
     @abstractmethod
     def beat_at(self, due_ms: int) -> None:
-        """Has the heartbeat thread call the ticks at that time at the latest."""
+        """Makes the heartbeat thread call the workers' ticks no later than that time."""
 
     @abstractmethod
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
@@ -296,11 +297,12 @@ class Engine(Operations):
 
     @abstractmethod
     def start_loop_waker(self) -> None:
-        """Starts the thread that makes the calls of `post`, if it does not run yet."""
+        """Starts the loop waker, the thread that runs the functions given to `post`, unless it is
+        running."""
 
     @abstractmethod
     def post(self, fn: Callable[[], None]) -> None:
-        """Has `fn` called soon, on the courier thread. May be called under a lock."""
+        """Schedules `fn` on the loop waker's thread. May be called under a lock."""
 
 
 class EngineUser(Protocol):
@@ -311,7 +313,7 @@ class EngineUser(Protocol):
 
 
 class ManagedWorker(Protocol):
-    """A worker, as the manager sees it that will close it."""
+    """What a manager needs of a worker to pause and close it."""
 
     @property
     def is_paused(self) -> bool: ...

@@ -37,7 +37,7 @@ FORMAT = 1
 
 
 def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -> str:
-    """The body of a row with one job, or with the jobs of a flow."""
+    """The body of an outbox row, which holds one job or the jobs of one flow."""
     described = [
         {
             "job": row_parts(row),
@@ -129,7 +129,7 @@ class OutboxTransaction:
         rows = [(jobs[-1][0][ID], self._target, describe_jobs(jobs, flow=flow)) for jobs in units]
         insert_rows(self._connection, rows)
         try:
-            taken = self._engine.watch_outbox(self._database, rows[-1][0])
+            relayed = self._engine.watch_outbox(self._database, rows[-1][0])
         except (StorageError, ManagerClosedError) as error:
             # not raised, because the rows are written
             log(
@@ -137,11 +137,12 @@ class OutboxTransaction:
                 logging.WARNING,
                 "the queue could not be notified of jobs in the outbox in %r, and takes them "
                 "after the next add to that outbox or at its next start: %s",
-                *(self._database, error),
+                self._database,
+                error,
             )
         else:
-            if taken:
-                delete_rows(self._connection, taken)
+            if relayed:
+                delete_rows(self._connection, relayed)
 
     def _job_of(self, row: JobRow, *, flow: bool = False) -> Job:
         job = UncommittedJob.written(

@@ -124,7 +124,7 @@ _STATES = {
 
 
 class _QueueStub:
-    """Stands for the queue of a record, of which only the name is needed here."""
+    """A placeholder for a record's queue, of which only the name is needed here."""
 
     __slots__ = ("name",)
 
@@ -170,8 +170,8 @@ class ReadonlyEngine(Queries):
     def counts(self, queue: str | None = None) -> JobCounts:
         counts, settings = self._counts_and_settings(queue)
         sums: Counter[str] = Counter()
-        for name, found in counts.items():
-            sums.update(vars(_with_pause(found, settings.get(name, {}))))
+        for name, job_counts in counts.items():
+            sums.update(vars(_with_pause(job_counts, settings.get(name, {}))))
         return JobCounts(**sums)
 
     def overview(self) -> list[QueueOverview]:
@@ -188,14 +188,16 @@ class ReadonlyEngine(Queries):
             counts, oldest = count_jobs(connection, now), oldest_ready(connection, now)
             settings, queues = _settings(connection), []
             for name in sorted(filter(_names_a_queue, counts.keys() | settings.keys())):
-                own = settings.get(name, {})
+                queue_settings = settings.get(name, {})
                 queues.append(
                     queue_overview(
                         name,
-                        _with_pause(counts.get(name, JobCounts()), own),
+                        _with_pause(counts.get(name, JobCounts()), queue_settings),
                         now - oldest[name] if name in oldest else None,
-                        bool(own.get("paused")),
-                        own["paused_at"] if is_int(own.get("paused_at"), 0, LIMIT) else None,
+                        bool(queue_settings.get("paused")),
+                        queue_settings["paused_at"]
+                        if is_int(queue_settings.get("paused_at"), 0, LIMIT)
+                        else None,
                         None,
                         minutes_of(connection, name),
                     )
@@ -340,8 +342,8 @@ class ReadonlyEngine(Queries):
     ) -> list[Job]:
         def page(connection: Connection) -> list[StoredRow]:
             records = _dead_letters(connection, queue, wanted)
-            found = [record.id for record in islice(records, offset, offset + limit)]
-            rows = [find_job(connection, job_id) for job_id in found]
+            ids = [record.id for record in islice(records, offset, offset + limit)]
+            rows = [find_job(connection, job_id) for job_id in ids]
             return [row for row in rows if row is not None]
 
         return self._jobs(self._read(page), self.clock.timeline_ms())
@@ -353,32 +355,34 @@ class ReadonlyEngine(Queries):
         return self.counts(queue).failed
 
     def dead_letter_stats(self, queue: str) -> DeadLetterStats:
-        def look(connection: Connection) -> list[tuple[str, bool, bool, int]]:
-            return [_figures(record) for record in _records(failed_jobs(connection, queue))]
+        def read(connection: Connection) -> list[tuple[str, bool, bool, int]]:
+            return [
+                _dead_letter_facts(record) for record in _records(failed_jobs(connection, queue))
+            ]
 
-        found = self._read(look)
-        moments = [since_ms for _, _, _, since_ms in found]
+        facts = self._read(read)
+        timestamps = [since_ms for _, _, _, since_ms in facts]
         return DeadLetterStats(
-            Counter(reason for reason, _, _, _ in found),
-            sum(retriable for _, retriable, _, _ in found),
-            sum(retried for _, _, retried, _ in found),
-            min(moments, default=None),
-            max(moments, default=None),
+            Counter(reason for reason, _, _, _ in facts),
+            sum(retriable for _, retriable, _, _ in facts),
+            sum(retried for _, _, retried, _ in facts),
+            min(timestamps, default=None),
+            max(timestamps, default=None),
         )
 
     # -- schedulers, logs, minutes -----------------------------------------------------------
 
     def get_schedule(self, queue: str, schedule_id: str) -> Scheduler | None:
-        found = self._schedules(queue, schedule_id)
-        return scheduler_view(*found[0], self.decode) if found else None
+        schedules = self._schedules(queue, schedule_id)
+        return scheduler_view(*schedules[0], self.decode) if schedules else None
 
     def list_schedules(self, queue: str | None, with_data: bool) -> list[Scheduler]:
         loads = self.decode if with_data else None
-        return [scheduler_view(*found, loads) for found in self._schedules(queue)]
+        return [scheduler_view(*schedule, loads) for schedule in self._schedules(queue)]
 
     def preview_schedule(self, queue: str, schedule_id: str, n: int) -> list[datetime] | None:
-        found = self._schedules(queue, schedule_id)
-        return scheduled_times(found[0][2], found[0][3], n) if found else None
+        schedules = self._schedules(queue, schedule_id)
+        return scheduled_times(schedules[0][2], schedules[0][3], n) if schedules else None
 
     def schedule_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
         name = schedule_name(queue, schedule_id)
@@ -392,28 +396,28 @@ class ReadonlyEngine(Queries):
     ) -> list[tuple[str, str, Definition, Progress]]:
         """Queue, id, definition and progress of one scheduler, or of all."""
 
-        def look(connection: Connection) -> tuple[list[Any], dict[Any, Any]]:
+        def read(connection: Connection) -> tuple[list[Any], dict[Any, Any]]:
             progress = dict(list_metadata(connection, PROGRESS_KIND))
             return list_metadata(connection, SCHEDULE_KIND), progress
 
-        schedules, progress = self._read(look)
-        found = []
+        schedules, progress = self._read(read)
+        matches = []
         for key, body in schedules:
             try:
-                name, _, known = text_of(key).partition("\0")
-                if (queue not in (None, name)) or (schedule_id not in (None, known)):
+                name, _, stored_id = text_of(key).partition("\0")
+                if (queue not in (None, name)) or (schedule_id not in (None, stored_id)):
                     continue
                 definition = definition_from(json.loads(text_of(body)))
                 runs = progress_from(json.loads(text_of(progress[key])))[0]
             except (ValueError, TypeError, LookupError, RecursionError) as error:
                 _log.warning("scheduler %s is skipped: %r", shown(key), error)
             else:
-                found.append((name, known, definition, runs))
-        return found
+                matches.append((name, stored_id, definition, runs))
+        return matches
 
     def log_page(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
-        found = self._read(lambda connection: list_metadata_of(connection, LOG_KIND, job_id))
-        lines = sorted(line for _, line in self._parsed(found, read_log_line))
+        rows = self._read(lambda connection: list_metadata_of(connection, LOG_KIND, job_id))
+        lines = sorted(line for _, line in self._parsed(rows, read_log_line))
         # the newest lines without a gap, like a manager that opens the file
         first = max(0, len(lines) - 1)
         while first and lines[first - 1].number == lines[first].number - 1:
@@ -421,9 +425,9 @@ class ReadonlyEngine(Queries):
         return lines[first:][offset : offset + limit], lines[-1].number + 1 if lines else 0
 
     def minute_counts(self, queue: str, which: int) -> list[MinuteCount]:
-        found = self._read(lambda connection: list_metadata_of(connection, MINUTES_KIND, queue))
+        rows = self._read(lambda connection: list_metadata_of(connection, MINUTES_KIND, queue))
         points: list[tuple[int, int]] = []
-        for part in self._parsed(found, partial(read_hour, which)):
+        for part in self._parsed(rows, partial(read_hour, which)):
             points += part
         return [MinuteCount(ms_to_datetime(at), n) for at, n in sorted(points)]
 
@@ -522,9 +526,9 @@ def _log_left_out(error: UndecodableRowError) -> None:
     _log.warning("%s; it is skipped", error)
 
 
-def _figures(record: JobRecord) -> tuple[str, bool, bool, int]:
-    """Of a dead letter: the reason, whether it will be retried, whether it was retried, and since
-    when it is one."""
+def _dead_letter_facts(record: JobRecord) -> tuple[str, bool, bool, int]:
+    """A dead letter's reason, whether it will be retried, whether it was retried, and when it
+    failed."""
     dead_letter, extras = dead_letter_info(record), record.extras
     assert extras is not None and extras.failure is not None
     retriable = dead_letter.next_retry_ms is not None
@@ -533,15 +537,15 @@ def _figures(record: JobRecord) -> tuple[str, bool, bool, int]:
 
 def _settings(connection: Connection) -> dict[str, Any]:
     """The settings of each queue that has any."""
-    found = {}
+    by_queue = {}
     for key, body in list_metadata(connection, "queue"):
         try:
             settings = json.loads(text_of(body))
         except (ValueError, RecursionError):
             continue  # damaged; a manager that opens the file reports it
         if isinstance(settings, dict):
-            found[key] = settings
-    return found
+            by_queue[key] = settings
+    return by_queue
 
 
 def _names_a_queue(name: object) -> bool:

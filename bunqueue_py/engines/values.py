@@ -68,7 +68,7 @@ class FailResult(NamedTuple):
 
 
 class DeadLetterStats(NamedTuple):
-    """The number of dead letters by reason, and more figures. Moments are in milliseconds of the
+    """Statistics of a queue's dead letters. Timestamps are milliseconds on the engine's
     timeline."""
 
     by_reason: Counter[str]
@@ -79,12 +79,13 @@ class DeadLetterStats(NamedTuple):
 
 
 Found = tuple[list[Job], int, int, int]
-"""The fields of a `SearchResult`."""
+"""The fields of a `SearchResult`: a page of jobs, the number of matches, the number of jobs
+searched, and the total number of jobs."""
 
 
 class FlowParent(NamedTuple):
-    """The existing job to which a flow is added as a child. `held`: its handler asks for this, with
-    the token of its run."""
+    """The existing job to which a flow is added as a child. `held`: the job's own handler adds the
+    flow, with the token of its run."""
 
     job_id: str
     token: str | None
@@ -92,7 +93,7 @@ class FlowParent(NamedTuple):
 
 
 class MetricsSnapshot(NamedTuple):
-    """What the families are made from. `deleted`: the totals of deleted queues, by shard."""
+    """The source of the Prometheus metrics. `deleted`: the totals of deleted queues, by shard."""
 
     stats: ManagerStats
     times: dict[str, Distribution]

@@ -1,1 +1,1 @@
-"""Where the state survives: in memory only, for now."""
+"""Where a manager stores its jobs: in memory, in an SQLite file, or in PostgreSQL."""

@@ -1,4 +1,4 @@
-"""What the engine needs of a storage, and `MemoryStorage`, which stores nothing.
+"""What the memory engine needs of a storage, and `MemoryStorage`, which stores nothing.
 
 A storage knows rows, but no shards or queues.
 """
@@ -14,8 +14,8 @@ from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import JobRow, Marks
 
 BeginCommit = Callable[[], list[Marks]]
-"""Begins a commit: later changes are in the next one. Returns the list to which the changes of this
-one are added."""
+"""Begins a commit: later changes are in the next one. Returns the list to which this commit's
+changes are added."""
 
 Collect = Callable[[BeginCommit], None]
 """Collects all changes for one commit. Locks all shards, calls `BeginCommit`, and adds the changes
@@ -42,7 +42,7 @@ class Recovered(NamedTuple):
 
 
 class StorageHealth(NamedTuple):
-    """MetricsSnapshot of a storage.
+    """The metrics of a storage.
 
     `rows_waiting`: changes that are not on disk. `lag_ms`: age of the oldest of them.
     `failing_since_ms` and `error`: `None` while writing works. `commits` and `rows_written`: since
@@ -136,9 +136,9 @@ class Storage(Protocol):
         ...
 
     def on_committed(self, commit: int, callback: Callable[[], object]) -> CommitWait | None:
-        """Has `callback` called when that commit is on disk or has failed: from any thread, without
-        holding a lock. Does not call it if it returns `None`, because the commit is on disk
-        already, or a wait with an `error`, because writing fails."""
+        """Calls `callback` when that commit is on disk or has failed: from any thread, without
+        holding a lock. Returns `None` if the commit is on disk already, and a wait with an `error`
+        if writing is failing. In these two cases `callback` is not called."""
         ...
 
     def flush(self, timeout_ms: int | None = None) -> None:
@@ -171,7 +171,7 @@ class Storage(Protocol):
         self, queue: str, until_ms: int, after: tuple[int, int], limit: int
     ) -> list[tuple[int, int, str]]:
         """Returns (time of completion, admission number, id) of jobs on disk that were completed by
-        `until_ms`, in that order, beginning behind `after`. Leaves out unwritten changes. See
+        `until_ms`, in that order, beginning after `after`. Leaves out unwritten changes. See
         `read_job`."""
         ...
 

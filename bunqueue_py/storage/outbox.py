@@ -49,10 +49,10 @@ class DatabaseLocked(Exception):
 # -- through the application's connection ----------------------------------------------------------
 
 
-def database_of(given: Any) -> str:
+def database_of(app_connection: Any) -> str:
     """The path of the connection's database. Raises `ValidationError` unless jobs can be written
     in a transaction of it."""
-    with _cursor_of(_outside_savepoints(given)) as cursor:
+    with _cursor_of(_outside_savepoints(app_connection)) as cursor:
         path = cursor.execute("PRAGMA database_list").fetchall()[0][2]
     if not path:
         raise ValidationError(
@@ -62,28 +62,35 @@ def database_of(given: Any) -> str:
     return os.path.realpath(os.fsdecode(path))
 
 
-def keeps_snapshots(given: Any) -> bool:
+def keeps_snapshots(app_connection: Any) -> bool:
     """Whether the connection has sqlite3's `autocommit=False`. It is then always in a deferred
     transaction, and after a read it cannot write if another connection has committed since."""
-    return getattr(_sqlite_connection(_outside_savepoints(given)), "autocommit", None) is False
+    return (
+        getattr(_sqlite_connection(_outside_savepoints(app_connection)), "autocommit", None)
+        is False
+    )
 
 
-def begin_for_sqlalchemy(given: Any) -> None:
+def begin_for_sqlalchemy(app_connection: Any) -> None:
     """SQLAlchemy leaves BEGIN to the driver, which sends none before a SAVEPOINT. The end of a
     `begin_nested()` would then commit its jobs, whatever becomes of the outer transaction."""
-    if hasattr(given, "begin_nested"):
-        with _cursor_of(_outside_savepoints(given)) as cursor:
+    if hasattr(app_connection, "begin_nested"):
+        with _cursor_of(_outside_savepoints(app_connection)) as cursor:
             _begin(cursor)
 
 
-def _outside_savepoints(given: Any) -> Any:
+def _outside_savepoints(app_connection: Any) -> Any:
     """A session sends its SAVEPOINT when it is first asked for its connection. Its outermost
     transaction has the same connection, and sends none."""
     with _refusing_errors():
-        session = given() if _is_instance(given, "sqlalchemy.orm", "scoped_session") else given
+        session = (
+            app_connection()
+            if _is_instance(app_connection, "sqlalchemy.orm", "scoped_session")
+            else app_connection
+        )
         if _is_instance(session, "sqlalchemy.orm", "Session") and session.in_nested_transaction():
             return session.get_transaction().connection(None)
-    return given
+    return app_connection
 
 
 def _begin(cursor: sqlite3.Cursor) -> None:
@@ -91,14 +98,15 @@ def _begin(cursor: sqlite3.Cursor) -> None:
         cursor.execute("BEGIN IMMEDIATE")
 
 
-def insert_rows(given: Any, rows: Sequence[tuple[str, str, str]]) -> None:
+def insert_rows(app_connection: Any, rows: Sequence[tuple[str, str, str]]) -> None:
     """Writes all rows of (id, target, body) or none, in the connection's transaction."""
-    begin_for_sqlalchemy(given)
-    with _cursor_of(given) as cursor:
+    begin_for_sqlalchemy(app_connection)
+    with _cursor_of(app_connection) as cursor:
         _begin(cursor)
         # no savepoint can begin while the application reads from an UPDATE ... RETURNING
         with _savepoint(cursor) if len(rows) > 1 else nullcontext():
-            # no look for the table first: a transaction that has read does not wait for the lock
+            # do not check for the table first: a transaction that has read does not wait for the
+            # lock
             try:
                 cursor.executemany(_INSERT, rows)
             except sqlite3.OperationalError as error:
@@ -108,10 +116,10 @@ def insert_rows(given: Any, rows: Sequence[tuple[str, str, str]]) -> None:
                 cursor.executemany(_INSERT, rows)
 
 
-def delete_rows(given: Any, row_ids: Collection[str]) -> None:
-    """Deletes rows that were taken, in the connection's transaction. An error is only raised if it
-    has ended the transaction; otherwise the rows are left for a later add."""
-    with _cursor_of(given) as cursor:
+def delete_rows(app_connection: Any, row_ids: Collection[str]) -> None:
+    """Deletes relayed rows, in the connection's transaction. An error is raised only if it has
+    ended the transaction; otherwise the rows are left for a later add."""
+    with _cursor_of(app_connection) as cursor:
         try:
             cursor.executemany(_DELETE, zip(row_ids))
         except sqlite3.Error:
@@ -133,8 +141,8 @@ def _savepoint(cursor: sqlite3.Cursor) -> Iterator[None]:
 
 
 @contextmanager
-def _cursor_of(given: Any) -> Iterator[sqlite3.Cursor]:
-    connection = _sqlite_connection(given)
+def _cursor_of(app_connection: Any) -> Iterator[sqlite3.Cursor]:
+    connection = _sqlite_connection(app_connection)
     try:
         with closing(connection.cursor()) as cursor:
             cursor.row_factory = None
@@ -151,22 +159,22 @@ def _cursor_of(given: Any) -> Iterator[sqlite3.Cursor]:
         raise StorageError(f"jobs cannot be written through the connection: {error}") from error
 
 
-def driver_connection(given: Any) -> Any:
-    """The connection behind that of SQLAlchemy or Django. Asked anew for each write, since a
-    session takes another one after a commit."""
-    found = given
+def driver_connection(app_connection: Any) -> Any:
+    """The driver's connection behind one of SQLAlchemy or Django. Call this for each write, since a
+    session takes another connection after a commit."""
+    connection = app_connection
     with _refusing_errors():
-        if _is_instance(found, "sqlalchemy.orm", "Session", "scoped_session"):
-            found = found.connection()
-        if _is_instance(found, "sqlalchemy.engine", "Connection"):
-            if not found.in_transaction():
-                found.begin()  # or its commit() would do nothing
-            found = found.connection.dbapi_connection
-        elif hasattr(found, "validate_thread_sharing"):  # Django's, or its proxy
-            found.validate_thread_sharing()
-            found.ensure_connection()
-            found = found.connection
-    return found
+        if _is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session"):
+            connection = connection.connection()
+        if _is_instance(connection, "sqlalchemy.engine", "Connection"):
+            if not connection.in_transaction():
+                connection.begin()  # or its commit() would do nothing
+            connection = connection.connection.dbapi_connection
+        elif hasattr(connection, "validate_thread_sharing"):  # Django's, or its proxy
+            connection.validate_thread_sharing()
+            connection.ensure_connection()
+            connection = connection.connection
+    return connection
 
 
 @contextmanager
@@ -177,14 +185,15 @@ def _refusing_errors() -> Iterator[None]:
         raise ValidationError(f"the connection cannot be used: {error}") from error
 
 
-def _sqlite_connection(given: Any) -> sqlite3.Connection:
-    found = driver_connection(given)
-    if not isinstance(found, sqlite3.Connection):
+def _sqlite_connection(app_connection: Any) -> sqlite3.Connection:
+    connection = driver_connection(app_connection)
+    if not isinstance(connection, sqlite3.Connection):
+        kind = type(connection)
         raise ValidationError(
             "connection must be an sqlite3.Connection, an SQLAlchemy Session or Connection, or "
-            f"Django's connection, on SQLite; not {type(found).__module__}.{type(found).__name__}"
+            f"Django's connection, on SQLite; not {kind.__module__}.{kind.__name__}"
         )
-    return found
+    return connection
 
 
 def _is_instance(value: Any, module: str, *classes: str) -> bool:
@@ -196,11 +205,11 @@ def _is_instance(value: Any, module: str, *classes: str) -> bool:
 
 
 @contextmanager
-def _connect(database: str, patience_s: float) -> Iterator[sqlite3.Connection]:
+def _connect(database: str, timeout_s: float) -> Iterator[sqlite3.Connection]:
     # A child that inherits an open connection would find the database locked for ever. So the
     # relay's connections live for a few statements, and a fork waits for them.
     try:
-        with forks.barrier, closing(open_connection(database, "mode=rw", patience_s)) as connection:
+        with forks.barrier, closing(open_connection(database, "mode=rw", timeout_s)) as connection:
             yield connection
     except sqlite3.Error as error:
         if code_of(error) == BUSY:
@@ -213,12 +222,12 @@ def _has_table(connection: sqlite3.Connection) -> bool:
     return bool(connection.execute(query).fetchall())
 
 
-def read_rows(database: str, after: int, patience_s: float) -> list[Row]:
+def read_rows(database: str, after: int, timeout_s: float) -> list[Row]:
     """About a megabyte of the committed rows whose number is above `after`."""
     query = "SELECT number, id, target, body FROM bunqueue_outbox WHERE number > ? ORDER BY number"
     rows: list[Row] = []
     size = 0
-    with _connect(database, patience_s) as connection, closing(connection.cursor()) as cursor:
+    with _connect(database, timeout_s) as connection, closing(connection.cursor()) as cursor:
         for row in cursor.execute(query, [after]) if _has_table(connection) else ():
             rows.append(Row(*row))
             size += len(rows[-1].body)
@@ -243,8 +252,8 @@ def deleted_rows(database: str, row_ids: set[str]) -> set[str]:
 
 
 def lock_and_delete(database: str, row_ids: Collection[str], *, alone: bool = False) -> None:
-    """Deletes those rows. Takes the write lock even for none: getting it shows that every
-    transaction that had written before has ended. `alone`: raises `DatabaseLocked` if another
+    """Deletes those rows. Takes the write lock even if there are no rows: getting the lock shows
+    that all earlier write transactions have ended. `alone`: raises `DatabaseLocked` if another
     connection may be reading."""
     with _connect(database, 0) as connection:
         if alone:

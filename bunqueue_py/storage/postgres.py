@@ -12,7 +12,7 @@ from bunqueue_py.types import Duration
 MAX_TIMEOUT_MS = 300_000
 """Well below the time for which the server keeps the receipt of a call."""
 
-# with the name of a driver, as SQLAlchemy has it
+# also with a driver name, as in SQLAlchemy's URLs
 _SCHEME = re.compile(r"postgres(?:ql)?(?:\+\w+)?://")
 _QUOTES = "\"'"
 
@@ -88,8 +88,8 @@ def _split_schema(address: str) -> tuple[str, list[str]]:
     base, _, query = address.rpartition("?")
     options = query.split("&")
     named = [each.removeprefix("schema=") for each in options if each.startswith("schema=")]
-    rest = "&".join(each for each in options if not each.startswith("schema="))
-    return (f"{base}?{rest}" if named else address), named
+    others = "&".join(each for each in options if not each.startswith("schema="))
+    return (f"{base}?{others}" if named else address), named
 
 
 def _checked_address(value: str, option: str) -> str:

@@ -22,7 +22,7 @@ def test_a_mark_is_written_after_the_interval(coordinator: CommitCoordinator) ->
     coordinator.marked(5.005)
     assert coordinator.next_task(5.004) == (WRITE, pytest.approx(0.006))
     assert coordinator.next_task(5.02) == (WRITE, 0.0)
-    coordinator.hurry()
+    coordinator.commit_now()
     assert coordinator.next_task(5.004) == (WRITE, 0.0)
 
 
@@ -231,7 +231,7 @@ def test_under_load_the_writer_collects_for_an_interval_after_each_commit(
     coordinator.marked(5.001)
     coordinator.succeeded(1, 500, 5.0, 5.02)
     assert coordinator.next_task(5.02) == (WRITE, pytest.approx(0.01))
-    coordinator.hurry()
+    coordinator.commit_now()
     assert coordinator.next_task(5.02) == (WRITE, 0.0)
 
 

@@ -711,7 +711,7 @@ def test_checkpoint_reports_whether_a_reader_kept_it_from_emptying_the_log(path:
             reader.execute("BEGIN")
             assert count(reader) == 1
             add_job(connection, 2)
-            assert not checkpoint(connection, patience_ms=1)
+            assert not checkpoint(connection, timeout_ms=1)
             assert connection.execute("PRAGMA busy_timeout").fetchone() == (5000,)
         assert checkpoint(connection)
 
@@ -844,7 +844,7 @@ def test_extended_error_codes_change_the_message_only_where_that_helps() -> None
 def test_an_io_error_on_a_disk_without_room_is_a_full_disk(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(module, "_no_room", lambda path: True)
+    monkeypatch.setattr(module, "_is_disk_full", lambda path: True)
     error = explained(Told("disk I/O error", 4874), "/data/jobs.db")
     assert type(error) is StorageFullError
 

@@ -916,7 +916,7 @@ def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commits, "CHECKPOINT_BYTES", 64 * 1024)
     monkeypatch.setattr(commits, "LOG_BOUND_BYTES", 512 * 1024)
     monkeypatch.setattr(commits, "FREE_BOUND_BYTES", 64 * 1024)
-    monkeypatch.setattr(commits, "PATIENCE_MS", 1)
+    monkeypatch.setattr(commits, "READER_WAIT_MS", 1)
     monkeypatch.setattr(commits, "RETRY_MS", 1)
 
 
@@ -983,7 +983,7 @@ def test_a_reader_blocks_the_writer_only_briefly(bench: Bench) -> None:
 def test_the_writer_waits_longer_for_readers_if_the_log_is_long(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(commits, "MAX_PATIENCE_FACTOR", 10)
+    monkeypatch.setattr(commits, "MAX_READER_WAIT_FACTOR", 10)
     write_much(bench, 1)
     reader = sqlite3.connect(bench.path)
     reader.execute("BEGIN")
@@ -1010,7 +1010,7 @@ def test_overlapping_readers_do_not_prevent_a_checkpoint_forever(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # One is there at every moment, and each takes the place of the one before.
-    monkeypatch.setattr(commits, "PATIENCE_MS", 1000)
+    monkeypatch.setattr(commits, "READER_WAIT_MS", 1000)
 
     def reader() -> sqlite3.Connection:
         connection = sqlite3.connect(bench.path, check_same_thread=False)
@@ -1062,5 +1062,5 @@ def test_a_failed_checkpoint_does_not_affect_commits(
     assert threaded.ids() == ["a"]
     assert threaded.writer.health().error is None
     assert "tidy" in caplog.text
-    assert "tidy" in threaded.writer.failing_upkeep()[0]
+    assert "tidy" in threaded.writer.maintenance_errors()[0]
     threaded.connection.fault = None

@@ -400,7 +400,7 @@ class SharedEngine(ForwardedOperations, Engine):
 
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
         """Waits until the owner has written what this process has changed, then ends the
-        connections. Returns whether all threads have ended, and the storage's error, if any."""
+        connections."""
         problem = None
         now = self.clock.timeline_ms
         try:

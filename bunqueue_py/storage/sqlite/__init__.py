@@ -1,1 +1,1 @@
-"""Where the state survives in one SQLite file."""
+"""Stores the state of the memory engine in one SQLite file."""

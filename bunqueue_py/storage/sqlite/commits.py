@@ -28,18 +28,18 @@ MAX_STATEMENT_BYTES = 8 * _MIB
 """Maximum size of the payloads or results in one statement, unless a single one is longer."""
 
 CHECKPOINT_BYTES = 4 * _MIB
-"""A checkpoint follows after about as many bytes of log."""
+"""A checkpoint is made after about this many bytes of log."""
 LOG_BOUND_BYTES = 32 * _MIB
 """A longer log is emptied, even if that has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
 """More unused space than this is returned to the file system."""
 
-PATIENCE_MS = 100
-MAX_PATIENCE_FACTOR = 50
-"""The writer waits for readers for `PATIENCE_MS` for each `LOG_BOUND_BYTES` of the log, but at most
-for this many times `PATIENCE_MS`. The wait has to grow with the log. If there is always some
-reader, the log can only be emptied once the wait is twice as long as a single read, because the
-next reader may begin while the writer waits for the first."""
+READER_WAIT_MS = 100
+MAX_READER_WAIT_FACTOR = 50
+"""The writer waits for readers for `READER_WAIT_MS` for each `LOG_BOUND_BYTES` of the log, but at
+most for this many times `READER_WAIT_MS`. The wait has to grow with the log. If there is always
+some reader, the log can only be emptied once the wait is twice as long as a single read, because
+the next reader may begin while the writer waits for the first."""
 
 RETRY_MS = 5
 _never = threading.Event()
@@ -54,7 +54,7 @@ FilledStatement = tuple[str, list[Any]]
 
 
 class Committer:
-    """Has the connection that writes. One thread at a time may use it; `Writer` sees to that.
+    """Holds the connection that writes. `Writer` ensures that one thread at a time uses it.
 
     `log_bytes`: estimated length of the write-ahead log.
     """
@@ -151,16 +151,16 @@ class Committer:
             yield from self._statements_for_metadata(marks.metadata)
 
     def _statements_for_metadata(
-        self, rest: dict[tuple[str, str], Any]
+        self, metadata: dict[tuple[str, str], Any]
     ) -> Iterator[FilledStatement]:
         put, delete = self._statements.put_metadata, self._statements.delete_metadata
-        present = [(kind, key, body) for (kind, key), body in rest.items() if body is not None]
+        present = [(kind, key, body) for (kind, key), body in metadata.items() if body is not None]
         for batch in _batches(present, put.max_rows):
             values: list[Any] = []
             for kind, key, body in batch:
                 values += (kind, bindable(key), to_json(body))
             yield put.filled(values)
-        deleted = (kind_and_key for kind_and_key, body in rest.items() if body is None)
+        deleted = (kind_and_key for kind_and_key, body in metadata.items() if body is None)
         for batch in _batches(deleted, delete.max_rows):
             values = []
             for kind, key in batch:
@@ -208,12 +208,12 @@ class Committer:
         execute = self.connection.execute
         (timeout,) = execute("PRAGMA busy_timeout").fetchone()
         # Only current readers matter. Those that begin from now on do not need the log.
-        patience = PATIENCE_MS * min(MAX_PATIENCE_FACTOR, max(1, size // LOG_BOUND_BYTES))
+        wait_ms = READER_WAIT_MS * min(MAX_READER_WAIT_FACTOR, max(1, size // LOG_BOUND_BYTES))
         # Several short attempts instead of one call with a busy_timeout: SQLite would wait for the
         # first reader's slot in the log's index, which the next readers take over.
         execute("PRAGMA busy_timeout=0").fetchone()
         try:
-            for _ in range(max(1, patience // RETRY_MS)):
+            for _ in range(max(1, wait_ms // RETRY_MS)):
                 busy, _, _ = execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
                 if not busy:
                     break

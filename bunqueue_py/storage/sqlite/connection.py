@@ -25,8 +25,9 @@ try:
 except ImportError:
 
     class _Missing:
-        """Stands for `sqlite3` in builds of Python that lack it. Queues in memory work there too;
-        `check_sqlite` refuses files. Has the names that are used at import and after `except`."""
+        """A placeholder for `sqlite3` in builds of Python that lack it. Queues in memory work there
+        too; `check_sqlite` refuses files. Has the names that are used at import and after
+        `except`."""
 
         sqlite_version = "missing (it was built without its module sqlite3)"
         sqlite_version_info = (0,)
@@ -124,19 +125,19 @@ def explained(error: sqlite3.Error | UnicodeDecodeError | OSError, path: str) ->
         return StorageError(f"{where}: {error.strerror or error}")
     if isinstance(error, UnicodeDecodeError):
         return StorageCorruptError(f"{where}: {_TEXTS[CORRUPT]}")
-    code, told = code_of(error), f" (SQLite: {error})"
-    if code == _FULL or (code == _IOERR and _no_room(path)):
-        return StorageFullError(f"{where}: {_TEXTS[_FULL]}{told}")
+    code, detail = code_of(error), f" (SQLite: {error})"
+    if code == _FULL or (code == _IOERR and _is_disk_full(path)):
+        return StorageFullError(f"{where}: {_TEXTS[_FULL]}{detail}")
     if code in (CORRUPT, _NOTADB):
-        return StorageCorruptError(f"{where}: {_TEXTS[code]}{told}")
+        return StorageCorruptError(f"{where}: {_TEXTS[code]}{detail}")
     if getattr(error, "sqlite_errorcode", None) == _READONLY_DBMOVED:
-        return StorageError(f"{where}: the file was moved, replaced or deleted while open{told}")
+        return StorageError(f"{where}: the file was moved, replaced or deleted while open{detail}")
     if code is None or code not in _TEXTS:
         return StorageError(f"{where}: SQLite reports: {error}")
-    return StorageError(f"{where}: {_TEXTS[code]}{told}")
+    return StorageError(f"{where}: {_TEXTS[code]}{detail}")
 
 
-def _no_room(path: str) -> bool:
+def _is_disk_full(path: str) -> bool:
     # On a full disk, SQLite reports an I/O error when it cannot extend the index of its log.
     if sys.platform == "win32":  # which has no statvfs
         return False
@@ -261,14 +262,14 @@ def read_transaction(path: str, action: Callable[[Connection], T]) -> T:
         before = _unopened_state(path)
         immutable = before is not None
         try:
-            found = _read_once(path, immutable, action)
+            result = _read_once(path, immutable, action)
         except Exception as error:  # any kind: `action` may have seen a half-written page
             failure = error
             if _unopened_state(path) != before or (not immutable and code_of(error) == _CANTOPEN):
                 continue  # an owner has opened the file, or closed it and removed the log
             break
         if not immutable or _unopened_state(path) == before:
-            return found
+            return result
         failure = StorageError(f"{shown(path)} is opened and closed again and again; try later")
     if isinstance(failure, SQLITE_ERRORS):
         raise explained(failure, path) from failure
@@ -289,14 +290,14 @@ def _unopened_state(path: str) -> tuple[int, int, int, int] | None:
     """Returns values that change whenever the file does, or `None` if it has a log, so that it may
     be open."""
     try:
-        found = os.stat(path)
+        status = os.stat(path)
     except OSError as error:
         raise explained(error, path) from error
-    if not stat.S_ISREG(found.st_mode):
+    if not stat.S_ISREG(status.st_mode):
         raise StorageError(f"{shown(path)} is not a file")
     if has_log(path):
         return None
-    return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns
+    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns
 
 
 def leak(connection: Connection) -> None:

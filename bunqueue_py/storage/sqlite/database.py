@@ -90,8 +90,8 @@ MigrationStep = Callable[[Connection], None]
 
 
 def _add_dependencies(connection: Connection) -> None:
-    """Jobs can depend on jobs: `links` in a job's `extras`, edges and proofs in `rest`. No table
-    changes, but releases that only know version 1 would report such rows as damaged."""
+    """Jobs can depend on jobs: `links` in a job's `extras`, edges and tombstones in `rest`. No
+    table changes, but releases that only know version 1 would report such rows as damaged."""
 
 
 def _add_attempt_details(connection: Connection) -> None:
@@ -143,25 +143,25 @@ def missing_tables(connection: Connection) -> list[str]:
     return [name for name in TABLES if (name,) not in rows]
 
 
-def check_header(found: Header, path: str, newest: int = VERSION) -> None:
+def check_header(header: Header, path: str, newest: int = VERSION) -> None:
     """Raises `StorageError` if the database belongs to another application, `SchemaVersionError`
     if its version is newer than `newest`."""
-    if found.application_id != APPLICATION_ID:
+    if header.application_id != APPLICATION_ID:
         raise StorageError(
             f"{shown(path)} is an SQLite database of another application (its application_id is "
-            f"{found.application_id:#x} and not {APPLICATION_ID:#x}): name another file. It has "
+            f"{header.application_id:#x} and not {APPLICATION_ID:#x}): name another file. It has "
             "not been touched"
         )
-    if found.version > newest:
+    if header.version > newest:
         raise SchemaVersionError(
-            f"{shown(path)} has schema version {found.version}, and this release of bunqueue_py "
+            f"{shown(path)} has schema version {header.version}, and this release of bunqueue_py "
             f"knows versions up to {newest}: open it with the release that wrote it, or a newer "
             "one. The file has not been touched"
         )
-    if found.version < 1:
+    if header.version < 1:
         raise StorageCorruptError(
             f"{shown(path)} says that it is a bunqueue_py database of schema version "
-            f"{found.version}, which never existed: the header is damaged. The file has not been "
+            f"{header.version}, which never existed: the header is damaged. The file has not been "
             "touched"
         )
 
@@ -250,11 +250,11 @@ def close_database(connection: Connection, path: str) -> None:
         raise explained(error, path) from error
 
 
-def checkpoint(connection: Connection, patience_ms: int = 500) -> bool:
+def checkpoint(connection: Connection, timeout_ms: int = 500) -> bool:
     """Writes the content of the log into the file and empties the log. Returns `False`, with the
-    log as it was, if a reader that began earlier is still reading after `patience_ms`."""
+    log as it was, if a reader that began earlier is still reading after `timeout_ms`."""
     (before,) = connection.execute("PRAGMA busy_timeout").fetchone()
-    connection.execute(f"PRAGMA busy_timeout = {patience_ms}").fetchall()
+    connection.execute(f"PRAGMA busy_timeout = {timeout_ms}").fetchall()
     try:
         busy: int = connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
     finally:
@@ -265,12 +265,12 @@ def checkpoint(connection: Connection, patience_ms: int = 500) -> bool:
 def check_serializer(connection: Connection, name: str, path: str) -> None:
     """Raises `StorageError` if the file was written with another serializer. A new file remembers
     the name."""
-    known = read_meta(connection, "serializer")
-    if known is None:
+    stored = read_meta(connection, "serializer")
+    if stored is None:
         write_meta(connection, "serializer", name)
-    elif known != name:
+    elif stored != name:
         raise StorageError(
-            f"{shown(path)} was written with the serializer {known!r}, and {name!r} cannot read "
+            f"{shown(path)} was written with the serializer {stored!r}, and {name!r} cannot read "
             "what it wrote: open the file with that one, or finish its jobs with it first. "
             "Nothing has been changed"
         )
@@ -295,11 +295,11 @@ def _check_file(path: str, newest: int) -> bool | None:
     logged = has_log(path)
     try:
         with closing(connect_immutable(path)) as connection:
-            found = read_header(connection)
+            header = read_header(connection)
             if not logged:
-                return _check_content(connection, found, path, newest)
-            if not found.blank:
-                check_header(found, path, newest)
+                return _check_content(connection, header, path, newest)
+            if not header.blank:
+                check_header(header, path, newest)
     except sqlite3.DatabaseError as error:
         # After a kill during a checkpoint, the first page may refer to pages that so far are only
         # in the log.
@@ -317,12 +317,12 @@ def _check_file(path: str, newest: int) -> bool | None:
         return _check_content(connection, read_header(connection), path, newest)
 
 
-def _check_content(connection: Connection, found: Header, path: str, newest: int) -> bool | None:
-    if found.blank:
+def _check_content(connection: Connection, header: Header, path: str, newest: int) -> bool | None:
+    if header.blank:
         return None
-    check_header(found, path, newest)
+    check_header(header, path, newest)
     missing = missing_tables(connection)
-    if missing and found.version in READABLE:
+    if missing and header.version in READABLE:
         raise StorageCorruptError(
             f"{shown(path)} is damaged: it has no table {', '.join(missing)}. Open a backup of it"
         )
@@ -347,17 +347,17 @@ def _migrate(
     Before that it copies the database to `<path>.v<N>.bak`, where N is the old version. All steps
     are one transaction: if one fails, the file is as it was.
     """
-    found = _pragma(connection, "user_version")
-    if found == to:
+    current = _pragma(connection, "user_version")
+    if current == to:
         return False
-    missing = [(version, step) for version, step in steps if found < version <= to]
-    if [version for version, _ in missing] != list(range(found + 1, to + 1)):
+    missing = [(version, step) for version, step in steps if current < version <= to]
+    if [version for version, _ in missing] != list(range(current + 1, to + 1)):
         raise StorageError(
-            f"{shown(path)} has schema version {found}, and this release of bunqueue_py cannot "
+            f"{shown(path)} has schema version {current}, and this release of bunqueue_py cannot "
             f"migrate from there to version {to}: open it once with an intermediate release. The "
             "file has not been touched"
         )
-    copy = f"{path}.v{found}.bak"
+    copy = f"{path}.v{current}.bak"
     _log.info("%s has an older schema; copying it to %s and migrating it", path, copy)
     copy_database(path, copy)
     connection.execute("BEGIN IMMEDIATE")
@@ -400,10 +400,10 @@ def copy_database(path: str, target: str) -> None:
 
 def _copy(source: Connection, path: str, partial: str) -> None:
     _remove_partial(partial)  # `read_transaction` may call this a second time
-    # This read begins the transaction. So the copy is of this moment, and need not start again when
-    # the owner commits.
-    found = read_header(source)
-    check_header(found, path, newest=found.version)  # every version can be copied
+    # This read begins the transaction. So the copy is of one snapshot, and need not start again
+    # when the owner commits.
+    header = read_header(source)
+    check_header(header, path, newest=header.version)  # every version can be copied
     with closing(open_connection(partial, "mode=rwc")) as copy:
         try:
             # An unfinished copy is deleted, so it needs neither a journal nor syncing.

@@ -75,10 +75,10 @@ def verify(path: str, now_ms: int, decode: Callable[[StoredRow], object]) -> Rep
         return check_database(connection, path), *_find_problems(connection, path, now_ms, decode)
 
     try:
-        found, problems, jobs = read_transaction(path, check)
+        file_version, problems, jobs = read_transaction(path, check)
     except StorageCorruptError as error:
         problems, jobs = [str(error)], None
-    version = None if jobs is None else found
+    version = None if jobs is None else file_version
     log_size = _file_size(path + "-wal")
     return Report(not problems, tuple(problems), jobs, _file_size(path), log_size, version)
 
@@ -163,8 +163,8 @@ def _file_size(path: str) -> int:
 
 
 def backup(path: str, target: PathInput, clock: Clock) -> str:
-    """Copies the database at the real path `path`, as it is at one moment, to `target`. Returns the
-    real path of the copy once it is on disk. The owner can write meanwhile.
+    """Copies the database at the real path `path`, as one consistent snapshot, to `target`. Returns
+    the real path of the copy once it is on disk. The owner can write meanwhile.
 
     `target` is a new file, or a bunqueue_py database that no manager has open. The finished copy
     replaces it in one step; after an error it is as it was.

@@ -50,8 +50,8 @@ class FileLock:
         if sys.platform == "linux" and descriptor is not None:
             with suppress(OSError):
                 _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
-            found = os.fstat(descriptor)
-            _unclosed[descriptor] = found.st_dev, found.st_ino
+            status = os.fstat(descriptor)
+            _unclosed[descriptor] = status.st_dev, status.st_ino
             # Closing a descriptor ends all of SQLite's locks on that file in this process. So it
             # stays open while any connection, such as a read-only view, has one.
             for unused in list(_unclosed):
@@ -69,10 +69,13 @@ class FileLock:
 
 
 def _open(path: str) -> int:
-    found = os.stat(path)
+    status = os.stat(path)
     for descriptor, identity in _unclosed.copy().items():
         # another thread may have taken it meanwhile
-        if identity == (found.st_dev, found.st_ino) and _unclosed.pop(descriptor, None) is not None:
+        if (
+            identity == (status.st_dev, status.st_ino)
+            and _unclosed.pop(descriptor, None) is not None
+        ):
             return descriptor
     return os.open(path, os.O_RDWR)
 
@@ -86,8 +89,8 @@ if sys.platform == "linux":
 
     def _is_in_use(descriptor: int) -> bool:
         with suppress(OSError):
-            found = _control(descriptor, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, _SQLITE_BYTES)
-            return found != fcntl.F_UNLCK
+            kind = _control(descriptor, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, _SQLITE_BYTES)
+            return kind != fcntl.F_UNLCK
         return False
 
 
@@ -102,7 +105,7 @@ forks.on_fork(_close_inherited)
 
 def mount_problem(path: str) -> str | None:
     """Returns a warning if the file at that real path is mounted without its folder."""
-    escaped = re.sub(rb"[ \t\n\\]", lambda found: b"\\%03o" % found[0][0], os.fsencode(path))
+    escaped = re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % match[0][0], os.fsencode(path))
     with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
         if any(line.split(b" ")[4:5] == [escaped] for line in mounts):
             return (

@@ -45,7 +45,7 @@ _LOCKED_BY_OTHER = (errno.EACCES, errno.EAGAIN, errno.EDEADLK)
 
 
 class OwnedByOtherPath(StorageLockedError):
-    """The owner has opened the file by another path, so it cannot be joined."""
+    """The owner has opened the file by another path, so no process can connect to it."""
 
 
 class Ownership:
@@ -71,9 +71,10 @@ class Ownership:
     ) -> None:
         self.path = path
         self._shared = shared
-        #: kept until this owner knows better, for the case that it dies before the others report
+        #: the previous owner's count stays until the takeover ends, in case this owner dies before
+        #: that
         self._peers = peers_before if shared else 0
-        #: how many processes had joined the last owner when it ended
+        #: how many processes were connected to the previous owner when it exited
         self.peers_before = peers_before
         self._lock_path = lock_path
         self._descriptor: int | None = descriptor
@@ -94,7 +95,7 @@ class Ownership:
         another one. Then raises `StorageLockedError`, which names the owner.
         """
         lock_path = path + ".lock"
-        begun = clock.effort()[0]
+        start = clock.effort()[0]
         pause = _FIRST_POLL_MS
         while True:
             peers = read_owner(lock_path).peers
@@ -111,7 +112,7 @@ class Ownership:
             if timeout_ms is not None:
                 # the locks of a process that is just dying end one by one
                 limit_ms = max(timeout_ms, 4 * _POLL_MS) if by_other_path else timeout_ms
-                left = limit_ms - (clock.effort()[0] - begun)
+                left = limit_ms - (clock.effort()[0] - start)
                 if left <= 0 and by_other_path:
                     raise _other_path_error(path)
                 if left <= 0:
@@ -126,8 +127,8 @@ class Ownership:
         """Remembers which file is at the path, and its log. To be called once it is open."""
         if not self._file_lock.take():
             raise _other_path_error(self.path)
-        found = os.stat(self.path)
-        self._database = (found.st_dev, found.st_ino)
+        status = os.stat(self.path)
+        self._database = (status.st_dev, status.st_ino)
         if self._shared and self._descriptor is not None:
             # another user may have to take over; fails if that user has made the lock file
             with suppress(OSError):
@@ -178,16 +179,16 @@ class Ownership:
         Returns an error message, or `None` if all is well. Replaces a deleted lock file."""
         if self._descriptor is None:
             return f"{shown(self.path)} is no longer owned by this manager"
-        found = _identity(self.path)
-        if self._database is not None and found != self._database:
-            what = "deleted or moved away" if found is None else "replaced by another file"
+        current = _identity(self.path)
+        if self._database is not None and current != self._database:
+            what = "deleted or moved away" if current is None else "replaced by another file"
             return (
                 f"{shown(self.path)} was {what} while this manager had it open: what is written "
                 "goes to the old file, which is lost with this process. Restart with the right "
                 "file in place"
             )
-        for name, known in self._log_files.items():
-            if known is not None and _identity(name) != known:
+        for name, identity in self._log_files.items():
+            if identity is not None and _identity(name) != identity:
                 return (
                     f"{shown(name)}, a part of the database, was deleted or replaced while this "
                     "manager had it open: what is written would be lost if this process died. "
@@ -199,8 +200,8 @@ class Ownership:
         for _ in range(_MAX_RELOCK_ATTEMPTS):
             if descriptor is not None:
                 break
-            # Another manager may be trying to open the database. It gives the lock file back as
-            # soon as it finds the log locked.
+            # Another manager may be trying to open the database. It releases the lock file as soon
+            # as it finds the log locked.
             _never.wait(_FIRST_POLL_MS / 1000)
             descriptor = _open_locked(self._lock_path, self._shared, self._peers)
         if descriptor is None:
@@ -219,7 +220,7 @@ class Ownership:
         return None
 
     def count_peers(self, peers: int) -> None:
-        """Notes how many processes have joined this one."""
+        """Records in the lock file how many processes are connected."""
         self._peers = peers
         if self._descriptor is not None:
             _write_owner(self._descriptor, self._shared, peers)
@@ -237,8 +238,8 @@ class Ownership:
             return
         try:
             # Deleted before it is unlocked, so that only an owner ever deletes one. A process that
-            # waits for the lock on this file then notices that the file is gone.
-            # It stays where processes have joined, so that the next owner knows their number.
+            # waits for the lock on this file then notices that the file is gone. The file stays if
+            # processes are connected, so that the next owner knows their number.
             if not self._peers and _identity(self._lock_path) == _identity_of(descriptor):
                 with suppress(OSError):
                     if sys.platform == "win32":
@@ -275,11 +276,11 @@ class Ownership:
 def give_access_like(database: str, file: str | int) -> None:
     """Gives a file the permissions of the database, and its user and group if that is allowed."""
     if sys.platform != "win32":  # there, both inherit the access list of their folder
-        found = os.stat(database)
-        for user, group in ((-1, found.st_gid), (found.st_uid, -1)):
+        status = os.stat(database)
+        for user, group in ((-1, status.st_gid), (status.st_uid, -1)):
             with suppress(OSError):
                 os.chown(file, user, group, follow_symlinks=isinstance(file, int))
-        os.chmod(file, found.st_mode & 0o666)
+        os.chmod(file, status.st_mode & 0o666)
 
 
 def _open_locked(lock_path: str, shared: bool, peers: int) -> int | None:
@@ -345,8 +346,9 @@ def _other_path_error(path: str) -> OwnedByOtherPath:
 
 
 class Owner(NamedTuple):
-    """What a lock file says: the process of the owner, if that can be read, and whether other
-    processes may join it, with how many that have. Its text is a part of error messages."""
+    """The content of a lock file: the owner's process (`pid` is `None` if it cannot be read),
+    whether the file is shared, and the number of connected processes. Its `str` is used in error
+    messages."""
 
     pid: int | None
     host: str
@@ -355,8 +357,8 @@ class Owner(NamedTuple):
 
     @property
     def may_live(self) -> bool:
-        """False if there is no such process. Leaves the lock alone, which a program that starts
-        must find free."""
+        """False if there is no such process. Does not test the lock, because a starting program
+        must find that free."""
         if self.pid is None or self.host != _host():
             return self.pid is not None
         try:
@@ -390,15 +392,15 @@ def _host() -> str:
 
 def _identity(path: str) -> tuple[int, int] | None:
     try:
-        found = os.stat(path)
+        status = os.stat(path)
     except OSError:
         return None
-    return found.st_dev, found.st_ino
+    return status.st_dev, status.st_ino
 
 
 def _identity_of(descriptor: int) -> tuple[int, int]:
-    found = os.fstat(descriptor)
-    return found.st_dev, found.st_ino
+    status = os.fstat(descriptor)
+    return status.st_dev, status.st_ino
 
 
 if sys.platform == "win32":

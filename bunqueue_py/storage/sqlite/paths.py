@@ -101,14 +101,14 @@ def _refuse_setting(text: str, option: str) -> None:
 def _refuse_address(text: str, option: str) -> None:
     """Raises `ValidationError` for the address of a server, and for a path written as a URL. The
     message leaves out whatever may contain a password."""
-    found = _ADDRESS.search(text.replace(os.sep, "/"))
-    if found is None:
+    match = _ADDRESS.search(text.replace(os.sep, "/"))
+    if match is None:
         return
-    scheme, rest = found.groups(default="")
-    begins = found.start() == 0 and text.startswith("://", len(scheme))
+    scheme, location = match.groups(default="")
+    begins = match.start() == 0 and text.startswith("://", len(scheme))
     if not begins and os.path.isdir(os.path.dirname(text)):
         return  # a path whose folder has such a name
-    place = rest.partition("?")[0]
+    place = location.partition("?")[0]
     if scheme.partition("+")[0].lower() not in ("sqlite", "file") or "@" in place:
         raise ValidationError(
             f"{option} must be the path of a file, not an address ({scheme}://...): "
@@ -154,13 +154,13 @@ def usable_path(path: str, option: str = "storage") -> str:
     real = os.path.realpath(path)
     _check_length(real, option)
     try:
-        found: os.stat_result | None = os.stat(real)
+        status: os.stat_result | None = os.stat(real)
     except FileNotFoundError:
-        found = None
+        status = None
     except OSError as error:
         raise StorageError(f"{shown(path)} cannot be reached: {error.strerror}") from error
-    if found is not None:
-        _check_regular_file(real, found, option)
+    if status is not None:
+        _check_regular_file(real, status, option)
     folder = os.path.dirname(real)
     if not os.path.isdir(folder):
         hint = '; "~" is not expanded here, os.path.expanduser does it' if "~" in path else ""
@@ -176,18 +176,18 @@ def usable_path(path: str, option: str = "storage") -> str:
     return real
 
 
-def _check_regular_file(real: str, found: os.stat_result, option: str) -> None:
-    if stat.S_ISDIR(found.st_mode):
+def _check_regular_file(real: str, status: os.stat_result, option: str) -> None:
+    if stat.S_ISDIR(status.st_mode):
         raise ValidationError(f"{option} must name a file, and {shown(real)} is a folder")
-    if not stat.S_ISREG(found.st_mode):
+    if not stat.S_ISREG(status.st_mode):
         raise ValidationError(
             f"{option} must name a regular file, and {shown(real)} is a device, pipe or socket"
         )
-    if found.st_nlink > 1:
+    if status.st_nlink > 1:
         # The names of the log and the lock file derive from this one. Opened under two names at
         # once, the database would be damaged.
         raise StorageError(
-            f"{shown(real)} has {found.st_nlink} names (hard links), and SQLite keeps its log by "
+            f"{shown(real)} has {status.st_nlink} names (hard links), and SQLite keeps its log by "
             "the name: remove the other names, or copy the file"
         )
     if not os.access(real, os.R_OK | os.W_OK):

@@ -95,16 +95,16 @@ class Reader:
 
 def check_database(connection: Connection, path: str) -> int:
     """Returns the version of the database. Raises `StorageError` if its rows cannot be read."""
-    found = read_header(connection)
-    if found.blank:
+    header = read_header(connection)
+    if header.blank:
         raise StorageError(f"{shown(path)} is empty: no manager has opened it yet")
-    database.check_header(found, path)
-    if found.version not in database.READABLE:
+    database.check_header(header, path)
+    if header.version not in database.READABLE:
         raise StorageError(
-            f"{shown(path)} has schema version {found.version}, and this release reads version "
+            f"{shown(path)} has schema version {header.version}, and this release reads version "
             f"{database.VERSION}: open it with a QueueManager once, which migrates it"
         )
-    return found.version
+    return header.version
 
 
 def count_jobs(
@@ -283,8 +283,8 @@ class OwnerReader:
     yet, which `unwritten` returns newest first, else from disk.
 
     Has a read-only connection of its own, beside the writer's, which it opens when first needed. It
-    locks itself; call it without holding a shard's lock. No transaction stays open, so checkpoints
-    need not wait for it.
+    has its own lock; call it without holding a shard's lock. No transaction stays open, so
+    checkpoints need not wait for it.
     """
 
     __slots__ = ("_closed", "_connection", "_decoder", "_lock", "_unwritten", "path")
@@ -310,10 +310,10 @@ class OwnerReader:
         """See `Storage.read_result`."""
         unwritten = self._unwritten()
         for marks in unwritten:
-            found = marks.jobs.get(job_id, _UNKNOWN)
-            if found is _UNKNOWN:
+            marked = marks.jobs.get(job_id, _UNKNOWN)
+            if marked is _UNKNOWN:
                 continue
-            row: JobRow | None = found
+            row: JobRow | None = marked
             if row is None or row[RESULT_SIZE] < 0:
                 return None
             if row[RESULT] is not None:
@@ -326,8 +326,8 @@ class OwnerReader:
 
     def _result_on_disk(self, job_id: str) -> bytes | None:
         with self._lock:
-            found = self._query_one(_RESULT, job_id)
-        return None if found is None or found[0].__class__ is not bytes else found[0]
+            row = self._query_one(_RESULT, job_id)
+        return None if row is None or row[0].__class__ is not bytes else row[0]
 
     def completed_ids(
         self, queue: str, until_ms: int, after: tuple[int, int], limit: int

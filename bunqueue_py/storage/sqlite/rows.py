@@ -5,9 +5,9 @@ and reading all of them when the file is opened.
 | ---------------- | ------- |
 | id, queue, seq, state, priority, run_at, entered | what can be searched for; times in ms |
 | meta   | JSON array: name, options, created, started, attempts made, size of the result (-1 if |
-|        | none), custom id, terms, extras. The last three are left out if the job has none of |
-|        | them. If it also never started, and entered its state when created, only the first two |
-|        | are there |
+|        | none), custom id, deduplication policy, extras. The last three are left out if the job |
+|        | has none of them. If it also never started, and entered its state when created, only |
+|        | the first two are there |
 | data   | payload, or 0 if it is in the table `payloads` |
 | result | result, or 0 if there is none, or if it is in the table `results` |
 
@@ -146,7 +146,7 @@ class RowEncoder:
                 name,
                 options,
                 custom_id,
-                terms,
+                dedup,
                 extras,
                 data,
                 result,
@@ -157,15 +157,26 @@ class RowEncoder:
                 last_name, last_options, last_fields = name, options, None
             # Jobs of one batch or millisecond mostly have the same meta. Extras are not compared:
             # 1 and 1.0 are equal, but their texts are not.
-            fields = entered, created, started, attempts, custom_id, terms, size
+            fields = entered, created, started, attempts, custom_id, dedup, size
             if extras is not None or fields != last_fields:
                 meta, last_fields = _meta(head, row), fields if extras is None else None
             if result is not None and len(result) <= INLINE_BYTES:
-                kept: Any = bytearray(result)
+                result_value: Any = bytearray(result)
             else:
-                kept = KEEP if size >= 0 and keeps_result(row) else ABSENT
+                result_value = KEEP if size >= 0 and keeps_result(row) else ABSENT
             payload = ABSENT if data is None or len(data) > INLINE_BYTES else bytearray(data)
-            into += job_id, queue, seq, state, priority, run_at, entered, meta, payload, kept
+            into += (
+                job_id,
+                queue,
+                seq,
+                state,
+                priority,
+                run_at,
+                entered,
+                meta,
+                payload,
+                result_value,
+            )
 
     def _head(self, name: str, options: Options) -> str:
         """Returns the beginning of the meta, which is the same for most jobs."""
@@ -181,9 +192,9 @@ class RowEncoder:
 
 def _meta(head: str, row: JobRow) -> str | bytearray:
     created, started, attempts = row[CREATED], row[STARTED], row[ATTEMPTS_MADE]
-    custom_id, terms, extras = row[CUSTOM_ID], row[DEDUP], row[EXTRAS]
+    custom_id, dedup, extras = row[CUSTOM_ID], row[DEDUP], row[EXTRAS]
     result_size = row[RESULT_SIZE]
-    plain = custom_id is None and terms is None and extras is None
+    plain = custom_id is None and dedup is None and extras is None
     if plain and started is None and not attempts and result_size < 0 and created == row[ENTERED]:
         # the same text for most waiting jobs, so that it is parsed only once when the file is
         # opened
@@ -192,15 +203,15 @@ def _meta(head: str, row: JobRow) -> str | bytearray:
         start = _NOT_STARTED if started is None else started
         text = f"{head},{created},{start},{attempts},{result_size}"
         if not plain:
-            text += _meta_end(custom_id, terms, extras)
+            text += _meta_end(custom_id, dedup, extras)
         text += "]"
     return text if text.isascii() else bindable(text)
 
 
-def _meta_end(custom_id: str | None, terms: DedupRow | None, extras: ExtrasRow | None) -> str:
+def _meta_end(custom_id: str | None, dedup: DedupRow | None, extras: ExtrasRow | None) -> str:
     text = "null,null"
-    if custom_id is not None or terms is not None:
-        text = "".join(encode([custom_id, terms], 0))[1:-1]
+    if custom_id is not None or dedup is not None:
+        text = "".join(encode([custom_id, dedup], 0))[1:-1]
     if extras is None:
         return f",{text},null"
     padding = _BLOCKED_PADDING if extras.timeline == STILL_BLOCKED else ""
@@ -263,7 +274,7 @@ class RowDecoder:
                         and 0 <= entered < LIMIT
                     ):
                         raise ValueError(_BAD_COLUMN)
-                    name, options, created, started, attempts, size, custom_id, terms, extras = (
+                    name, options, created, started, attempts, size, custom_id, dedup, extras = (
                         metas.get(meta) or self._parse_meta(meta)
                     )
                     if run_at == entered:
@@ -296,7 +307,7 @@ class RowDecoder:
                     name,
                     options,
                     custom_id,
-                    terms,
+                    dedup,
                     extras,
                     data,
                     result if result.__class__ is bytes else None,
@@ -309,10 +320,10 @@ class RowDecoder:
         """Returns the parts of the meta. The time of creation is `None` if the job was created when
         it entered its state."""
         name, text, *more = _parse_json(text_of(meta))
-        created, started, attempts, size, *rest = more or (0, None, 0, -1)
-        custom_id, terms, extras = rest or (None, None, None)
+        created, started, attempts, size, *optional = more or (0, None, 0, -1)
+        custom_id, dedup, extras = optional or (None, None, None)
         _check_meta(name, created, started, attempts, size, custom_id)
-        found = (
+        parsed = (
             sys.intern(name),  # one object for all jobs of that name
             self._options_of(text),
             created if more else None,
@@ -320,24 +331,24 @@ class RowDecoder:
             attempts,
             size,
             custom_id,
-            None if terms is None else read_dedup(terms),
+            None if dedup is None else read_dedup(dedup),
             None if extras is None else read_extras(extras),
         )
         if not more:
             if len(self._metas) >= _CACHE_SIZE:
                 self._metas.clear()
-            self._metas[meta] = found
-        return found
+            self._metas[meta] = parsed
+        return parsed
 
     def _options_of(self, text: Any) -> Options:
-        known = self._options.get(text)
-        if known is None:
-            known = read_options(text, self._default.max_timeline)
+        options = self._options.get(text)
+        if options is None:
+            options = read_options(text, self._default.max_timeline)
             if len(self._options) >= _CACHE_SIZE:
                 self._options.clear()
                 self._options[""] = self._default
-            self._options[text] = known
-        return known
+            self._options[text] = options
+        return options
 
 
 _decoder: Any = json.JSONDecoder()
@@ -545,8 +556,8 @@ def _with_payload(connection: Connection, raw: tuple[Any, ...]) -> tuple[Any, ..
     data = raw[_DATA_COLUMN]
     if data.__class__ is bytes or (data is not None and data != ABSENT):
         return raw
-    found = connection.execute("SELECT data FROM payloads WHERE id = ?", (raw[0],)).fetchone()
-    return raw if found is None else (*raw[:_DATA_COLUMN], *found, *raw[_DATA_COLUMN + 1 :])
+    payload = connection.execute("SELECT data FROM payloads WHERE id = ?", (raw[0],)).fetchone()
+    return raw if payload is None else (*raw[:_DATA_COLUMN], *payload, *raw[_DATA_COLUMN + 1 :])
 
 
 def stored_metadata(connection: Connection, path: str) -> list[tuple[str, str, Any]]:
@@ -556,10 +567,10 @@ def stored_metadata(connection: Connection, path: str) -> list[tuple[str, str, A
         rows = connection.execute("SELECT kind, key, body FROM rest").fetchall()
     finally:
         connection.text_factory = str
-    found = []
+    metadata = []
     for kind, key, body in rows:
         try:
-            found.append((text_of(kind), text_of(key), json.loads(text_of(body))))
+            metadata.append((text_of(kind), text_of(key), json.loads(text_of(body))))
         except (ValueError, RecursionError) as error:
             _log.error(
                 "%s: %s of %s cannot be parsed and is skipped: %s",
@@ -568,7 +579,7 @@ def stored_metadata(connection: Connection, path: str) -> list[tuple[str, str, A
                 shown(key),
                 error,
             )
-    return found
+    return metadata
 
 
 def text_or_bytes(stored: bytes) -> str | bytes:

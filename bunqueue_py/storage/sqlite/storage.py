@@ -88,7 +88,8 @@ class SqliteStorage:
     disk is older than this. `max_unflushed` (1 to 100,000,000): number of changes that may wait
     while the disk fails; then no more jobs are accepted. `lock_timeout`: how long to wait while
     another manager has the file (`None`: forever). `unflushed_dir`: folder for changes that could
-    not be written before the close, if they cannot be saved beside the file.
+    not be written before the close, if they cannot be saved beside the file. `answer_timeout`: with
+    `share`, how long a call waits for the process that owns the file.
 
     >>> SqliteStorage("jobs.db", max_lag=0.5)
     SqliteStorage('...jobs.db')
@@ -139,8 +140,8 @@ class SqliteStorage:
         self._session: StorageSession | None = None
         # Stays after the close, for calls that wait for a change made before.
         self._writer = cast(Writer, _NotOpen(self._path))
-        # `Storage.wait_for_writer`, replaced by the writer's own method, because every verb calls
-        # it
+        # `Storage.wait_for_writer`. `open` replaces it by the writer's own method, to save a call
+        # in every operation
         self.wait_for_writer: Callable[[], None] = lambda: self._writer.wait_for_writer()
 
     def __repr__(self) -> str:
@@ -167,12 +168,12 @@ class SqliteStorage:
                 )
             self._in_use = True
         try:
-            session, rest = open_session(
+            session, metadata = open_session(
                 self._path, self._settings, serializer_name, default, clock
             )
             self._session, self._writer = session, session.writer
             self.wait_for_writer = session.writer.wait_for_writer
-            return Recovered(session.clean, session.jobs, rest)
+            return Recovered(session.clean, session.jobs, metadata)
         except BaseException:
             opened, self._session = self._session, None
             if opened is not None:
@@ -205,31 +206,33 @@ class SqliteStorage:
                 self._session = session
 
     def share(self, *, creates: bool) -> None:
-        """Has the next opening say that other processes may join, and not wait for the file.
+        """Makes the next `open` mark the file as shared, and fail at once if it has an owner.
         `creates`: whether it may create the file."""
         self._settings = self._settings._replace(shared=True, lock_timeout_ms=0, creates=creates)
 
     def problems(self) -> list[str]:
         """What is wrong with the open file, apart from a failed commit."""
         session = self._session
-        found = () if session is None else (session.mount_problem, *session.writer.failing_upkeep())
-        return [problem for problem in found if problem is not None]
+        problems = (
+            () if session is None else (session.mount_problem, *session.writer.maintenance_errors())
+        )
+        return [problem for problem in problems if problem is not None]
 
     def count_peers(self, peers: int) -> None:
-        """Notes how many processes have joined, for the next owner."""
+        """Records the number of connected processes, for the next owner."""
         session = self._session
         if session is not None:
             session._ownership.count_peers(peers)
 
     @property
     def peers_before(self) -> int:
-        """How many processes had joined the last owner when it ended."""
+        """How many processes were connected to the previous owner when it exited."""
         session = self._session
         return 0 if session is None else session._ownership.peers_before
 
     @property
     def answer_timeout_s(self) -> float:
-        """How long a process that has joined waits for an answer of the owner."""
+        """How long a connected process waits for the owner's reply."""
         return self._settings.answer_timeout_ms / 1000
 
     @property
@@ -296,7 +299,7 @@ class SqliteStorage:
 
     @property
     def writer(self) -> Writer:
-        """What writes the file, while it is open."""
+        """The file's writer, while the file is open."""
         return self._writer
 
     def flush(self, timeout_ms: int | None = None) -> None:
@@ -373,7 +376,8 @@ class SqliteStorage:
 
 
 class _NotOpen:
-    """Stands for the writer until a manager opens the storage. Every use raises `StorageError`."""
+    """A placeholder for the writer until a manager opens the storage. Every use raises
+    `StorageError`."""
 
     __slots__ = ("_path",)
 
@@ -402,7 +406,7 @@ def open_session(
     path: str, settings: StorageSettings, serializer_name: str, default: Options, clock: Clock
 ) -> tuple[StorageSession, list[tuple[str, str, Any]]]:
     """Becomes the owner of the file, opens it, and applies changes that an earlier process could
-    not write. Also returns the content of the table `rest`. After an error the file is as it
+    not write. Also returns the metadata (the table `rest`). After an error the file is as it
     was."""
     real = usable_path(path, "path")
     unflushed_paths = UnflushedPaths(real, settings.unflushed_dir)
@@ -418,7 +422,7 @@ def open_session(
             write_meta(opened.connection, "clean", 0)
             check_serializer(opened.connection, serializer_name, real)
             unflushed_files = apply_unflushed(opened.connection, unflushed_paths)
-            rest = stored_metadata(opened.connection, real)
+            metadata = stored_metadata(opened.connection, real)
             committer = Committer(opened.connection, partial(_reconnect, ownership))
             writer = Writer(
                 committer,
@@ -438,7 +442,7 @@ def open_session(
                 opening=unflushed_paths.opening,
                 unflushed_files=unflushed_files,
             )
-            return session, rest
+            return session, metadata
         except BaseException as error:
             _close_connection(opened.connection, real, mark_clean=False)
             if isinstance(error, (*SQLITE_ERRORS, OSError)):

@@ -78,21 +78,21 @@ def save_unflushed(marks: Marks, paths: UnflushedPaths, why: StorageError) -> St
         except OSError as error:
             refusals.append(f"{path}: {error.strerror or error}")
             continue
-        made = StorageError(
+        problem = StorageError(
             f"{head}: they are in {shown(path)}, and are applied when the database is opened the "
             f"next time. The reason: {why}",
             accepted=True,
         )
         break
     else:
-        made = StorageError(
+        problem = StorageError(
             f"{head} and are LOST, because no other file could be written either "
             f"({'; '.join(refusals)}). The reason: {why}",
             accepted=True,
         )
-        _log.critical("%s", made)
-    made.__cause__ = why
-    return made
+        _log.critical("%s", problem)
+    problem.__cause__ = why
+    return problem
 
 
 class UnflushedFile(NamedTuple):
@@ -113,9 +113,9 @@ def apply_unflushed(connection: Connection, paths: UnflushedPaths) -> list[Unflu
     """
     last = database.read_meta(connection, _OPENINGS)
     opening = last if isinstance(last, int) else 0
-    found = [(path, *parts) for path in paths if (parts := _read_file(path, paths.path))]
+    saved = [(path, *parts) for path in paths if (parts := _read_file(path, paths.path))]
     files = []
-    for path, head, lines in found:
+    for path, head, lines in saved:
         current = head["opening"] == opening
         if current:
             try:
@@ -205,15 +205,15 @@ def _open_file(path: str, database_path: str) -> IO[str] | None:
     """
     flags = os.O_RDONLY | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
     try:
-        found = os.lstat(path)
+        status = os.lstat(path)
     except FileNotFoundError:
         return None
     except OSError as error:
         raise _unreadable_error(path, error) from error
-    if stat.S_ISLNK(found.st_mode):
+    if stat.S_ISLNK(status.st_mode):
         _log.warning("%s is a symbolic link; it is left alone", path)
         return None
-    if not _is_trusted(found, database_path):
+    if not _is_trusted(status, database_path):
         _log.warning("%s is not a file owned by this user; it is left alone", path)
         return None
     try:
@@ -226,12 +226,12 @@ def _open_file(path: str, database_path: str) -> IO[str] | None:
     raise _unreadable_error(path, OSError(0, "it was replaced meanwhile"))
 
 
-def _is_trusted(found: os.stat_result, database_path: str) -> bool:
-    if not stat.S_ISREG(found.st_mode):
+def _is_trusted(status: os.stat_result, database_path: str) -> bool:
+    if not stat.S_ISREG(status.st_mode):
         return False
     if sys.platform == "win32":
         return True
-    return found.st_uid in (os.geteuid(), os.stat(database_path).st_uid)
+    return status.st_uid in (os.geteuid(), os.stat(database_path).st_uid)
 
 
 def _unreadable_error(path: str, error: OSError) -> StorageError:

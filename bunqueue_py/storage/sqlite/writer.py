@@ -50,12 +50,13 @@ _MIN_SAMPLE = 64
 class CommitCoordinator:
     """Decides when the writer commits, and which threads have to wait for it.
 
-    Locks itself, and takes no other lock meanwhile. `marked` may be called under a shard's lock.
+    It has its own lock, and takes no other lock while holding that. `marked` may be called under a
+    shard's lock.
 
     `next_commit`: number of the commit that changes made now will be in. `last_committed`: number
     of the last one on disk. `marked_since` and `writing_since`: time of the oldest change that
     waits for the next commit, and of the oldest one in the commit that is being written.
-    `row_limit`: number of unwritten rows from which on threads that change jobs have to wait. It is
+    `row_limit`: number of unwritten rows above which threads that change jobs have to wait. It is
     adjusted to what can be written in half of `max_lag`. `failing`: error of the last commit,
     `None` if it succeeded.
     """
@@ -138,7 +139,7 @@ class CommitCoordinator:
         oldest = marked if writing is None else writing
         return 0.0 if oldest is None else max(0.0, now - oldest)
 
-    def hurry(self) -> None:
+    def commit_now(self) -> None:
         """Makes the writer commit now, without waiting for the interval."""
         with self._lock:
             if not self._urgent:
@@ -319,8 +320,9 @@ class CommitCoordinator:
 _log = logging.getLogger("bunqueue_py.storage")
 
 LAST_COMMIT = ("last_commit", "")
-"""The row in `rest` with the numbers of the opening and of its last commit. It is written while
-other processes wait to hear of commits, in case this one dies before it has told them."""
+"""The key of the metadata row with the numbers of the opening and of its last commit. It is written
+while connected processes wait for commit notices, in case the owner dies before it has sent
+them."""
 
 _THROTTLE_EVERY = 0.001
 _GUARD_EVERY, _GUARD_IDLE = 1.0, 60.0
@@ -329,8 +331,8 @@ _GUARD_EVERY, _GUARD_IDLE = 1.0, 60.0
 class Writer:
     """Writes changes through its `Committer`, on the thread `bunqueue-storage` or in `step`.
 
-    `guard` is called before commits, once a second, and once a minute without any. It raises if the
-    file is no longer ours. `troubled`: a push must call `refuse` first.
+    `guard` is called before commits, at most once a second, and once a minute while there are no
+    commits. It raises if the file is no longer ours. `troubled`: a push must call `refuse` first.
     """
 
     __slots__ = (
@@ -353,7 +355,7 @@ class Writer:
         "_threaded",
         "_throttle_at",
         "_unflushed_paths",
-        "_upkeep_errors",
+        "_maintenance_errors",
         "_write_lock",
         "commit_listeners",
         "commits",
@@ -397,7 +399,7 @@ class Writer:
         self._guard_at = 0.0
         self._failing_since_ms: int | None = None
         #: by task of `_maintain`, while it fails
-        self._upkeep_errors: dict[str, str] = {}
+        self._maintenance_errors: dict[str, str] = {}
         self.troubled = False
         #: called with the number of each commit that is on disk
         self.commit_listeners: list[Callable[[int], None]] = []
@@ -461,7 +463,7 @@ class Writer:
         marked = self._count()
         rows = marked + self._merged.size()
         if marked >= COMMIT_ROWS:
-            coordinator.hurry()
+            coordinator.commit_now()
         while _may_wait(full=rows >= self._max_unflushed):
             lock = coordinator.throttle(rows, self._now())
             if lock is None:
@@ -548,9 +550,9 @@ class Writer:
             self._committer.log_bytes,
         )
 
-    def failing_upkeep(self) -> list[str]:
+    def maintenance_errors(self) -> list[str]:
         """The errors of checkpoints and vacuuming, if their last attempt failed."""
-        return list(self._upkeep_errors.values())
+        return list(self._maintenance_errors.values())
 
     def _unwritten_rows(self) -> int:
         return self._count() + self._merged.size()
@@ -660,17 +662,19 @@ class Writer:
     def _maintain(self, task: Callable[[], object]) -> object:
         with self._write_lock:
             try:
-                found = task()
+                result = task()
             except Exception as error:  # nothing is lost, and it is tried again after a commit
-                is_new = task.__name__ not in self._upkeep_errors
-                self._upkeep_errors[task.__name__] = f"{task.__name__}: {self._explained(error)}"
+                is_new = task.__name__ not in self._maintenance_errors
+                self._maintenance_errors[task.__name__] = (
+                    f"{task.__name__}: {self._explained(error)}"
+                )
                 if is_new:
-                    _log.warning("%s", self._upkeep_errors[task.__name__])
+                    _log.warning("%s", self._maintenance_errors[task.__name__])
                 return None
-        self._upkeep_errors.pop(task.__name__, None)
-        return found
+        self._maintenance_errors.pop(task.__name__, None)
+        return result
 
-    # -- the end -----------------------------------------------------------------------------
+    # -- closing -----------------------------------------------------------------------------
 
     def close(self, timeout_ms: int | None = None) -> None:
         """Writes all changes and ends the thread; the connection stays open. The caller has made
@@ -696,13 +700,13 @@ class Writer:
             )
             for wait in coordinator.failed(late, self._now(), last=True):
                 _call(wait.callback)
-        left = no_marks()
+        unwritten = no_marks()
         for marks in reversed(self.unwritten()):
-            marks.merge_into(left)
+            marks.merge_into(unwritten)
         problem = None
-        if left.size():
+        if unwritten.size():
             assert coordinator.failing is not None
-            problem = save_unflushed(left, self._unflushed_paths, coordinator.failing)
+            problem = save_unflushed(unwritten, self._unflushed_paths, coordinator.failing)
         # Last, so that after Ctrl-C another call can finish this.
         self._closed = True
         if problem is not None:
@@ -746,9 +750,9 @@ def _with_message(
     kind = next(
         (k for k in (StorageFullError, StorageCorruptError) if isinstance(error, k)), StorageError
     )
-    made = kind(message, accepted=accepted, job_id=job_id)
-    made.__cause__ = error
-    return made
+    new_error = kind(message, accepted=accepted, job_id=job_id)
+    new_error.__cause__ = error
+    return new_error
 
 
 def _call(callback: Callable[[], object]) -> None:
