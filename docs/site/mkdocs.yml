@@ -119,7 +119,7 @@ nav:
       - internals/locking.md
       - internals/storage.md
       - internals/postgres.md
-      - internals/verbs.md
+      - internals/operations.md
       - internals/recipes.md
       - Decisions:
           - internals/decisions/README.md

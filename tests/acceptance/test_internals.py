@@ -29,8 +29,6 @@ NOT_OURS = {
     "memo",
     "region",
     "rename",
-    "SharedEngine",
-    "JoinedManager",
     "ProcessPoolExecutor",
     "httpx",
 }
@@ -114,7 +112,7 @@ def test_the_table_of_transitions_is_what_a_record_allows() -> None:
         "complete": lambda record: record.complete(1, -1),
         "fail": lambda record: record.fail(failure, 1),
         "requeue": lambda record: record.requeue(1, 1, "retrying"),
-        "gate": lambda record: record.block(1),
+        "block": lambda record: record.block(1),
         "park": lambda record: record.park(1),
         "unblock": lambda record: record.unblock(1),
         "revive": lambda record: record.revive(1),

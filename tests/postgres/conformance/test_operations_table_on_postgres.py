@@ -2,4 +2,4 @@
 
 from tests.unit_suite import load
 
-globals().update(load("test_verbs_table"))
+globals().update(load("test_operations_table"))

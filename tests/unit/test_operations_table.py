@@ -1,4 +1,4 @@
-"""Each call has in each state the outcome of the table in docs/internals/verbs.md."""
+"""Each call has in each state the outcome of the table in docs/internals/operations.md."""
 
 import re
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from bunqueue_py import Job, JobState, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
 from tests.checks import check
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "internals" / "verbs.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "internals" / "operations.md"
 STATES = (
     "waiting",
     "prioritized",
