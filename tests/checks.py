@@ -49,7 +49,8 @@ def _check_shards(state: State, shards: Sequence[Shard]) -> None:
 
 
 def break_off(manager: Any) -> None:
-    """Leaves every shard as an exception does that lands within a verb: the next call rebuilds."""
+    """Leaves every shard as an exception does that lands within an operation: the next call
+    rebuilds."""
     for shard in () if manager._postgres else manager._state.shards.shards:
         shard.status = BROKEN
 

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock
 from bunqueue_py.engines.interface import Engine, ManagedWorker, WaitHandle
 from bunqueue_py.engines.runtime.context import Context, encode
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
 from bunqueue_py.model.events import Mailbox
@@ -37,12 +37,12 @@ class EngineBase(Engine):
         self.context, clock = context, context.clock
         self.loop = TaskLoop("scheduler", clock, context.alarm, threaded=threaded)
         self.beats = TaskLoop("beat", clock, context.beat, threaded=threaded)
-        self._attached: dict[int, tuple[ManagedWorker, BackgroundTask, WorkerEntry]] = {}
+        self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
         self._worker_ids = count(1)
         #: the thread that wakes event loops, since a thread that holds a lock may not do that
-        self._loop_waker = Mailbox("courier", lambda call: call(), clock.timeline_ms)
+        self._loop_waker = Mailbox("loop-waker", lambda call: call(), clock.timeline_ms)
         self._loop_waker_runs = False
-        self._loop_waker_lock = make_lock("courier's start", LEAF)
+        self._loop_waker_lock = make_lock("start of the loop waker", LEAF)
         #: makes blocking calls for coroutines
         self._threads = ThreadPool()
         self.clock = clock
@@ -145,7 +145,7 @@ class EngineBase(Engine):
             os.getpid(),
             context.now(),
         )
-        task = BackgroundTask(
+        task = MaintenanceTask(
             f"beat of {entry.id}",
             lambda: PassResult(*tick()),
             registry=context.tasks,

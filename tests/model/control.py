@@ -15,7 +15,7 @@ KEPT_LINES = 100
 
 
 class Control(Core):
-    """Core, and the verbs that change what waits, runs or has ended."""
+    """Core, and the operations that change what waits, runs or has ended."""
 
     def get(self, job_id: str) -> ModelJob:
         """The job of that id, or `JobNotFoundError`."""

@@ -45,7 +45,7 @@ class Subject:
 
 class DeadlinesMachine(RuleBasedStateMachine):
     """Jobs wait with a ttl, run under a lease and a timeout, end and are kept for a while. What
-    a transition makes pointless is dropped, as the verbs do."""
+    a transition makes pointless is dropped, as the operations do."""
 
     @initialize()
     def start(self) -> None:
@@ -259,7 +259,8 @@ def test_ten_thousand_deliveries_that_end_leave_no_memory_behind() -> None:
     assert len(deadlines) == 0
 
 
-# -- and through the verbs -----------------------------------------------------------------------
+# -- and through the operations
+# -----------------------------------------------------------------------
 
 CYCLES = 2_000
 ROOM = 300

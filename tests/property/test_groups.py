@@ -106,7 +106,7 @@ class GroupedQueue(RuleBasedStateMachine):
             if self.ready(name) and self.settings[name].may_start(self.active(name), self.now)
         }
 
-    # -- verbs -----------------------------------------------------------------------------
+    # -- operations -----------------------------------------------------------------------------
 
     @rule(
         group=GROUPS,

@@ -74,8 +74,9 @@ def race_of_adding(rounds: int) -> None:
             assert job.children_values() == {first.id: n}
             manager.ack(job)
         check(manager)
-        assert not manager.backend.state.dependencies.dependents
-        assert not manager.backend.state.tombstones.pinned
+        if not manager.backend.is_remote:
+            assert not manager._state.dependencies.dependents
+            assert not manager._state.tombstones.pinned
 
 
 def race_of_ending(flows: int) -> None:

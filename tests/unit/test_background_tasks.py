@@ -10,7 +10,7 @@ import pytest
 
 from bunqueue_py import Job, JobEvent, KeepJobs, ManagerConfig, Queue, QueueManager, ValidationError
 from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime, TaskRegistry
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.testing import VirtualClock
 
 
@@ -40,7 +40,7 @@ def break_task(manager: QueueManager, name: str, error: BaseException) -> None:
     task_of(manager, name).tick = tick
 
 
-def task_of(manager: QueueManager, name: str) -> BackgroundTask:
+def task_of(manager: QueueManager, name: str) -> MaintenanceTask:
     return next(task for task in manager._loop._tasks if task.name == name)
 
 
@@ -60,7 +60,7 @@ def test_a_task_runs_when_it_is_due_and_no_sooner(clock: VirtualClock) -> None:
         runs.append(clock.timeline_ms())
         return PassResult(1, None)
 
-    task = BackgroundTask("t", tick, duty)
+    task = MaintenanceTask("t", tick, duty)
     start = clock.timeline_ms()
     assert task.run(clock) == PassResult(0, None)
     duty.arm(start + 1000)
@@ -81,7 +81,7 @@ def test_a_due_time_that_is_set_while_the_task_runs_is_kept(clock: VirtualClock)
         duty.arm(later)
         return PassResult(1, later + 1000)
 
-    task = BackgroundTask("t", tick, duty)
+    task = MaintenanceTask("t", tick, duty)
     duty.arm(clock.timeline_ms())
     task.run(clock)
     assert duty.due_ms == later
@@ -89,7 +89,7 @@ def test_a_due_time_that_is_set_while_the_task_runs_is_kept(clock: VirtualClock)
 
 def failing(
     errors: TaskRegistry, reported: list[tuple[str, str | None]], duty: DueTime | None = None
-) -> tuple[BackgroundTask, list[BaseException | None]]:
+) -> tuple[MaintenanceTask, list[BaseException | None]]:
     plan: list[BaseException | None] = []
 
     def tick() -> PassResult:
@@ -99,7 +99,7 @@ def failing(
         return PassResult(1, None)
 
     pace = RetryPolicy(1_000, 60_000, lambda name, error: reported.append((name, error)))
-    return BackgroundTask("t", tick, duty, registry=errors, retry=pace), plan
+    return MaintenanceTask("t", tick, duty, registry=errors, retry=pace), plan
 
 
 def test_a_failing_task_is_retried_at_growing_intervals_and_its_circuit_opens_after_five(
@@ -154,12 +154,12 @@ def test_the_background_thread_survives_every_exception_of_a_task(
         ran.append(1)
         return PassResult(1, None)
 
-    loop.add(BackgroundTask("breaks", breaks))
-    loop.add(BackgroundTask("works", works))
+    loop.add(MaintenanceTask("breaks", breaks))
+    loop.add(MaintenanceTask("works", works))
     assert loop.run_pass() == 1
     assert ran == [1]
     stepped = TaskLoop("test", clock, Alarm(), threaded=False)
-    stepped.add(BackgroundTask("breaks", breaks))
+    stepped.add(MaintenanceTask("breaks", breaks))
     with pytest.raises(type(error)):  # the exception of an interrupted caller is raised there
         stepped.run_pass()
 

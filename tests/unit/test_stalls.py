@@ -24,7 +24,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.checks import check
 
@@ -609,7 +609,7 @@ def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -
         seen.append(loop.late_ms)
         return PassResult(1, clock.timeline_ms() + 1000)
 
-    loop.add(BackgroundTask("test", tick))
+    loop.add(MaintenanceTask("test", tick))
     loop.turn()
     assert seen == [], "nothing is due"
     alarm.set(clock.timeline_ms() + 1000)
@@ -808,7 +808,7 @@ def test_the_background_thread_knows_how_long_a_pass_is_overdue(clock: VirtualCl
         seen.append(loop.behind_ms(clock.timeline_ms()))
         return PassResult(1, clock.timeline_ms() + 1000)
 
-    loop.add(BackgroundTask("test", tick))
+    loop.add(MaintenanceTask("test", tick))
     assert loop.behind_ms(clock.timeline_ms()) == 0, "nothing is due"
     alarm.set(clock.timeline_ms() + 1000)
     clock.advance(seconds=3)

@@ -14,7 +14,7 @@ import pytest
 from bunqueue_py._util.sync import spawn
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.model.events import Mailbox
 from bunqueue_py.storage.sqlite.writer import CommitCoordinator
 
@@ -139,7 +139,7 @@ def test_a_loop_whose_start_was_interrupted_has_one_thread_in_the_end(interrupte
     clock, alarm = SystemClock(), Alarm()
     loop = TaskLoop("loop", clock, alarm, threaded=True)
     ran = threading.Event()
-    loop.add(BackgroundTask("t", lambda: (ran.set(), PassResult(0, None))[1]))
+    loop.add(MaintenanceTask("t", lambda: (ran.set(), PassResult(0, None))[1]))
     alarm.set(clock.timeline_ms())
     before = set(threading.enumerate())
     with pytest.raises(KeyboardInterrupt):

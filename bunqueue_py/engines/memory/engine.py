@@ -39,7 +39,7 @@ from bunqueue_py.engines.memory.webhooks import MemoryWebhooks
 from bunqueue_py.engines.outbox import OutboxTransaction
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.context import encode
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, RetryPolicy
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
@@ -144,7 +144,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
             next_due: Callable[[], int | None] | None = None,
         ) -> None:
             loop.add(
-                BackgroundTask(
+                MaintenanceTask(
                     name, tick, due_time, registry=state.tasks, retry=retry, next_due=next_due
                 )
             )

@@ -20,7 +20,7 @@ from bunqueue_py.engines.postgres.session import REPORT_S
 from bunqueue_py.engines.rules.leases import MAX_EXTENSIONS, MIN_LEFT_MS
 from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.engines.runtime.alarms import DueTime
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult
 from bunqueue_py.errors import CronError, StorageError, ValidationError
 
 if TYPE_CHECKING:
@@ -95,7 +95,7 @@ class Maintenance:
 
         due = due or DueTime(self._context.alarm)
         self._engine.loop.add(
-            BackgroundTask(name, run, due, registry=self._context.tasks, retry=self._engine.retry)
+            MaintenanceTask(name, run, due, registry=self._context.tasks, retry=self._engine.retry)
         )
         return due
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.clock import new_secret
 from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import BunqueueError, ManagerClosedError
@@ -139,7 +139,7 @@ class EventFeed:
             "postgres-events", engine.clock, self._alarm, threaded=engine.runs_threads
         )
         self.loop.add(
-            BackgroundTask("events", self._tick, registry=engine.context.tasks, retry=engine.retry)
+            MaintenanceTask("events", self._tick, registry=engine.context.tasks, retry=engine.retry)
         )
 
     def listen(

@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.subscriptions import MAX_FAILURES, Hook
 from bunqueue_py.engines.runtime.webhooks import (
     CLOSE_MS,
@@ -50,7 +50,7 @@ class StoredWebhooks(SendingWebhooks):
             for alarm in self._alarms
         ]
         for i, sender in enumerate(self._senders):
-            sender.add(BackgroundTask("webhooks", partial(self._tick, i), retry=engine.retry))
+            sender.add(MaintenanceTask("webhooks", partial(self._tick, i), retry=engine.retry))
 
     def _hooks(self, hook_id: str | None = None) -> list[Hook]:
         return [

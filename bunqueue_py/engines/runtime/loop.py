@@ -90,7 +90,7 @@ class RetryPolicy(NamedTuple):
     on_change: Callable[[str, str | None], None] = lambda name, error: None
 
 
-class BackgroundTask:
+class MaintenanceTask:
     """A function that the loop calls, and the statistics of its passes.
 
     With a `due_time` it runs when that has come. Without one it runs in every pass of the loop, and
@@ -197,9 +197,9 @@ class TaskLoop:
         self._clock = clock
         self._alarm = alarm
         self._lock = make_lock(f"loop {name}", LEAF)
-        self._tasks: tuple[BackgroundTask, ...] = ()
+        self._tasks: tuple[MaintenanceTask, ...] = ()
         #: the tasks without a due time, which come first, and the due times of the others
-        self._untimed: tuple[BackgroundTask, ...] = ()
+        self._untimed: tuple[MaintenanceTask, ...] = ()
         self._due_times: tuple[DueTime, ...] = ()
         #: the earliest of these at the last `look_ahead`
         self._first_due_ms = NEVER
@@ -225,24 +225,24 @@ class TaskLoop:
         alarm.needs_start = threaded and alarm.due_ms < NEVER
         alarm.start = self.start
 
-    def add(self, task: BackgroundTask) -> None:
+    def add(self, task: MaintenanceTask) -> None:
         """Adds a task; it runs from the next pass on."""
         with self._lock:
             self._set_tasks((*self._tasks, task))
 
-    def remove(self, task: BackgroundTask) -> None:
+    def remove(self, task: MaintenanceTask) -> None:
         """Removes a task; a pass that is under way may still run it once."""
         with self._lock:
             self._set_tasks(tuple(t for t in self._tasks if t is not task))
         task.end()
 
-    def _set_tasks(self, tasks: tuple[BackgroundTask, ...]) -> None:
+    def _set_tasks(self, tasks: tuple[MaintenanceTask, ...]) -> None:
         self._tasks = tasks
         self._untimed = tuple(task for task in tasks if task.due_time is None)
         self._due_times = tuple(task.due_time for task in tasks if task.due_time is not None)
 
     @property
-    def tasks(self) -> tuple[BackgroundTask, ...]:
+    def tasks(self) -> tuple[MaintenanceTask, ...]:
         """All tasks, in the order in which they were added."""
         return self._tasks
 

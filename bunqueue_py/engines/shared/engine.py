@@ -24,7 +24,7 @@ from bunqueue_py.engines.interface import Engine, ManagedWorker, Transaction, Wa
 from bunqueue_py.engines.outbox import OutboxTransaction
 from bunqueue_py.engines.rules.errors import looked_up_error
 from bunqueue_py.engines.runtime.alarms import Alarm, TaskRegistry
-from bunqueue_py.engines.runtime.loop import BackgroundTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
 from bunqueue_py.engines.shared.calls import Link, OwnerCalls
 from bunqueue_py.engines.shared.codec import AppValue, Codec
@@ -142,11 +142,11 @@ class SharedEngine(ForwardedOperations, Engine):
         self.alarm = Alarm()
         self.beats = TaskLoop("beat", clock, self.alarm, threaded=threaded)
         self._tasks = TaskRegistry(5)
-        self._loop_waker = Mailbox("courier", lambda call: call(), clock.timeline_ms)
+        self._loop_waker = Mailbox("loop-waker", lambda call: call(), clock.timeline_ms)
         self._loop_waker_runs = False
         self._threads = ThreadPool()
         self._waits = ThreadPool("waits", MAX_WAITS)
-        self._workers: dict[int, tuple[ManagedWorker, BackgroundTask, int, WorkerStatus, str]] = {}
+        self._workers: dict[int, tuple[ManagedWorker, MaintenanceTask, int, WorkerStatus, str]] = {}
         self._group_defaults: dict[int, tuple[str, int]] = {}
         #: whether its workers and listeners are to move to an engine of this process
         self.hands_over = False
@@ -606,7 +606,7 @@ class SharedEngine(ForwardedOperations, Engine):
                 self.report_workers()
             return PassResult(renewed, due)
 
-        task = BackgroundTask(f"beat of {status.name}", beat, registry=self._tasks)
+        task = MaintenanceTask(f"beat of {status.name}", beat, registry=self._tasks)
         self._attach(self.calls.repeatable, number, status, queue)
         self._workers[id(worker)] = worker, task, number, status, queue
         self.beats.add(task)

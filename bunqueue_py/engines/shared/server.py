@@ -47,7 +47,7 @@ from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.share")
 
-PROTOCOL = 6
+PROTOCOL = 5
 """Increase it whenever a message changes its meaning, or an operation or a class that is sent
 changes its shape."""
 
