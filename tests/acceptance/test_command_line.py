@@ -7,7 +7,7 @@ import signal
 import struct
 import subprocess
 import sys
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -15,11 +15,12 @@ from urllib.parse import urlsplit
 import pytest
 
 from bunqueue_py import Queue, QueueManager, Worker
-from tests.acceptance.test_docs import ROOT, blocks_of
+from tests.support import ROOT
+from tests.support.commands import COMMAND, running
+from tests.support.manual import blocks_of
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
-COMMAND = [sys.executable, "-m", "bunqueue_py"]
 
 
 @pytest.fixture(autouse=True)
@@ -37,15 +38,6 @@ def dead_letter():
     with QueueManager("jobs.db") as manager:
         manager.push("q", name="請求書" * 3)
         manager.fail(manager.pull("q"), "a long story " * 20, unrecoverable=True)
-
-
-@contextmanager
-def running(*command, **options):
-    with subprocess.Popen(command, env=dict(os.environ), **options) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
 
 
 def lasting_lines(text):

@@ -15,8 +15,8 @@ from bunqueue_py.model.job import STATE_NAMES, IllegalTransition, JobRecord, new
 from bunqueue_py.model.options import Options
 from bunqueue_py.types import FailureReason
 from tests.postgres.server import has_driver
+from tests.support import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = ROOT / "bunqueue_py"
 PAGES = {
     path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8")

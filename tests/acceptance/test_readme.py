@@ -5,7 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support import ROOT
+
 QUICKSTART = ROOT / "examples" / "quickstart.py"
 COMMANDS = (
     "pip install -e . && python examples/quickstart.py",

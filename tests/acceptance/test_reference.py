@@ -35,8 +35,8 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.rules.health import ENDS
 from bunqueue_py.testing import Harness, VirtualClock
+from tests.support import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = [
     ROOT / "README.md",

@@ -3,30 +3,23 @@
 Each block of the page that begins with the name of a file is that file.
 """
 
-import contextlib
-import http.client
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.acceptance.test_docs import blocks_of
-from tests.threads.waiting import until
-
-ROOT = Path(__file__).resolve().parents[2]
-TIMEOUT = 60
-UWSGI = shutil.which("uwsgi", path=os.path.dirname(sys.executable))
+from tests.support import ROOT
+from tests.support.manual import blocks_of
+from tests.support.servers import TIMEOUT, UWSGI, ask, serve
 
 pytestmark = pytest.mark.posix  # the servers inherit their sockets, and end on SIGTERM
 
@@ -43,70 +36,11 @@ def program(manual: Path, tmp_path: Path) -> Path:
     return tmp_path
 
 
-class Server:
-    """A program that runs in the folder, and whose output goes to a file there."""
-
-    def __init__(
-        self, folder: Path, command: Sequence[str], listener: socket.socket | None
-    ) -> None:
-        self._log = folder / f"{Path(command[0]).name}.log"
-        with self._log.open("w") as log:
-            self.process = subprocess.Popen(
-                command if command[0] == UWSGI else [sys.executable, "-m", *command],
-                cwd=folder,
-                env={
-                    **os.environ,
-                    "PYTHONPATH": f"{folder}{os.pathsep}{ROOT}",
-                    "PYTHONUNBUFFERED": "1",
-                },
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                pass_fds=() if listener is None else (listener.fileno(),),
-            )
-
-    def read_until(self, pattern: str, count: int = 1) -> list[str]:
-        """Waits until the output has that many matches, and returns them."""
-
-        def found() -> list[str]:
-            return re.findall(pattern, self._log.read_text())
-
-        until(lambda: len(found()) >= count, f"{count} times {pattern} in {self._log}", TIMEOUT)
-        return found()
-
-    def stop(self) -> int:
-        """Sends SIGTERM, and returns the exit code."""
-        self.process.terminate()
-        return self.process.wait(TIMEOUT)
-
-
-@contextlib.contextmanager
-def serve(folder: Path, *command: str, listener: socket.socket | None = None) -> Iterator[Server]:
-    """Runs a program, and sees it end on SIGTERM."""
-    server = Server(folder, command, listener)
-    try:
-        yield server
-        assert server.stop() in (0, -signal.SIGTERM), server._log.read_text()
-    finally:
-        server.process.kill()
-
-
 @pytest.fixture
 def listener() -> Iterator[socket.socket]:
     """Where a server takes requests."""
     with socket.create_server(("127.0.0.1", 0)) as made:
         yield made
-
-
-def ask(port: int, method: str, path: str, body: str = "") -> Any:
-    """One request; returns the JSON of the answer."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)
-    with contextlib.closing(connection):
-        connection.request(method, path, body, {"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        text = answer.read().decode()
-        assert answer.status == 200, text
-        return json.loads(text)
 
 
 SERVERS = [

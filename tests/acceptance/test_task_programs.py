@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.acceptance.test_command_line import COMMAND, running
-from tests.acceptance.test_docs import ROOT
+from tests.support import ROOT
+from tests.support.commands import COMMAND, running
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow

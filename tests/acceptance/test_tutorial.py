@@ -11,7 +11,8 @@ from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 import pytest
 
-from tests.acceptance.test_docs import ROOT, TIMEOUT, blocks_of
+from tests.support import ROOT
+from tests.support.manual import TIMEOUT, blocks_of
 
 pytestmark = [
     pytest.mark.slow,

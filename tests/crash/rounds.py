@@ -35,9 +35,8 @@ from tests.crash.books import (
 )
 from tests.processes import KILLED, SIGKILL
 from tests.storage_check import check_storage
+from tests.support import ROOT
 from tests.unit.sqlite_files import crash_copy
-
-ROOT = Path(__file__).resolve().parents[2]
 
 Books = dict[tuple[int, int], dict[int, Entry]]
 """The jobs on disk, by generation and thread."""

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bunqueue_py import Queue, QueueManager
+from tests.support import ROOT
 from tests.threads.freezing import frozen
 from tests.threads.waiting import until
 
@@ -46,7 +47,7 @@ def start(*arguments: object) -> subprocess.Popen[str]:
         [sys.executable, str(CHILD), *map(str, arguments)],
         stdout=subprocess.PIPE,
         text=True,
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])},
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
     )
 
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.test_docs import ROOT, TIMEOUT, blocks_of
+from tests.support import ROOT
+from tests.support.manual import TIMEOUT, blocks_of
 
 
 def needs(*modules: str) -> pytest.MarkDecorator:

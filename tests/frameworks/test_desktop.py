@@ -9,9 +9,10 @@ from importlib.metadata import version
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.acceptance.test_docs import ROOT, TIMEOUT, blocks_of
 from tests.frameworks.programs import needs, python
 from tests.postgres.server import Server, find_programs
+from tests.support import ROOT
+from tests.support.manual import TIMEOUT, blocks_of
 
 pytestmark = pytest.mark.slow
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.acceptance.test_docs import TIMEOUT
-from tests.acceptance.test_servers import serve
 from tests.frameworks.programs import needs, python, write_page
+from tests.support.manual import TIMEOUT
+from tests.support.servers import serve
 
 pytestmark = pytest.mark.slow
 needs_django_6 = needs("django", "django.tasks")

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.acceptance.test_docs import ROOT
-from tests.acceptance.test_servers import ask, serve
 from tests.frameworks.programs import needs, python, write_page
+from tests.support import ROOT
+from tests.support.servers import ask, serve
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from datetime import timedelta
-from pathlib import Path
 
 import pytest
 
@@ -33,6 +32,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.checks import check
+from tests.support import ROOT
 
 
 class Undo(Exception):
@@ -521,7 +521,7 @@ def test_jobs_can_be_added_while_a_statement_returns_rows(manager, shop):
 
 
 def test_two_queues_use_one_table_that_a_migration_has_made(open_manager, shop):
-    page = (Path(__file__).parents[2] / "docs" / "transactions.md").read_text("utf-8")
+    page = (ROOT / "docs" / "transactions.md").read_text("utf-8")
     shop.execute(re.search(r"```sql\n(.*?)```", page, re.DOTALL)[1])
     with open_manager("a.db") as a, open_manager("b.db") as b:
         with shop, a.joining(shop), b.joining(shop):
@@ -660,7 +660,7 @@ def test_the_recipe_keeps_alembic_from_dropping_the_table(manager, shop, tmp_pat
     migration = pytest.importorskip("alembic.migration")
     with shop, manager.joining(shop):
         manager.push("q")
-    page = (Path(__file__).parents[2] / "docs" / "transactions.md").read_text("utf-8")
+    page = (ROOT / "docs" / "transactions.md").read_text("utf-8")
     recipe = {}
     exec(re.search(r"def include_name.*?\n\n", page, re.DOTALL)[0], recipe)
     url = f"sqlite:///{tmp_path}/shop.db"

@@ -40,6 +40,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.postgres.server import Server
+from tests.support import ROOT
 from tests.threads.waiting import until
 
 CONFIG = ManagerConfig(keep_completed=None, cleanup_interval=1)
@@ -175,7 +176,7 @@ def run_rounds(rounds, seed, *, stops_server=True):
         def start():
             text = "import sys, tests.postgres.rounds as r; r.work(*sys.argv[1:])"
             command = [sys.executable, "-c", text, server.address, folder, str(next(seeds))]
-            process = stack.enter_context(subprocess.Popen(command, cwd=Path(__file__).parents[2]))
+            process = stack.enter_context(subprocess.Popen(command, cwd=ROOT))
             stack.callback(process.kill)
             return process
 

@@ -7,12 +7,12 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from bunqueue_py import ManagerConfig, PostgresStorage
 from tests.postgres.conformance.conftest import Schemas
+from tests.stateful.machines import PARTS
 from tests.stateful.postgres_machines import (
     PostgresFlowMachine,
     PostgresMachine,
     PostgresScheduleMachine,
 )
-from tests.stateful.test_stateful import PARTS
 
 pytestmark = pytest.mark.slow
 

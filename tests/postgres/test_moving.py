@@ -28,9 +28,9 @@ from bunqueue_py import (
 from bunqueue_py.engines.postgres.move import move
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.postgres import tools
-from tests.released.test_released import FILES, STORIES, assert_same, copied, program_of
+from tests.released.releases import FILES, STORIES, assert_same, copied, program_of
+from tests.support.commands import files
 from tests.threads.waiting import until
-from tests.unit.test_cli import files
 
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run

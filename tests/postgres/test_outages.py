@@ -35,7 +35,7 @@ from bunqueue_py import (
 )
 from tests.postgres.proxy import Proxy
 from tests.postgres.server import Server, needs_programs
-from tests.threads.test_forks import WITHOUT_HOOKS, run
+from tests.support.forks import WITHOUT_HOOKS, run
 from tests.threads.waiting import TIMEOUT, Gate, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix, needs_programs]

@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from tests.acceptance.test_docs import run_page
+from tests.support.manual import run_page
 
 
 @pytest.mark.slow

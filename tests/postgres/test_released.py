@@ -5,7 +5,7 @@ import json
 import psycopg
 import pytest
 
-from tests.released.test_released import HERE, assert_same, program_of
+from tests.released.releases import HERE, assert_same, program_of
 
 
 @pytest.mark.slow

@@ -22,12 +22,12 @@ from bunqueue_py import (
 from bunqueue_py.testing import VirtualClock
 from bunqueue_py.web.actions import ACTIONS
 from bunqueue_py.web.pages import PAGES
-from tests.acceptance.test_servers import serve
 from tests.frameworks.programs import needs, python
 from tests.postgres import tools
+from tests.support.commands import PICKLE
+from tests.support.dashboard import NASTY, OWN, client, crawl, fail, press
+from tests.support.servers import serve
 from tests.threads.waiting import until
-from tests.unit.test_cli import PICKLE
-from tests.web.test_pages import NASTY, OWN, client, crawl, fail, press
 
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from tests.unit.test_cli import run_command
+from tests.support.commands import run_command
 
 
 @pytest.fixture

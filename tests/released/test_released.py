@@ -16,10 +16,8 @@ A folder is never changed once its release is out.
 """
 
 import importlib.util
-import json
 import os
 import pickle
-import shutil
 import sqlite3
 import subprocess
 import sys
@@ -27,21 +25,11 @@ from contextlib import closing
 from dataclasses import is_dataclass
 from enum import Enum
 from pathlib import Path
-from types import ModuleType
-from typing import Any
 
 import pytest
 
 from bunqueue_py import QueueManager
-
-HERE = Path(__file__).resolve().parent
-STORIES = {path.parent: json.loads(path.read_bytes()) for path in HERE.glob("*/stories.json")}
-FILES = [
-    # an outbox and its queue name each other by the paths of the system that wrote them
-    pytest.param(folder, name, marks=[pytest.mark.posix] if name == "outbox.sqlite" else [])
-    for folder, stories in sorted(STORIES.items())
-    for name in stories
-]
+from tests.released.releases import FILES, HERE, STORIES, assert_same, copied, program_of
 
 CAN_FORK = hasattr(os, "fork")  # or each program needs a new interpreter
 RUN = """
@@ -57,29 +45,6 @@ for number, program in enumerate(sys.argv[1:]):
     if os.wait()[1]:
         sys.exit(f"{program} failed")
 """
-
-
-def program_of(folder: Path) -> ModuleType:
-    (path,) = folder.glob("released_*.py")
-    if path.stem not in sys.modules:  # where pickled payloads look for their classes
-        spec = importlib.util.spec_from_file_location(path.stem, path)
-        assert spec is not None
-        assert spec.loader is not None
-        sys.modules[path.stem] = importlib.util.module_from_spec(spec)
-        spec.loader.exec_module(sys.modules[path.stem])
-    return sys.modules[path.stem]
-
-
-def copied(folder: Path, name: str, to: Path) -> Path:
-    for file in folder.glob(f"{name}*"):
-        shutil.copyfile(file, to / file.name)
-    return to / name
-
-
-def assert_same(told: dict[str, Any], then: dict[str, Any]) -> None:
-    assert told.keys() == then.keys()
-    for part in then:
-        assert told[part] == then[part], part
 
 
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))

@@ -9,11 +9,11 @@ import sys
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
+from tests.support import ROOT
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # that release shares no file on Windows
@@ -39,7 +39,7 @@ else:
 def old_package(tmp_path_factory):
     """A folder with the package as that release has it, from the history of the repository."""
     command = ["git", "archive", "--format=zip", RELEASE, "bunqueue_py"]
-    root = Path(__file__).parents[2]
+    root = ROOT
     done = shutil.which("git") and subprocess.run(command, cwd=root, capture_output=True)
     if not done or done.returncode:
         pytest.skip(f"needs a clone of the repository that has commit {RELEASE}")

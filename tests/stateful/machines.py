@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from tests.stateful.control_rules import (
     DeadLetterRules,
     JobControlRules,
@@ -37,3 +39,7 @@ class SqliteMachine(StorageRules, MemoryMachine):
 
 
 MACHINES = (MemoryMachine, SqliteMachine, ScheduleMachine, SqliteScheduleMachine)
+
+SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
+
+PARTS = 1 if SHORT else 10

@@ -5,18 +5,13 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
 from tests.stateful.flow_machine import FlowMachine, SqliteFlowMachine
-from tests.stateful.machines import MemoryMachine, SqliteMachine
+from tests.stateful.machines import PARTS, SHORT, MemoryMachine, SqliteMachine
 from tests.stateful.schedule_machine import ScheduleMachine, SqliteScheduleMachine
-
-SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
-PARTS = 1 if SHORT else 10
 
 
 def agree(machine: type[RuleBasedStateMachine], runs: int, steps: int) -> None:

@@ -31,9 +31,9 @@ from bunqueue_py import (
 from tests.checks import check
 from tests.fixtures import process_handlers as handlers
 from tests.processes import exists
+from tests.support import ROOT
 from tests.threads.waiting import TIMEOUT, until
 
-ROOT = Path(__file__).resolve().parents[2]
 HANDLERS = {
     name: getattr(handlers, name)
     for name in (

@@ -19,9 +19,9 @@ import pytest
 
 from bunqueue_py import QueueManager
 from tests.processes import KILLED
+from tests.support import ROOT
 from tests.threads.waiting import TIMEOUT, until
 
-ROOT = Path(__file__).resolve().parents[2]
 LONG = pytest.mark.skipif(os.environ.get("BUNQUEUE_SLOW") == "short", reason="the long form")
 KINDS = {
     "thread": ("threading.Event().wait()", "plain", ""),

@@ -15,9 +15,8 @@ import pytest
 
 from bunqueue_py import ForkedManagerError, JobSpec, Queue, QueueManager, StorageLockedError, Worker
 from tests.checks import check
+from tests.support import ROOT
 from tests.threads.waiting import until
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.parametrize("on_disk", [False, True])

@@ -16,9 +16,8 @@ import pytest
 
 from bunqueue_py import ForkedManagerError, Job, Queue, QueueManager, Worker
 from tests.fixtures.process_handlers import serve_file
+from tests.support import ROOT
 from tests.threads.waiting import TIMEOUT
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 def run(script: str, folder: Path, *arguments: str) -> str:

@@ -34,13 +34,11 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.engines.shared import engine, links, server, sockets
-from tests.threads.test_share import Program, impatient, program
+from tests.engines.shared.programs import OWNER, Program, address_file, impatient, problems, program
 from tests.threads.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.slow
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
-
-OWNER = "manager = QueueManager(path, share=True); say('open'); input()"
 
 
 @pytest.fixture(autouse=True)
@@ -73,15 +71,6 @@ def owner(path: Path) -> Iterator[QueueManager]:
 def joined(owner: QueueManager, path: Path) -> Iterator[QueueManager]:
     with QueueManager(path, share="join") as manager:
         yield manager
-
-
-def address_file(path: Path) -> Path:
-    """The file through which other processes find the owner."""
-    return Path(f"{path}.pipe/key" if sys.platform == "win32" else f"{path}.sock")
-
-
-def problems(manager: QueueManager) -> str:
-    return " ".join(manager.health().problems)
 
 
 # -- one file, two paths ---------------------------------------------------------------------------

@@ -22,8 +22,7 @@ import pytest
 from bunqueue_py import QueueManager, SqliteStorage, StorageError, StorageLockedError
 from bunqueue_py.engines.shared import channel, links, pipes, server, sockets
 from bunqueue_py.engines.shared.transport import Stream
-from tests.threads.test_share import impatient, program
-from tests.threads.test_share_faults import OWNER, address_file, problems
+from tests.engines.shared.programs import OWNER, address_file, impatient, problems, program
 from tests.threads.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow

@@ -14,7 +14,7 @@ import textwrap
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -36,12 +36,10 @@ from bunqueue_py import (
 from bunqueue_py.testing import VirtualClock
 from tests.checks import SystemClock, check
 from tests.faulty_disk import Disk, on_disk
+from tests.threads.stress import PATIENCE, Rounds, step
 from tests.threads.waiting import until
 
 pytestmark = pytest.mark.slow
-
-Rounds = Callable[[int, int], int]
-PATIENCE = 120
 
 
 @pytest.fixture(params=["memory", "sqlite"])
@@ -222,14 +220,6 @@ def test_a_wall_clock_set_a_year_forward_and_back_loses_no_job(
 
 
 # -- very many at once -----------------------------------------------------------------------------
-
-
-def step(manager: QueueManager) -> None:
-    """Passes of the scheduler until nothing is due now."""
-    now = manager._state.now()
-    manager.run_pending()
-    while manager._state.alarm.due_ms <= now:
-        manager.run_pending()
 
 
 def test_ten_thousand_locks_that_expire_at_once_are_all_handled(storage: Path | None) -> None:

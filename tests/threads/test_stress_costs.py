@@ -17,7 +17,7 @@ import pytest
 
 from bunqueue_py import Job, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
-from tests.threads.test_stress import PATIENCE, Rounds, step
+from tests.threads.stress import PATIENCE, Rounds, step
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ import socket
 import ssl
 import threading
 from types import TracebackType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 ANSWERS = {
     "/ok": b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
@@ -121,3 +121,17 @@ def _read(sock: socket.socket) -> Request | None:
     while len(body) < int(headers.get("content-length", 0)):
         body += sock.recv(65_536)
     return Request(first.split(" ")[1], headers, body)
+
+
+URL = "https://hook.example/"
+
+
+def to(*addresses: str) -> Any:
+    """A resolver that answers so."""
+
+    def resolve(host: str, port: int, *more: Any) -> list[Any]:
+        if not addresses:
+            raise socket.gaierror("no such name")
+        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (a, port)) for a in addresses]
+
+    return resolve

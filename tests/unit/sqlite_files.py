@@ -17,7 +17,15 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import ManagerConfig, QueueManager
+from bunqueue_py import (
+    ManagerConfig,
+    QueueManager,
+)
+from bunqueue_py.storage.sqlite import database
+from bunqueue_py.storage.sqlite.database import (
+    close_database,
+    open_database,
+)
 from bunqueue_py.testing import VirtualClock
 from tests.checks import SystemClock
 
@@ -269,3 +277,16 @@ class HurriedClock(SystemClock):
             return True
         self.now += timeout_ms / 1000
         return False
+
+
+@contextmanager
+def opened(path: Path | str) -> Iterator[sqlite3.Connection]:
+    """The owner's connection, closed in good order at the end. It does not wait for the disk, or
+    the tests would do little else."""
+    connection = open_database(str(path)).connection
+    connection.execute("PRAGMA synchronous = OFF").fetchall()
+    database.write_meta(connection, "clean", 0)
+    try:
+        yield connection
+    finally:
+        close_database(connection, str(path))

@@ -1,6 +1,5 @@
 """The commands, called in this process: answers, exit codes and bad input."""
 
-import io
 import json
 import os
 import sqlite3
@@ -10,21 +9,10 @@ from functools import partial
 
 import pytest
 
-from bunqueue_py import ManagerConfig, PickleSerializer, Queue, QueueManager, Worker
+from bunqueue_py import ManagerConfig, Queue, QueueManager, Worker
 from bunqueue_py.cli import main
 from bunqueue_py.testing import VirtualClock
-
-PICKLE = PickleSerializer(allow_unsafe=True)
-
-
-def run_command(capsys, monkeypatch, *arguments, stdin=b""):
-    """Returns the exit code, stdout and stderr of a command."""
-    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin)))
-    try:
-        code = main(list(map(str, arguments)))
-    except SystemExit as exit:
-        code = exit.code
-    return code, *capsys.readouterr()
+from tests.support.commands import PICKLE, files, run_command
 
 
 @pytest.fixture
@@ -45,10 +33,6 @@ def dead(path):
 
 def states(path, ids):
     return [QueueManager.open_readonly(path).get_state(job_id) for job_id in ids]
-
-
-def files(path):
-    return {file.name: file.read_bytes() for file in path.parent.iterdir()}
 
 
 def test_without_a_file_both_ways_to_name_one_are_given(capsys):

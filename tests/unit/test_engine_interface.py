@@ -2,11 +2,11 @@
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from bunqueue_py.engines.shared import codec
+from tests.support import ROOT
 
 TABLES = """
 from bunqueue_py.engines.memory import operations as memory
@@ -38,7 +38,7 @@ def test_mypy_finds_a_missing_or_mistyped_operation(tmp_path):
     (tmp_path / "tables.py").write_text(TABLES)
     done = subprocess.run(
         [sys.executable, "-m", "mypy", "--follow-imports=silent", str(tmp_path / "tables.py")],
-        cwd=Path(__file__).parents[2],
+        cwd=ROOT,
         capture_output=True,
         text=True,
     )

@@ -11,7 +11,7 @@ import pytest
 from bunqueue_py import JobEvent, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.checks import late_pass, next_wake, pass_time
-from tests.unit.test_workers_registry import FakeStatus, join
+from tests.support.fake_workers import FakeStatus, join
 
 CONFIG = ManagerConfig(
     queue_size_alarm=10, listener_backlog_alarm=20, worker_saturated_after=60, shards=1

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,8 +10,9 @@ import bunqueue_py
 from bunqueue_py import Job, JobState, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
 from tests.checks import check
+from tests.support import ROOT
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "internals" / "operations.md"
+PAGE = ROOT / "docs" / "internals" / "operations.md"
 STATES = (
     "waiting",
     "prioritized",

@@ -17,6 +17,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from bunqueue_py import ManagerConfig, QueueManager, Worker
 from bunqueue_py.testing import Harness, VirtualClock
+from tests.support import ROOT
 
 FAMILIES = {
     "bunqueue_jobs",
@@ -241,7 +242,7 @@ def test_workers_and_background_tasks_are_counted() -> None:
 
 
 def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "observability.md").read_text("utf-8")
+    page = (ROOT / "docs" / "observability.md").read_text("utf-8")
     (block,) = re.findall(r"```json\n(.*?)```", page, re.DOTALL)
     dashboard = json.loads(block)
     clock = VirtualClock()

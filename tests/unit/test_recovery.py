@@ -38,8 +38,8 @@ from bunqueue_py.testing import VirtualClock
 from tests.checks import SystemClock, check
 from tests.faulty_disk import Disk
 from tests.storage_check import check_storage
+from tests.threads.webhook_server import URL, to
 from tests.unit.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
-from tests.unit.test_webhooks import URL, to
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 

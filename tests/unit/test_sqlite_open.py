@@ -8,8 +8,8 @@ import re
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -53,23 +53,11 @@ from tests.unit.sqlite_files import (
     mounted,
     names,
     neighbour,
+    opened,
     read_elsewhere,
     remount,
     torn_copy,
 )
-
-
-@contextmanager
-def opened(path: Path | str) -> Iterator[sqlite3.Connection]:
-    """The owner's connection, closed in good order at the end. It does not wait for the disk, or
-    the tests would do little else."""
-    connection = open_database(str(path)).connection
-    connection.execute("PRAGMA synchronous = OFF").fetchall()
-    database.write_meta(connection, "clean", 0)
-    try:
-        yield connection
-    finally:
-        close_database(connection, str(path))
 
 
 def make_unclean(path: Path, jobs: int = 0) -> Path:

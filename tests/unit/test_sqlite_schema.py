@@ -20,9 +20,9 @@ from tests.unit.sqlite_files import (
     make_file,
     names,
     neighbour,
+    opened,
     read_elsewhere,
 )
-from tests.unit.test_sqlite_open import opened
 
 # -- a made-up history: what is version 1 today, and two later versions --------------------------
 

@@ -14,19 +14,7 @@ from bunqueue_py import ManagerClosedError, QueueManager, ValidationError
 from bunqueue_py.engines.runtime.webhooks import signature
 from bunqueue_py.model.webhooks import Target, is_public
 from bunqueue_py.testing import VirtualClock
-
-URL = "https://hook.example/"
-
-
-def to(*addresses: str) -> Any:
-    """A resolver that answers so."""
-
-    def resolve(host: str, port: int, *more: Any) -> list[Any]:
-        if not addresses:
-            raise socket.gaierror("no such name")
-        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (a, port)) for a in addresses]
-
-    return resolve
+from tests.threads.webhook_server import URL, to
 
 
 def numeric(host: str, port: int, family: int = 0, kind: int = 0) -> Any:

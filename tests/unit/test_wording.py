@@ -12,9 +12,9 @@ import pytest
 
 import bunqueue_py
 from bunqueue_py import JobOptions, Queue
+from tests.support import ROOT
 
 PACKAGE = Path(bunqueue_py.__file__).parent
-ROOT = Path(__file__).resolve().parents[2]
 
 RETIRED = re.compile(
     r"\b(for good|(give[sn]?|giving|gave) (\w+ ){0,3}back|(stands?|standing|stood) still"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
@@ -18,32 +17,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.checks import next_wake
-
-
-class FakeStatus:
-    """The status of a worker, as the test sets it."""
-
-    is_paused = paused = False
-
-    name = "w"
-    concurrency = 2
-    busy = 0
-    processed = 0
-    failed = 0
-
-    def __init__(self) -> None:
-        self.active = 0
-        self.alive = True
-        self.last_seen_ms = 0
-
-    def opens_ms(self, now: int) -> None:
-        return None
-
-    def running(self) -> list[Any]:
-        return []
-
-    def _close_with_manager(self, timeout: float | None) -> bool:
-        return True
+from tests.support.fake_workers import FakeStatus, join
 
 
 @pytest.fixture
@@ -63,13 +37,6 @@ def received(manager: QueueManager) -> list[JobEvent]:
     types = ("health", "worker_joined", "worker_left", "released")
     manager.events.subscribe(events.append, types=types)
     return events
-
-
-def join(manager: QueueManager, status: FakeStatus) -> str:
-    """Has the worker join those of queue q; returns its id."""
-    worker: Any = status
-    manager.backend.attach(worker, lambda: (0, None), "q", worker)
-    return manager.workers.list()[-1].id
 
 
 def watch(manager: QueueManager, clock: VirtualClock, seconds: int) -> None:

@@ -8,7 +8,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from tests.acceptance.test_command_line import running
+from tests.support.commands import running
 from tests.threads.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # the server inherits its socket

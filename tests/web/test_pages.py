@@ -23,54 +23,13 @@ from bunqueue_py import (
 from bunqueue_py.testing import Harness, hang
 from bunqueue_py.web import Dashboard
 from bunqueue_py.web.server import LocalServer
-
-OWN = {"Sec-Fetch-Site": "same-origin"}
-NASTY = "<x-evil>\"'&{{7*7}}\u202e\x1b#?=/"
+from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, press
 
 
 @pytest.fixture
 def h():
     with Harness() as harness:
         yield harness
-
-
-def client(manager, right="change", **options):
-    return Client(Dashboard(manager, may=lambda request: right, **options).wsgi)
-
-
-def addresses(page, attribute="href", label="[^<]*"):
-    return [html.unescape(a) for a in re.findall(rf'{attribute}="([^"]*)"[^>]*>{label}<', page)]
-
-
-def press(web, address, *labels):
-    """Follows links, and presses the last button. Returns the page after it."""
-    for label in labels[:-1]:
-        address = addresses(web.get(address).text, "href", label)[0]
-    reply = web.post(addresses(web.get(address).text, "formaction", labels[-1])[0], headers=OWN)
-    assert (reply.status_code, reply.location[0]) == (303, "?")
-    return web.get(reply.location).text
-
-
-def crawl(web):
-    """The text of all pages that links lead to."""
-    pages, left = {}, ["?"]
-    while left:
-        address = left.pop()
-        if address not in pages:
-            reply = web.get(address)
-            assert reply.status_code == 200, address
-            assert all(a[0] == "?" for a in addresses(reply.text, "(?:href|action|src)"))
-            pages[address] = reply.text
-            left += addresses(reply.text)
-    return "".join(pages.values())
-
-
-def fail(manager, error, data=None, name="pay", log="calling", **options):
-    manager.push("q", data, name=name, attempts=1, **options)
-    job = manager.pull("q", owner=name)
-    job.log(log)
-    manager.fail(job, error)
-    return job
 
 
 @pytest.mark.parametrize("joined", [False, True])

@@ -1,0 +1,47 @@
+"""The files of each release, and the program that wrote them."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import shutil
+import sys
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import pytest
+
+HERE = Path(__file__).resolve().parent
+
+STORIES = {path.parent: json.loads(path.read_bytes()) for path in HERE.glob("*/stories.json")}
+
+FILES = [
+    # an outbox and its queue name each other by the paths of the system that wrote them
+    pytest.param(folder, name, marks=[pytest.mark.posix] if name == "outbox.sqlite" else [])
+    for folder, stories in sorted(STORIES.items())
+    for name in stories
+]
+
+
+def program_of(folder: Path) -> ModuleType:
+    (path,) = folder.glob("released_*.py")
+    if path.stem not in sys.modules:  # where pickled payloads look for their classes
+        spec = importlib.util.spec_from_file_location(path.stem, path)
+        assert spec is not None
+        assert spec.loader is not None
+        sys.modules[path.stem] = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(sys.modules[path.stem])
+    return sys.modules[path.stem]
+
+
+def copied(folder: Path, name: str, to: Path) -> Path:
+    for file in folder.glob(f"{name}*"):
+        shutil.copyfile(file, to / file.name)
+    return to / name
+
+
+def assert_same(told: dict[str, Any], then: dict[str, Any]) -> None:
+    assert told.keys() == then.keys()
+    for part in then:
+        assert told[part] == then[part], part

@@ -1,0 +1,42 @@
+"""Workers that exist only as a status, which the test sets."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bunqueue_py import (
+    QueueManager,
+)
+
+
+class FakeStatus:
+    """The status of a worker, as the test sets it."""
+
+    is_paused = paused = False
+
+    name = "w"
+    concurrency = 2
+    busy = 0
+    processed = 0
+    failed = 0
+
+    def __init__(self) -> None:
+        self.active = 0
+        self.alive = True
+        self.last_seen_ms = 0
+
+    def opens_ms(self, now: int) -> None:
+        return None
+
+    def running(self) -> list[Any]:
+        return []
+
+    def _close_with_manager(self, timeout: float | None) -> bool:
+        return True
+
+
+def join(manager: QueueManager, status: FakeStatus) -> str:
+    """Has the worker join those of queue q; returns its id."""
+    worker: Any = status
+    manager.backend.attach(worker, lambda: (0, None), "q", worker)
+    return manager.workers.list()[-1].id
