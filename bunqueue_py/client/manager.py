@@ -599,14 +599,14 @@ class AsyncCalls:
 
 def _interrupts_locked_call(handler_package: str | None) -> bool:
     """Whether a call that may hold a lock is further up this thread's stack. If so, a signal
-    handler or a finalizer has interrupted that call. A call that has called a handler itself holds
-    no lock; see `QueueManager._handler_package`."""
+    handler or a finalizer has interrupted that call. A call that runs a job's handler on its own
+    stack holds no lock; see `QueueManager._handler_package`."""
     frame = sys._getframe(2)
     while frame is not None:
         package = frame.f_globals.get("__package__")
         if isinstance(package, str) and package.startswith(_LOCKING_PACKAGES):
             return True
-        if package == handler_package:
+        if package == handler_package and package is not None:  # a script has no package
             return False
         frame = frame.f_back  # type: ignore[assignment]
     return False
