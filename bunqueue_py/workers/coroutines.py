@@ -454,6 +454,10 @@ class AsyncExecutor(Executor):
         context = self._context.copy()
         context.run(CURRENT_JOB.set, call.jobs[0])
         call.task = context.run(self._loop.create_task, self._run(call))
+        for token in call.unfinished if self._end_reasons else ():
+            if reason := self._end_reasons.get(token):
+                self._interrupts.append((token, reason))
+                self._call_soon(self._handle_interrupts)
 
     # -- calls of the handler ------------------------------------------------------------------
 

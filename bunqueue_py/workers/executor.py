@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
@@ -51,6 +51,8 @@ SHUTDOWN_DELAY_MS = 1_000
 """The delay of a job that is requeued because the interpreter is shutting down."""
 RESEND_MS = 500
 """The interval between retries of an outcome that has not reached the storage."""
+
+MAX_END_REASONS = 1_000
 
 _EVENTS = {STALLED: "stalled", CANCELLED: "cancelled"}
 """The worker's event for each reason for which the engine may end a run."""
@@ -263,7 +265,10 @@ class Executor:
         self._ended = setup.ended
         #: the lock owner of the jobs that this executor claims
         self._holder = DeliveryOwner(setup.name)
-        self._holder.on_end = self._run_ended
+        self._holder.on_end = self._note_run_end
+        #: by token, why the latest runs were ended by something other than their handler. The
+        #: end of a run may be reported before the claim that started it has returned
+        self._end_reasons: OrderedDict[str, str] = OrderedDict()
         self._holder.on_progress = None
         #: set by the subclass
         self.status: ExecutorStatus
@@ -293,8 +298,16 @@ class Executor:
         self.wanted_events = events
         self._holder.on_progress = self._progress_reported if "progress" in events else None
 
-    def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
+    def _note_run_end(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         """See `DeliveryOwner.on_end`."""
+        # first: a handler that starts meanwhile is either found below, or finds the reason
+        self._end_reasons[token] = reason
+        if len(self._end_reasons) > MAX_END_REASONS:
+            self._end_reasons.popitem(last=False)
+        return self._run_ended(job_id, token, reason)
+
+    def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
+        """Counts and reports the end. Subclasses also stop the handler."""
         if reason in (STALLED, TIMEOUT):
             # the run has failed. The handler's own outcome will be refused
             self.status.count(0, 1)

@@ -441,6 +441,9 @@ class ProcessExecutor(ThreadExecutor):
         if self.stopping:
             for job in jobs:
                 child.notify("cancel", [job.token, CLOSING])
+        for token in self._tokens(slot) if self._end_reasons else ():
+            if reason := self._end_reasons.get(token):
+                self._interrupt(slot, token, reason)
         message = self._await_outcomes(child, {str(job.token): job for job in jobs})
         # from now on `_interrupt` must not kill the process for these runs
         slot.current = None
