@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import module_from_spec
 from types import ModuleType
 
 _MODULES = {
@@ -47,6 +49,6 @@ def add_former_names() -> None:
 def _add_module(name: str, module: ModuleType) -> None:
     package, _, attribute = name.rpartition(".")
     if package not in sys.modules:
-        _add_module(package, ModuleType(package))
+        _add_module(package, module_from_spec(ModuleSpec(package, None, is_package=True)))
     sys.modules[name] = module
     setattr(sys.modules[package], attribute, module)

@@ -627,6 +627,7 @@ class BaseManager(QueueOperations):
     ) -> bool:
         """See `Queue.update_data`. `token`: needed for an active job, if `job` is an id."""
         job_id, token = identify(job, token)
+        self._engine.check_open()
         encoded = self._engine.encode(data, "data")
         return self._engine.update_data(job_id, queue, token, encoded)
 

@@ -91,7 +91,7 @@ class OutboxTransaction:
         jobs = []
         for record, per_job in drafts:
             links = links_of(record)
-            # ids in place of the specs that it depends on
+            # a row names its dependencies by id, also those that were given as a `JobSpec`
             named = (
                 per_job._replace(depends_on=tuple(links.edges)) if per_job and links else per_job
             )

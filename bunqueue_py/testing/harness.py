@@ -156,7 +156,7 @@ class Harness:
 
     def queue(self, name: str) -> Queue:
         """The queue of that name."""
-        return Queue(name, self._simulation.manager)
+        return Queue(name, self.manager)
 
     def worker(
         self,
@@ -169,7 +169,7 @@ class Harness:
         `run_until_idle`, `advance` and `drain`. After a simulated crash, the worker is started
         again."""
         simulation = self._simulation
-        worker = Worker(queue, handler, manager=simulation.manager, **options).start()
+        worker = Worker(queue, handler, manager=self.manager, **options).start()
         name = queue if isinstance(queue, str) else queue.name
         simulation.restartable.append((worker, name, handler, options))
         return worker

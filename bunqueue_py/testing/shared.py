@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import Clock, Ids
@@ -18,6 +18,8 @@ from bunqueue_py.testing.stepping import CONFIG, SteppedExecutor
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.memory import SteppedMemoryEngine
+
+T = TypeVar("T")
 
 
 class SteppedSharedEngine(SharedEngine):
@@ -50,6 +52,12 @@ class SteppedSharedEngine(SharedEngine):
     def claim(self, *args: Any, **options: Any) -> list[Job]:
         """Takes the jobs that are ready now."""
         return super().claim(*args, **{**options, "timeout_ms": 0})
+
+    async def off_loop(self, fn: Callable[[], T]) -> T:
+        """Calls `fn` on this thread, and receives the notices that the call has caused."""
+        result = fn()
+        self.link.peer.step()
+        return result
 
     def attach(
         self,

@@ -171,8 +171,8 @@ class Simulation:
 
     def run_ready(self, max_runs: int, *, raise_errors: bool = False) -> int:
         """Runs ready jobs until there are none, while time is frozen; returns the number of
-        runs. Raises if there are more than `most` runs, and with `raise_errors` the exception of
-        the first job that fails permanently."""
+        runs. Raises if there are more than `max_runs` runs, and with `raise_errors` the exception
+        of the first job that fails permanently."""
         outer, self._running = self._running, True
         began, history = self.runs, self.history
         seen = [len(history)] if raise_errors else None
@@ -264,7 +264,7 @@ class Simulation:
         self, target: int, max_runs: int | None = None, *, raise_errors: bool = False
     ) -> int:
         """Moves the clock to `target`, and stops on the way wherever something happens. Returns the
-        number of runs: at most `most` in all, or `RUNAWAY` at each stop."""
+        number of runs: at most `max_runs` in all, or `RUNAWAY` at each stop."""
         ran = self.run_ready(RUNAWAY if max_runs is None else max_runs, raise_errors=raise_errors)
         while True:
             stop = self.next_due_ms()

@@ -538,7 +538,7 @@ class HandlerProcess:
         if not self._takes_batches:
             return [outcome_of(result, self.encode)]
         outcomes = outcomes_of_batch(result, size, self.encode)
-        first = outcomes[0]
+        first = outcomes[0]  # if the batch failed as a whole, all outcomes are one object
         return [first] if isinstance(first, RunError) and first is outcomes[-1] else outcomes
 
     def encode(self, value: Any) -> bytes:

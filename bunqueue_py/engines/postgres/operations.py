@@ -44,6 +44,10 @@ def even_if_outdated(
     return method
 
 
+ONLY_DEAD_LETTERS = True
+"""The last argument of `retry_job` and `remove_job`."""
+
+
 def sql_change(operation: F, function: str, *more: Any) -> F:
     """A method that calls an SQL function with the operation's arguments, and then `more`."""
     return cast(F, if_open(lambda engine, *values: engine.db.change(function, *values, *more)))
@@ -153,7 +157,7 @@ class PostgresOperations(Operations):
     set_concurrency = if_open(change.set_concurrency)
     set_worker_group_concurrency = even_if_outdated(change.set_worker_group_concurrency)
     set_rate = if_open(change.set_rate)
-    clear_rate = if_open(change.set_rate)
+    clear_rate = if_open(change.set_rate)  # without a rate
     cool_down = if_open(change.cool_down)
     limits_of = if_open(query.limits_of)
     group_of = if_open(query.group_of)
@@ -164,9 +168,9 @@ class PostgresOperations(Operations):
     # dead letters
     configure_dead_letters = if_open(change.configure_dead_letters)
     get_dlq_settings = if_open(query.get_dlq_settings)
-    retry_dead_letter = sql_change(Operations.retry_dead_letter, "retry_job", True)
+    retry_dead_letter = sql_change(Operations.retry_dead_letter, "retry_job", ONLY_DEAD_LETTERS)
     retry_dead_letters = if_open(change.retry_dead_letters)
-    remove_dead_letter = sql_change(Operations.remove_dead_letter, "remove_job", True)
+    remove_dead_letter = sql_change(Operations.remove_dead_letter, "remove_job", ONLY_DEAD_LETTERS)
     purge_dead_letters = if_open(change.purge_dead_letters)
 
     # schedulers

@@ -477,7 +477,7 @@ def _common_values(job: JobSnapshot) -> tuple[Any, ...]:
 def _error_text(error: BaseException) -> str:
     try:
         return str(error)
-    except Exception:  # the __str__ of an application's exception may raise
+    except BaseException:  # the __str__ of an application's exception may raise anything
         return type(error).__name__
 
 

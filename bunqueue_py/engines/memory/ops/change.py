@@ -386,7 +386,8 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
 def _require_state(
     state: State, queue: QueueState, record: JobRecord, last_allowed: int, what: str
 ) -> None:
-    """Refuses a record whose state comes after `most` (pending < blocked < active < ...)."""
+    """Refuses a record whose state comes after `last_allowed` (pending < blocked < active <
+    ...)."""
     if record.state > last_allowed:
         job_state = queue.state_of(record, state.now(), state.wall())
         hint = "; retry() runs it again" if record.state in (COMPLETED, FAILED) else ""
