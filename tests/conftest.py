@@ -1,11 +1,10 @@
-"""For all tests: checks of the lock order, no leaked threads, settings of Hypothesis, `disk`."""
+"""For all tests: checks of the lock order, settings of Hypothesis, and markers. The fixtures are in
+`support/fixtures.py`."""
 
 import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -44,15 +43,20 @@ settings.register_profile(
 )
 settings.load_profile("fixed")
 
-from bunqueue_py.testing.pytest_plugin import no_thread_left  # noqa: E402 - the settings come first
-from tests.faulty_disk import Disk  # noqa: E402 - the same
-from tests.postgres.server import has_driver  # noqa: E402 - the same
-from tests.wine_gaps import GAPS, IS_WINE  # noqa: E402 - the same
+pytest.register_assert_rewrite("tests.support")
+pytest_plugins = ["tests.support.fixtures"]
 
-JOIN_GRACE = 2.0
-TESTS = Path(__file__).resolve().parent
+from tests.support.engines import ENGINES  # noqa: E402 - the settings come first
+from tests.support.postgres_server import has_driver  # noqa: E402 - the same
+from tests.support.wine_gaps import GAPS, IS_WINE  # noqa: E402 - the same
 
-collect_ignore = [] if has_driver() else ["postgres"]
+collect_ignore = [] if has_driver() else ["engines/postgres"]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--engine", action="append", choices=ENGINES, help="runs tests/contract on this engine only"
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -71,12 +75,12 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_terminal_summary(terminalreporter: Any) -> None:
     if collect_ignore:
         terminalreporter.write_line(
-            "Left out: tests/postgres, which need libpq or pip install -e '.[postgres]'"
+            "Left out: tests/engines/postgres, which need libpq or pip install -e '.[postgres]'"
         )
     skipped = terminalreporter.stats.get("skipped", ())
     if left_out := [report for report in skipped if "no PostgreSQL" in str(report.longrepr)]:
         terminalreporter.write_line(
-            f"Left out: {len(left_out)} tests in tests/postgres, which need `postgres` on the path "
+            f"Left out: {len(left_out)} tests, which need `postgres` on the path "
             "or an address in BUNQUEUE_TEST_POSTGRES"
         )
 
@@ -84,38 +88,3 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
 def pytest_unconfigure() -> None:
     if COMPILED is not None:
         shutil.rmtree(COMPILED, ignore_errors=True)
-
-
-@pytest.fixture(autouse=True)
-def no_leaked_threads() -> Iterator[None]:
-    """Fails the test after which a thread of ours is still alive, two seconds later."""
-    with no_thread_left(JOIN_GRACE):
-        yield
-
-
-@pytest.fixture
-def disk(monkeypatch: pytest.MonkeyPatch) -> Iterator[Disk]:
-    """A disk that fails on demand, and works again at the end."""
-    disk = Disk(monkeypatch)
-    yield disk
-    disk.mend()
-    disk.gate.set()
-
-
-@pytest.fixture(
-    params=[TESTS.parent / "docs", *sorted(TESTS.glob("released/*/pages"))],
-    ids=lambda folder: "docs" if folder.name == "docs" else folder.parent.name,
-)
-def manual(request: pytest.FixtureRequest) -> Path:
-    """The folder of today's pages, then that of each release: their programs must all work."""
-    return request.param
-
-
-@pytest.fixture(scope="session")
-def slow_rounds() -> Callable[[int, int], int]:
-    """`slow_rounds(short, long)`: how many rounds a slow test does, by BUNQUEUE_SLOW."""
-
-    def pick(short: int, long: int) -> int:
-        return short if SLOW == "short" else long
-
-    return pick

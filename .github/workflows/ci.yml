@@ -10,24 +10,21 @@ permissions:
 
 jobs:
   linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [readme, lint, docs, slow, engines, postgres, oldest, newest, windows, package, pythons, benchmarks]
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # one test runs an earlier release beside this version
       - uses: actions/setup-python@v6
         with:
-          # .ci/run finds all of them; the last one is `python3`.
-          python-version: |
-            3.15
-            3.14t
-            3.14
-            3.13
-            3.12
-            3.10
-            3.11
-      - uses: mamba-org/setup-micromamba@v2 # for the Windows build of Python
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends wine wine64
-      - run: bash .ci/run
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v2 # for other versions of Python, also for Windows, and of SQLite
+      - run: bash .ci/run ${{ matrix.step }}
 
   # .ci/run needs bash 4 and GNU timeout.
   other-systems:
@@ -51,4 +48,4 @@ jobs:
       - run: pip install -e . && python examples/quickstart.py
       - run: pip install -e '.[test]' build twine
       - run: pytest
-      - run: python tests/check_release.py
+      - run: python tests/tools/check_release.py

@@ -14,7 +14,7 @@ import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
 from tests.support import ROOT
-from tests.threads.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # that release shares no file on Windows
 

@@ -13,9 +13,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from bunqueue_py import ANY, BunqueueError, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.model import Model, ModelJob
 from tests.stateful.choices import OPTIONS, QUEUES, Chosen
 from tests.stateful.compare import compare, compare_job
+from tests.stateful.model import Model, ModelJob
 
 KEEP_RESULTS = 4
 MOST = 30

@@ -6,9 +6,9 @@ from collections import Counter
 from typing import Any
 
 from bunqueue_py import Job, JobCounts, QueueManager, ResultExpiredError
-from tests.checks import check
-from tests.model import Model, ModelJob, ModelQueue
-from tests.model.times import datetime_to_ms
+from tests.stateful.model import Model, ModelJob, ModelQueue
+from tests.stateful.model.times import datetime_to_ms
+from tests.support.checks import check
 
 KEYS = ("k", "l")
 

@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from bunqueue_py import JobFailedError, JobNotFoundError, ResultExpiredError, WaitTimeoutError
-from tests.model import Dlq, Limits, ModelJob, Stalls
-from tests.model.times import to_ms
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import FILTER, GROUP, LIMIT, PICK, PRIORITY, QUEUE
 from tests.stateful.compare import compare_result
+from tests.stateful.model import Dlq, Limits, ModelJob, Stalls
+from tests.stateful.model.times import to_ms
 from tests.stateful.run_rules import RunRules
 
 STATES = ("waiting", "prioritized", "delayed", "active", "completed", "failed")

@@ -11,7 +11,7 @@ from hypothesis.stateful import invariant, rule
 
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import QUEUES
-from tests.threads.webhook_server import to
+from tests.support.webhook_server import to
 
 KINDS = ("completed", "failed")
 

@@ -15,17 +15,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from bunqueue_py import BunqueueError, FlowError, FlowNode, FlowProducer, JobStateError
 from bunqueue_py.testing import Harness
-from tests.checks import check
-from tests.model.flows import (
-    ACTIVE,
-    BLOCKED,
-    COMPLETED,
-    FAILED,
-    READY,
-    FlowJob,
-    FlowModel,
-)
 from tests.stateful.base import STATISTICS
+from tests.stateful.model.flows import ACTIVE, BLOCKED, COMPLETED, FAILED, READY, FlowJob, FlowModel
+from tests.support.checks import check
 
 QUEUES = ("a", "b", "c")
 MOST = 40

@@ -30,12 +30,12 @@ from hypothesis.stateful import invariant, rule
 
 from bunqueue_py import ANY, PostgresStorage, QueueManager
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.model import Dlq, Model, ModelJob, ModelQueue
-from tests.model.schedules import LATE
 from tests.stateful.base import STATISTICS, needs, seldom
 from tests.stateful.choices import QUEUE
 from tests.stateful.flow_machine import FlowMachine
 from tests.stateful.machines import MemoryMachine
+from tests.stateful.model import Dlq, Model, ModelJob, ModelQueue
+from tests.stateful.model.schedules import LATE
 from tests.stateful.schedule_machine import ScheduleMachine
 
 

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import invariant, precondition, rule
 
 from bunqueue_py import ANY, Ack, BulkAddError, GroupFullError, Job, JobSpec, LockError, Outcome
-from tests.model.times import to_ms
 from tests.stateful.base import MOST, STATISTICS, Base, needs, seldom
 from tests.stateful.choices import (
     DELAY,
@@ -25,6 +24,7 @@ from tests.stateful.choices import (
     Chosen,
     options_of,
 )
+from tests.stateful.model.times import to_ms
 
 
 def has_room(self: Base) -> bool:

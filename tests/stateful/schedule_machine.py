@@ -1,7 +1,7 @@
 """A state machine for schedulers and repeating jobs, in memory and on a file.
 
-`tests/cron_oracle.py` gives the model the times of cron expressions. The simulated days include
-those on which clocks change.
+`tests/model/cron_oracle.py` gives the model the times of cron expressions. The simulated days
+include those on which clocks change.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from bunqueue_py import JobSpec, ManagerConfig, Queue, QueueManager, Repeat, SqliteStorage
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.checks import check
-from tests.cron_oracle import following
-from tests.model.schedules import (
+from tests.model.cron_oracle import following
+from tests.stateful.base import STATISTICS
+from tests.stateful.model.schedules import (
     LATE,
     TOLD,
     Every,
@@ -29,8 +29,8 @@ from tests.model.schedules import (
     Times,
     Wish,
 )
-from tests.model.times import datetime_to_ms, ms_to_datetime, optional_datetime
-from tests.stateful.base import STATISTICS
+from tests.stateful.model.times import datetime_to_ms, ms_to_datetime, optional_datetime
+from tests.support.checks import check
 
 STARTS = [
     datetime(2030, 1, 1, tzinfo=timezone.utc),

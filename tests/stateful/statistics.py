@@ -13,9 +13,9 @@ os.environ.setdefault("BUNQUEUE_CHECK_LOCKS", "1")
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
-from tests.checks import SystemClock
 from tests.stateful.base import STATISTICS
 from tests.stateful.machines import MACHINES
+from tests.support.checks import SystemClock
 
 
 def measure(machine: type[RuleBasedStateMachine], runs: int, steps: int) -> None:

@@ -12,13 +12,13 @@ from hypothesis.stateful import rule
 from bunqueue_py import QueueManager, SqliteStorage
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE, QUEUES
-from tests.storage_check import check_storage
-from tests.unit.sqlite_files import crash_copy
+from tests.support.sqlite_files import crash_copy
+from tests.support.storage_check import check_storage
 
 
 class StorageRules(Base):
     """Without threads every verb commits before it returns, but for those that only set something:
-    what is lost with a process that had more to write is the matter of tests/crash."""
+    what is lost with a process that had more to write is the matter of tests/crashes."""
 
     on_disk = True
     ended_before: Counter[tuple[str, str]]

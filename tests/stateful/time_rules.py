@@ -9,10 +9,10 @@ from functools import partial
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
-from tests.checks import sweep_deadlines
-from tests.model.times import datetime_to_ms
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE
+from tests.stateful.model.times import datetime_to_ms
+from tests.support.checks import sweep_deadlines
 
 MOMENTS = 60
 """The number of due times that are stepped through one by one; later ones are due at the end."""

@@ -7,7 +7,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-from tests.threads.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 WITHOUT_HOOKS = """
 import asyncio, concurrent.futures.thread, logging, os, random, threading, traceback

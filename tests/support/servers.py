@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support import ROOT
-from tests.threads.waiting import until
+from tests.support.waiting import until
 
 TIMEOUT = 60
 

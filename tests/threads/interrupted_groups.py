@@ -15,7 +15,7 @@ from bunqueue_py import (
     JobSpec,
     Queue,
 )
-from tests.checks import check
+from tests.support.checks import check
 from tests.threads.interrupted_jobs import one_owner
 from tests.threads.interruption import LEASE, SCENARIOS, Verb, World, scenario
 

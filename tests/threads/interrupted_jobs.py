@@ -16,7 +16,7 @@ from bunqueue_py import (
     Queue,
 )
 from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
-from tests.checks import check, sweep_deadlines
+from tests.support.checks import check, sweep_deadlines
 from tests.threads.interruption import DAY, LEASE, Verb, World, scenario
 
 

@@ -22,7 +22,7 @@ from bunqueue_py import (
     QueueManager,
 )
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.checks import check
+from tests.support.checks import check
 
 PACKAGE = str(Path(bunqueue_py.__file__).parent)
 SWEPT = tuple(

@@ -17,7 +17,7 @@ from bunqueue_py import (
     StorageError,
     Worker,
 )
-from tests.faulty_disk import Disk, on_disk
+from tests.support.faulty_disk import Disk, on_disk
 
 THREADS = 16
 HOUR = 3600

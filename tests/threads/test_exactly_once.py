@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,20 +25,13 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from tests.checks import check
-from tests.threads.waiting import TIMEOUT
+from tests.support.checks import check
+from tests.support.waiting import TIMEOUT
+
+pytestmark = pytest.mark.usefixtures("busy_switching")
 
 PUSHERS = PULLERS = 8
 QUICK = 500
-
-
-@pytest.fixture(autouse=True)
-def busy_switching() -> Iterator[None]:
-    """Threads take turns far more often than usual."""
-    before = sys.getswitchinterval()
-    sys.setswitchinterval(1e-5)
-    yield
-    sys.setswitchinterval(before)
 
 
 def run_together(jobs: Sequence[Callable[[], Any]], timeout: float) -> None:

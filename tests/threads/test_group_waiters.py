@@ -6,7 +6,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -26,19 +26,17 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check
-from tests.threads.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.threads
 
 SOON = 0.15
 """How long a thread is watched that must sleep on."""
 
 
 @pytest.fixture
-def manager() -> Iterator[QueueManager]:
-    with QueueManager(config=ManagerConfig(shards=1)) as opened:
-        yield opened
-        if opened.queues():
-            check(opened)
+def config():
+    return ManagerConfig(shards=1)
 
 
 class Waiting:
@@ -82,11 +80,6 @@ def until_served(waiting: list[Waiting], n: int) -> None:
 def line(manager: QueueManager) -> Any:
     state = manager._state.queues.get("q")
     return () if state is None else state.waiters.line
-
-
-@pytest.fixture
-def queue(manager: QueueManager) -> Queue:
-    return Queue("q", manager)
 
 
 # -- whose jobs ------------------------------------------------------------------------------

@@ -12,7 +12,6 @@ import gc
 import logging
 import random
 import signal
-import sys
 import threading
 import time
 from collections import Counter
@@ -37,11 +36,11 @@ from bunqueue_py import (
 from bunqueue_py.engines.memory.ops import persist
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.checks import check
+from tests.support.checks import check
+from tests.support.waiting import TIMEOUT, until
 from tests.threads.interrupted_groups import OF_FLOWS, groups_to_spare
 from tests.threads.interrupted_jobs import one_owner, some_neighbours
 from tests.threads.interruption import LEASE, PACKAGE, SCENARIOS, Trap, World, len_ready
-from tests.threads.waiting import TIMEOUT, until
 
 
 def sweep(
@@ -569,15 +568,6 @@ def quiet(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing is logged: an exception in the middle of `logging` would leave its locks taken."""
     # not `logging.disable`, after which `isEnabledFor` itself takes a lock
     monkeypatch.setattr(logging.Logger, "isEnabledFor", lambda self, level: False)
-
-
-@pytest.fixture
-def busy_switching() -> Iterator[None]:
-    """Threads take turns far more often than usual."""
-    before = sys.getswitchinterval()
-    sys.setswitchinterval(1e-5)
-    yield
-    sys.setswitchinterval(before)
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from tests.threads.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ import pytest
 
 from bunqueue_py import Ack, JobSpec, ManagerConfig, Queue, QueueManager, StorageLockedError, Worker
 from bunqueue_py.testing import VirtualClock
-from tests.checks import check
+from tests.support.checks import check
 
 pytestmark = pytest.mark.slow
 

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import ForkedManagerError, JobSpec, Queue, QueueManager, StorageLockedError, Worker
-from tests.checks import check
 from tests.support import ROOT
-from tests.threads.waiting import until
+from tests.support.checks import check
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("on_disk", [False, True])

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import Job, QueueManager, SqliteStorage, StorageError
-from tests.faulty_disk import Disk
-from tests.storage_check import check_storage
+from tests.support.faulty_disk import Disk
+from tests.support.storage_check import check_storage
 
 THREADS = 6
 SIZES = [2, 2, 2, 4094, 4095, 10_000]

@@ -34,10 +34,10 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import VirtualClock
-from tests.checks import SystemClock, check
-from tests.faulty_disk import Disk, on_disk
+from tests.support.checks import SystemClock, check
+from tests.support.faulty_disk import Disk, on_disk
+from tests.support.waiting import until
 from tests.threads.stress import PATIENCE, Rounds, step
-from tests.threads.waiting import until
 
 pytestmark = pytest.mark.slow
 

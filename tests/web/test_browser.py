@@ -5,7 +5,7 @@ from importlib.util import find_spec
 import pytest
 
 from bunqueue_py.testing import Harness
-from tests.web.pictures import CHROMIUM, LOOKS, chromium, fill_shop, serving
+from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, serving
 
 pytestmark = [
     pytest.mark.slow,

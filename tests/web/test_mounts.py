@@ -9,7 +9,7 @@ from importlib.util import find_spec
 import pytest
 
 from tests.support.commands import running
-from tests.threads.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # the server inherits its socket
 

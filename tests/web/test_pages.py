@@ -20,16 +20,10 @@ from bunqueue_py import (
     QueueManager,
     ValidationError,
 )
-from bunqueue_py.testing import Harness, hang
+from bunqueue_py.testing import hang
 from bunqueue_py.web import Dashboard
 from bunqueue_py.web.server import LocalServer
 from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, press
-
-
-@pytest.fixture
-def h():
-    with Harness() as harness:
-        yield harness
 
 
 @pytest.mark.parametrize("joined", [False, True])

@@ -15,7 +15,7 @@ import pytest
 from bunqueue_py import (
     QueueManager,
 )
-from tests.threads.freezing import frozen
+from tests.support.freezing import frozen
 
 HEAD = """
 import os, sys, time

@@ -1,0 +1,166 @@
+"""The command as a program: the transcripts of its page, terminals, pipes and signals."""
+
+import json
+import os
+import re
+import signal
+import struct
+import subprocess
+import sys
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager, Worker
+from tests.support import ROOT
+from tests.support.commands import COMMAND, running
+from tests.support.manual import blocks_of
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("BUNQUEUE_DATA_PATH", "jobs.db")
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    monkeypatch.setenv("TERM", "xterm")
+    for name in ("NO_COLOR", "COLUMNS"):
+        monkeypatch.delenv(name, raising=False)
+
+
+@pytest.fixture
+def dead_letter():
+    with QueueManager("jobs.db") as manager:
+        manager.push("q", name="請求書" * 3)
+        manager.fail(manager.pull("q"), "a long story " * 20, unrecoverable=True)
+
+
+def lasting_lines(text):
+    """Without ids and times, and in no order: stdout and stderr may overtake each other."""
+    text = re.sub(r"\S*shop.py|[0-9a-f-]{36}|[\d-]{10} [\d:]{8}|[\d.]+ [sm]\b( \d+ s)?", "*", text)
+    return sorted(" ".join(line.split()) for line in text.splitlines())
+
+
+@pytest.mark.posix
+def test_the_transcripts_of_the_page_hold_beside_a_running_program():
+    program, *transcripts = blocks_of((ROOT / "docs/command_line.md").read_text(encoding="utf-8"))
+    Path("shop.py").write_text(program.code)
+    steps = [step for block in transcripts for step in re.split(r"(?m)^\$ ", block.code)[1:]]
+    assert len(steps) > 10
+    with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
+        with QueueManager("jobs.db", share="join") as manager:
+            until(lambda: manager.counts().failed == 3, "the payouts have failed")
+        for step in steps:
+            line, _, expected = step.partition("\n")
+            assert lasting_lines(subprocess.getoutput(line)) == lasting_lines(expected), line
+
+
+def test_the_program_of_the_page_runs_and_status_keeps_its_keys(manual):
+    program = blocks_of((manual / "command_line.md").read_text(encoding="utf-8"))[0]
+    Path("shop.py").write_text(program.code)
+    with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
+        with QueueManager("jobs.db", share="join") as manager:
+            until(lambda: manager.counts().failed == 3, "the payouts have failed")
+        (status,) = json.loads(subprocess.check_output([*COMMAND, "status", "--json", "payouts"]))
+    released = {"queue": "payouts", "waiting": 0, "oldest_s": None, "running": 0, "later": 0}
+    released |= {"concurrency": 1, "dead": 3, "completed_last_hour": 0, "failed_last_hour": 3}
+    assert status.items() >= (released | {"paused": False, "paused_since": None}).items()
+
+
+def on_terminal(*arguments, columns=120, typed=b""):
+    import fcntl
+    import termios
+
+    ours, theirs = os.openpty()
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", 24, columns, 0, 0))
+    with running(*COMMAND, *arguments, stdin=theirs, stdout=theirs) as process:
+        os.close(theirs)
+        os.write(ours, typed)
+        shown = b""
+        with suppress(OSError), open(ours, "rb", buffering=0) as screen:
+            while part := screen.read(4096):
+                shown += part
+        return process.wait(TIMEOUT), shown.decode()
+
+
+@pytest.mark.posix
+def test_a_terminal_gets_colour_and_lines_that_fit(dead_letter, monkeypatch):
+    assert "\x1b[31m" in on_terminal("status")[1]
+    monkeypatch.setenv("NO_COLOR", "1")
+    for arguments, columns in [(["status"], 40), (["jobs", "q"], 40), (["jobs", "q"], 100)]:
+        _, shown = on_terminal(*arguments, columns=columns)
+        assert "\x1b" not in shown
+        assert re.search("dead|[0-9a-f-]{36}", shown)
+        assert max(map(len, shown.replace("請求書", "......").splitlines())) <= columns
+
+
+@pytest.mark.posix
+def test_a_terminal_is_asked(dead_letter):
+    for typed, code, dead in [(b"\n", 1, 1), (b"y\n", 0, 0)]:
+        assert on_terminal("retry", "--all", "q", typed=typed)[0] == code
+        assert QueueManager.open_readonly("jobs.db").counts().failed == dead
+
+
+@pytest.mark.parametrize("end", [pytest.param("Ctrl-C", marks=pytest.mark.posix), "closed pipe"])
+def test_watching_ends_quietly(dead_letter, end):
+    # a shell has programs in the background ignore Ctrl-C, and children inherit that
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    with running(
+        *COMMAND, "status", "--watch", stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    ) as process:
+        signal.signal(signal.SIGINT, before)
+        assert process.stdout.readline().startswith(b"queue")
+        if end == "Ctrl-C":
+            process.send_signal(signal.SIGINT)
+        else:
+            process.stdout.close()
+        assert process.wait(TIMEOUT) == 0
+        assert not re.search(b"Traceback|Error", process.stderr.read())
+
+
+def test_a_service_that_starts_during_a_command_joins_it_and_takes_over(dead_letter):
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with running(*COMMAND, "add", "q", "double", "21", "--wait", **pipes) as process:
+        assert b"no worker" in process.stderr.readline()
+        with QueueManager("jobs.db", share=True) as manager:
+            assert manager.health().owner == process.pid
+            queue = Queue("q", manager)
+            with Worker(queue, lambda job: job.data * 2):
+                assert process.communicate(timeout=TIMEOUT)[0] == b"42\n"
+                assert queue.add("double", 1).result(TIMEOUT) == 2
+                assert manager.health().owner == os.getpid()
+
+
+def test_the_dashboard_is_served_to_those_who_have_its_link(dead_letter):
+    def status_of(method, path):
+        with closing(HTTPConnection(url.netloc, timeout=TIMEOUT)) as connection:
+            connection.request(method, path, headers={"sec-fetch-site": "same-origin"})
+            return connection.getresponse().status
+
+    with running(*COMMAND, "web", stdout=subprocess.PIPE, text=True) as process:
+        url = urlsplit(process.stdout.readline().strip())
+        assert (url.hostname, status_of("GET", "/"), status_of("GET", url.path)) == (
+            "127.0.0.1",
+            403,
+            200,
+        )
+        with QueueManager("jobs.db", share=True) as manager:
+            assert status_of("POST", f"{url.path}?do=pause&queue=q") == 303
+            assert manager.is_paused("q")
+
+
+@pytest.mark.parametrize("arguments", [["run", "shop:tasks"], ["web", "--serializer", "shop:json"]])
+@pytest.mark.posix
+def test_sigterm_ends_process_1_during_the_import(arguments):
+    as_process_1 = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
+    if subprocess.getstatusoutput(" ".join([*as_process_1, "true"]))[0]:
+        pytest.skip("needs the right to use unshare")
+    QueueManager("jobs.db").close()
+    Path("shop.py").write_text("import signal\nsignal.raise_signal(signal.SIGTERM)")
+    with running(*as_process_1, *COMMAND, *arguments) as process:
+        assert process.wait(TIMEOUT) == 128 + signal.SIGTERM

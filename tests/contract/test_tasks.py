@@ -1,0 +1,231 @@
+"""Tasks by decorator, on the Harness."""
+
+import inspect
+import threading
+from datetime import timedelta
+from functools import partial
+
+import pytest
+
+from bunqueue_py import (
+    FlowProducer,
+    ManagerClosedError,
+    Queue,
+    SerializationError,
+    Tasks,
+    ValidationError,
+    current_job,
+)
+
+
+@pytest.fixture
+def tasks(h):
+    return Tasks(h.manager, queue="q", attempts=7)
+
+
+def greet(to, subject="Hello", *, loud=False):
+    """Greets."""
+    return f"{subject}, {to}{'!' * loud}"
+
+
+def tick():
+    pass
+
+
+def test_a_task_is_still_its_function_and_makes_the_job_that_add_makes(h, tasks):
+    task = tasks.task(greet)
+    assert (task("ada"), task.__name__, task.__doc__) == ("Hello, ada", "greet", "Greets.")
+    assert inspect.signature(task) == inspect.signature(greet)
+    job, by_hand = (
+        task.delay("ada", loud=True),
+        h.queue("q").add("greet", {"to": "ada", "loud": True}),
+    )
+    assert (job.queue, job.name, job.data, job.max_attempts) == ("q", "greet", by_hand.data, 7)
+    with tasks.workers():
+        h.run_until_idle()
+        assert job.result() == by_hand.result() == "Hello, ada!"
+
+
+def test_options_of_a_call_come_before_those_of_the_task(h, tasks):
+    task = tasks.task(queue="r", name="hi", attempts=2, delay=5)(greet)
+    moment = h.now + timedelta(seconds=9)
+    jobs = [
+        task.after(7, "a"),
+        task.at(moment, "a"),
+        task.using(attempts=4).delay("a"),
+        task.delay("a"),
+    ]
+    assert [((j.run_at - h.now).seconds, j.max_attempts) for j in jobs] == [
+        (7, 2),
+        (9, 2),
+        (5, 4),
+        (5, 2),
+    ]
+    assert h.added("r", "hi") == jobs
+    for wrong in (
+        lambda: task.using(prority=1),
+        lambda: Tasks(prority=1),
+        lambda: tasks.task(prority=1)(tick),
+    ):
+        with pytest.raises(TypeError, match="priority"):
+            wrong()
+
+
+@pytest.mark.parametrize(
+    ("args", "kwargs"),
+    [((), {}), (("a", "b", True), {}), (("a",), {"to": "b"}), (("a",), {"subjet": ""})],
+)
+def test_a_wrong_call_makes_no_job(h, tasks, args, kwargs):
+    task = tasks.task(greet)
+    for call in (task.delay, task.spec, task.node, partial(task.after, 1)):
+        with pytest.raises(TypeError, match="greet"):
+            call(*args, **kwargs)
+    assert h.manager.counts().total == 0
+
+
+def test_parameters_may_have_any_name_and_defaults_any_value(h, tasks):
+    lock = threading.Lock()
+
+    @tasks.task
+    def odd(self, delay, moment, name, priority, guard=lock, **rest):
+        return [self, delay, moment, name, priority, guard is lock, rest]
+
+    given = {"self": 1, "delay": 2, "moment": 3, "name": 4, "priority": 5, "rest": 6}
+    with tasks.workers():
+        for job in (odd.delay(**given), odd.after(0, **given), odd.at(h.now, **given)):
+            h.run_until_idle()
+            assert job.result() == odd(**given) == [1, 2, 3, 4, 5, True, {"rest": 6}]
+    with pytest.raises(SerializationError, match="guard"):
+        odd.delay(**given, guard=lock)
+
+
+@pytest.mark.parametrize("data", [{"recipient": "ada"}, None, ["ada"]])
+def test_a_job_that_does_not_fit_its_function_fails_for_good(h, tasks, data):
+    tasks.task(greet)
+    job = h.queue("q").add("greet", data)
+    with tasks.workers():
+        h.run_until_idle()
+    h.assert_failed(job, "unrecoverable")
+    assert "function may have changed" in job.refresh().error
+
+
+def test_a_type_error_inside_a_task_is_retried(h, tasks):
+    job = tasks.task(greet).delay("ada", loud="yes")
+    with tasks.workers():
+        h.run_until_idle()
+    assert job.refresh().state == "delayed"
+
+
+def test_tasks_run_in_bulk_and_in_flows_and_know_their_job(h, tasks):
+    task = tasks.task(executor="process")(greet)
+
+    @tasks.task(queue="r")
+    async def collect():
+        return list(current_job().children_values().values())
+
+    (job,) = Queue(task.queue, tasks.manager).add_bulk([task.spec("a")])
+    flow = FlowProducer(tasks.manager).fan_in([task.node("b", "Hi")], collect.node())
+    with tasks.workers("q", concurrency=3):
+        h.run_until_idle()
+        assert job.result() == "Hello, a"
+        assert [(w.queues, w.concurrency) for w in h.manager.workers.list()] == [(("q",), 3)]
+    with tasks.workers():
+        h.run_until_idle()
+        assert flow.job.result() == ["Hi, b"]
+    assert (current_job(), h.manager.workers.list()) == (None, [])
+
+
+def test_schedulers_become_what_the_code_says(h):
+    def tasks_in(file, queue):
+        module = {"__file__": file, "Tasks": Tasks, "manager": h.manager, "queue": queue}
+        exec("tasks = Tasks(manager, queue=queue)", module)
+        return module["tasks"]
+
+    def start(tasks, *queues):
+        tasks.workers(*queues).start().close()
+        return {s.id: s.every for s in h.manager.schedulers.list()}
+
+    tasks, other = tasks_in("shop.py", "q"), tasks_in("billing.py", "bills")
+    other.periodic(every=1, name="bill")(tick)
+    h.queue("q").schedulers.upsert("by hand", every=2)
+    foreign = start(other)
+    assert len(foreign) == 2
+    for name, queue in [("stays", "q"), ("goes", "q"), ("goes with its queue", "r")]:
+        tasks.periodic(every=60, name=name, queue=queue)(tick)
+    assert len(start(tasks)) == 5
+
+    newer = tasks_in("shop.py", "q")
+    newer.periodic(every=30, name="stays")(tick)
+    assert "code:goes with its queue" in start(newer, "q")
+    assert start(newer) == {**foreign, "code:stays": 30}
+    with newer.workers():
+        h.advance(seconds=60)
+    assert len(h.added("q", "stays")) == 2
+
+
+class Mailer:
+    def send(self):
+        pass
+
+
+def generator():
+    yield
+
+
+def star(*names):
+    pass
+
+
+def positional(a, /):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("fn", "why"),
+    [
+        (lambda: 1, "Use def"),
+        (Mailer, "a class"),
+        (Mailer.send, "a method"),
+        (Mailer().send, "a method"),
+        (generator, "Return a list"),
+        (star, "arguments by name"),
+        (positional, "arguments by name"),
+        (partial(greet, "a"), "not a Python function"),
+        ("emails", "not a Python function"),
+    ],
+)
+def test_what_cannot_be_a_task_is_refused(tasks, fn, why):
+    with pytest.raises(TypeError, match=why):
+        tasks.task(fn)
+
+
+def test_definitions_that_cannot_work_are_refused_at_once(tasks):
+    with pytest.raises(TypeError, match="'to'"):
+        tasks.periodic(every=1)(greet)
+    with pytest.raises(ValidationError, match="has no task"):
+        tasks.workers()
+    tasks.task(executor="process")(greet)
+    tasks.task(queue="r")(greet)
+    for fn in (greet, tick):
+        with pytest.raises(ValidationError, match="already"):
+            tasks.task(name="greet")(fn)
+    with pytest.raises(ValidationError, match="share one worker"):
+        tasks.task(executor="thread")(tick)
+
+
+@pytest.mark.not_on("postgres", reason="it is about a file, or about memory")
+def test_a_file_is_opened_at_the_first_use_and_not_in_tests(h, path):
+    tasks = Tasks(path)
+    task = tasks.task(greet)
+    with tasks.on(h.manager), tasks.workers():
+        job = task.delay("a")
+        h.run_until_idle()
+        assert job.result() == "Hello, a"
+    assert list(path.parent.iterdir()) == []
+    job, second = task.delay("b"), Tasks(path)
+    assert second.manager.get_jobs("default") == [job]
+    second.close()
+    tasks.close()
+    with pytest.raises(ManagerClosedError):
+        task.delay("c")
+    assert task("c") == "Hello, c"

@@ -1,0 +1,84 @@
+"""Killing a process loses no accepted job and leaves no operation half done."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
+from tests.crashes.rounds import Losses, play, play_one
+from tests.crashes.share_rounds import play as play_shared
+
+
+@pytest.mark.parametrize("when", ["before", "during", "after"])
+def test_a_kill_at_a_commit_splits_and_loses_no_commit(tmp_path: Path, when: str) -> None:
+    point = {"point": "statement", "when": when, "match": "COMMIT", "n": 2}
+    play_one(tmp_path / "jobs.db", {**point, "threads": 1, "seed": 1}, Losses())
+
+
+@pytest.mark.slow
+def test_a_kill_at_any_time_loses_no_accepted_job(
+    tmp_path: Path, slow_rounds: Callable[[int, int], int]
+) -> None:
+    losses = Losses()
+    for seed in range(slow_rounds(10, 200)):
+        folder = tmp_path / str(seed)
+        folder.mkdir()
+        try:
+            play(folder / "jobs.db", seed, losses)
+        except Exception as error:
+            raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
+    print(losses.report())
+    assert losses.commits
+    assert losses.operations
+
+
+@pytest.mark.slow
+def test_a_kill_leaves_each_flow_complete_or_absent(
+    tmp_path: Path, slow_rounds: Callable[[int, int], int]
+) -> None:
+    """The crash cases, with flows half done."""
+    found = Found()
+    for seed in range(slow_rounds(5, 100)):
+        folder = tmp_path / str(seed)
+        folder.mkdir()
+        try:
+            play_flows(folder / "jobs.db", seed, found)
+        except Exception as error:
+            raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
+    print(found.report())
+    assert found["committed flows"]
+    assert found["jobs with children"]
+
+
+@pytest.mark.slow
+def test_a_kill_leaves_a_flow_of_10_000_complete_or_absent(
+    tmp_path: Path, slow_rounds: Callable[[int, int], int]
+) -> None:
+    found = Found()
+    for seed in range(slow_rounds(2, 30)):
+        folder = tmp_path / str(seed)
+        folder.mkdir()
+        try:
+            play_big_flow(folder / "jobs.db", seed, found)
+        except Exception as error:
+            raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
+    print(found.report())
+    assert found["kills"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("part", range(5))
+def test_when_a_process_that_shares_the_file_ends_nothing_is_lost_or_runs_twice(
+    tmp_path: Path, slow_rounds: Callable[[int, int], int], part: int
+) -> None:
+    for seed in range(part, slow_rounds(10, 200), 5):
+        # on a busy machine a report may take more than the usual second
+        found = play_shared(tmp_path, seed, patience=5)
+        print(f"seed {seed}: {found}")
+        assert found.accepted
+        assert not found.lost
+        assert not found.twice
+        assert found.ticks[0] == found.ticks[1]

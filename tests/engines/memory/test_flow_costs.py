@@ -1,0 +1,156 @@
+"""The cost of dependencies between jobs, counted in steps of the interpreter."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import Ack, FlowNode, FlowProducer, ManagerConfig, QueueManager, StorageStats
+from bunqueue_py.testing import VirtualClock
+from tests.support.checks import steps, watch_lock
+
+
+@pytest.mark.parametrize("queue", ["q", "elsewhere"])
+def test_the_cost_of_a_completion_does_not_depend_on_the_number_of_gated_jobs(queue: str) -> None:
+    def completion(others: int) -> int:
+        with two_shards() as manager:
+            blocker = manager.push("blocked", delay=3600)
+            nodes = [FlowNode("blocked", "x", depends_on=[blocker]) for _ in range(others)]
+            FlowProducer(manager).add_bulk(nodes)
+            first = manager.push("q")
+            manager.push(queue, depends_on=[first])
+            job = manager.pull("q")
+            assert job is not None
+            return steps(lambda: manager.ack(job))
+
+    completion(1)  # the interpreter specialises
+    assert completion(500) <= 1.1 * completion(1)
+
+
+@pytest.mark.parametrize("queues", [("q",), ("q", "elsewhere")])
+def test_a_chain_runs_without_the_background_thread(queues: tuple[str, ...]) -> None:
+    with two_shards() as manager:
+        links = [FlowNode(queues[n % len(queues)], "x") for n in range(300)]
+        for link, job in zip(links, FlowProducer(manager).chain(links), strict=True):
+            pulled = manager.pull(link.queue)
+            assert pulled == job
+            manager.ack(pulled)
+
+
+def test_children_completed_in_a_batch_take_the_lock_of_their_parent_only_a_few_times() -> None:
+    with two_shards() as manager:
+        nodes = [FlowNode("q", "x") for _ in range(200)]
+        parent = FlowProducer(manager).fan_in(nodes, FlowNode("elsewhere", "p"))
+        jobs = manager.pull_batch("q", 200)
+        holds = watch_lock(manager, "elsewhere")
+        manager.ack_batch([Ack(job) for job in jobs])
+        # once for each child would make the batch as slow as single calls
+        assert len(holds) <= 8
+        assert parent.job.refresh().state == "waiting"
+
+
+def test_many_dependents_of_one_job_become_ready_in_several_holds_of_the_lock() -> None:
+    with two_shards() as manager:
+        first = manager.push("q")
+        FlowProducer(manager).add_bulk([FlowNode("q", "x", depends_on=[first]) for _ in range(200)])
+        job = manager.pull("q")
+        assert job is not None
+        holds = watch_lock(manager, "q")
+        manager.ack(job)
+        # others that use the queue wait no longer than one of them takes
+        assert max(holds) < 0.4 * sum(holds)
+        assert manager.counts("q").waiting == 200
+
+
+def two_shards() -> QueueManager:
+    """A manager whose queues "q" and "elsewhere" have different locks."""
+    return QueueManager(clock=VirtualClock(), background=False, config=ManagerConfig(shards=2))
+
+
+def written(manager: QueueManager) -> StorageStats:
+    found = manager.stats().storage
+    assert found is not None
+    return found
+
+
+def test_children_that_complete_write_no_row_of_their_parent(tmp_path: Path) -> None:
+    clock = VirtualClock()
+    with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:
+        FlowProducer(manager).fan_in([FlowNode("q", "x") for _ in range(300)], FlowNode("p", "p"))
+        manager.flush()
+        before = written(manager).rows_written
+        for _ in range(299):
+            job = manager.pull("q")
+            assert job is not None
+            manager.ack(job)
+            manager.flush()
+        assert written(manager).rows_written - before <= 299 * 2
+
+
+def test_a_flow_of_any_size_is_one_transaction(tmp_path: Path) -> None:
+    clock = VirtualClock()
+    with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:
+        before = written(manager).commits
+        nodes = [FlowNode(f"q{n % 3}", "x") for n in range(2_000)]
+        tree = FlowProducer(manager).fan_in(nodes, FlowNode("p", "p"))
+        manager.flush()
+        assert written(manager).commits == before + 1
+    with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:
+        found = manager.get_job(tree.job.id)
+        assert found is not None
+        assert found.children_ids == tree.job.children_ids
+        assert manager.counts().total == 2_001
+
+
+def run_all(manager: QueueManager) -> None:
+    while (job := manager.pull("q")) is not None:
+        manager.ack(job)
+
+
+def a_job_more(make: Callable[[int], int]) -> float:
+    """The steps for one job more."""
+    return (make(35) - make(15)) / 20
+
+
+def test_a_job_of_a_chain_costs_less_than_two_plain_jobs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
+
+    def chain(n: int) -> int:
+        with two_shards() as manager:
+            FlowProducer(manager).chain([FlowNode("q", "x") for _ in range(n)])
+            return steps(lambda: run_all(manager))
+
+    def apart(n: int) -> int:
+        with two_shards() as manager:
+            manager.push_batch("q", [("x", None)] * n)
+            return steps(lambda: run_all(manager))
+
+    a_job_more(apart)  # the interpreter specialises
+    assert a_job_more(chain) < 1.75 * a_job_more(apart)
+
+
+def test_a_child_costs_less_than_two_jobs_of_a_batch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
+
+    def wide(n: int) -> int:
+        def call() -> None:
+            nodes = [FlowNode("q", "x") for _ in range(n)]
+            FlowProducer(manager).fan_in(nodes, FlowNode("q", "p"))
+            run_all(manager)
+
+        with two_shards() as manager:
+            return steps(call)
+
+    def batch(n: int) -> int:
+        def call() -> None:
+            manager.push_batch("q", [("x", None)] * n)
+            run_all(manager)
+
+        with two_shards() as manager:
+            return steps(call)
+
+    assert a_job_more(wide) < 1.6 * a_job_more(batch)

@@ -1,0 +1,278 @@
+"""`bunqueue-py move`: the database shows and does what the file would have."""
+
+import json
+import random
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing, contextmanager
+from datetime import timedelta
+
+import psycopg
+import pytest
+
+from bunqueue_py import (
+    Backoff,
+    Deduplication,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    JsonSerializer,
+    KeepJobs,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    StorageLockedError,
+    Worker,
+)
+from bunqueue_py.engines.postgres.move import move
+from bunqueue_py.testing import Harness, VirtualClock
+from tests.engines.postgres import tools
+from tests.released.releases import FILES, STORIES, assert_same, copied, program_of
+from tests.support.commands import files
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.slow
+url, run = tools.url, tools.run
+RELEASE = program_of(min(STORIES))
+STATES = "waiting prioritized delayed waiting-children active completed failed".split()
+
+
+@pytest.fixture
+def job(path):
+    with QueueManager(path) as manager:
+        return manager.push("q", 21)
+
+
+def look(manager, path):
+    seen = RELEASE.look(manager, path)
+    for name in manager.queues():
+        queue = Queue(name, manager)
+        seen[f"order of {name}"] = [
+            [j.id for j in manager.get_jobs(name, s, limit=1_000)] for s in STATES
+        ]
+        seen[f"settings of {name}"] = queue.limits.status(), queue.stalls.config, queue.dlq.config
+        seen[f"groups of {name}"] = {
+            g: (queue.groups[g].is_paused, queue.groups[g].counts_per_priority())
+            for g in queue.groups
+        }
+        seen[f"keys of {name}"] = [
+            manager.deduplication_owner(name, k) for k in ("k", "held", "short")
+        ]
+        for job in manager.iter_jobs(name):
+            seen["jobs"][job.id]["more"] = (
+                [list(vars(attempt).values()) for attempt in job.failed_attempts],
+                job.logs().total,
+                job.children_ids and (job.children_values(), job.ignored_failures()),
+            )
+    schedulers = manager.schedulers
+    seen["histories"] = [(s.paused, schedulers.history(s.queue, s.id)) for s in schedulers.list()]
+    seen["webhooks"] = manager.webhooks.list()
+    # the server cannot hold half a surrogate pair
+    return json.loads(json.dumps(seen, default=str, ensure_ascii=False).encode(errors="replace"))
+
+
+def story(where, path, now):
+    clock = VirtualClock(now)
+    with QueueManager(where, clock=clock, background=False, config=RELEASE.config(path)) as manager:
+        assert manager.verify().problems == ()
+        told = look(manager, path)
+        manager.push("mixed", name="after the move")
+        told["ran"] = RELEASE.run_all(manager, clock)
+        told["left"] = manager.counts()
+        told["starts"] = [job.started_at for job in manager.get_jobs("limited")]
+        assert manager.verify().problems == ()
+        return told
+
+
+def move_and_compare(path, storage, now):
+    before = files(path)
+    moved = move(path, storage, VirtualClock(now))
+    assert files(path) == before
+    told = story(storage, path, now)
+    assert_same(told, story(path, path, now))
+    assert moved.jobs == len(told["jobs"]) > 0
+
+
+@pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
+def test_a_file_of_a_release(folder, name, tmp_path, storage):
+    move_and_compare(copied(folder, name, tmp_path), storage, RELEASE.LATER)
+
+
+def test_order_outcomes_windows_and_histories(path, storage):
+    dice = random.Random(1)
+    with Harness(path) as h:
+        manager = h.manager
+        h.worker("quick", lambda job: [job.log(str(n)) for n in range(103)] and job.name)
+        manager.push("quick", remove_on_complete=KeepJobs(age=86_400))
+        gone = JobSpec("planned", remove_on_complete=True)
+        manager.schedulers.upsert("quick", "s", every=3_000, limit=4, job=gone)
+        manager.schedulers.upsert("quick", "paused", every=60)
+        manager.schedulers.run_now("quick", "paused")
+        manager.schedulers.pause("quick", "paused")
+        children = [FlowNode("quick", f"child {n}", remove_on_complete=True) for n in range(40)]
+        bad = FlowNode(
+            "bad", "bad", attempts=1, remove_on_fail=True, on_failure="ignore_dependency"
+        )
+        FlowProducer(manager).add(
+            FlowNode("top", "top", children=[*children, bad, FlowNode("ahead", "last")])
+        )
+        manager.fail(manager.pull("bad"), "torn")
+        h.advance(hours=2)
+        h.queue("bad").dlq.configure(auto_retry=True, retry_interval=600)
+        manager.push("bad", name="again", attempts=1)
+        manager.fail(manager.pull("bad", owner="somebody"), KeyError("no"))
+        limited = h.queue("limited")
+        limited.limits.set_rate_limit(3, 3_600)
+        limited.groups["g"].set_rate_limit(2, 7_200)
+        for n in range(5):
+            limited.add(f"limited {n}", group="g", remove_on_complete=KeepJobs(count=2))
+        for _ in range(2):
+            manager.ack(manager.pull(limited))
+        # queues run by the alphabet, so its dependents run before the clock moves
+        first = manager.push("ahead", deduplication=Deduplication("k", ttl=3_600))
+        manager.push("ahead", deduplication=Deduplication("short", ttl=1))
+        for n in range(80):
+            choices = {
+                "priority": dice.randint(-1, 2),
+                "lifo": True,
+                "group": dice.choice("cab"),
+                "depends_on": [first],
+                **dice.choice([{"delay": n}, {"run_at": h.now + timedelta(seconds=n)}]),
+            }
+            options = {name: value for name, value in choices.items() if dice.random() < 0.25}
+            manager.push("mixed", name=str(n), backoff=Backoff.fixed(3, jitter=0), **options)
+            h.advance(seconds=dice.randint(0, 1))
+            if n % 20 == 19:
+                manager.fail(manager.pull("mixed"), "once")
+        now = h.now + timedelta(seconds=20)
+    move_and_compare(path, storage, now)
+
+
+def test_a_second_run_doubles_nothing_even_when_the_jobs_are_gone(run, path, job, url):
+    with QueueManager(url) as manager:
+        manager.push("other")
+        with Worker(Queue("q", manager), lambda job: job.data * 2):
+            code, out, _ = run("move", path, url, "--json")
+            assert (code, json.loads(out)["jobs"]) == (0, 1)
+            assert manager.get_job(job.id).result(30) == 42
+        manager.obliterate("q")
+        QueueManager(path).close()
+        code, _, err = run("move", path, url)
+        assert (code, "from a file before" in err, manager.counts().total) == (1, True, 1)
+
+
+def test_a_target_that_uses_the_queue_is_refused(run, path, job, url):
+    with QueueManager(url) as manager:
+        plans = Queue("q", manager).schedulers
+        for use, undo in (
+            (manager.push, manager.obliterate),
+            (manager.pause, manager.resume),
+            (lambda name: plans.upsert(name, every=600), plans.remove),
+        ):
+            use("q")
+            code, _, err = run("move", path, url)
+            assert (code, "queue 'q' has jobs" in err, manager.get_job(job.id)) == (1, True, None)
+            undo("q")
+        assert run("move", path, url)[0] == 0
+
+
+def test_a_file_that_cannot_be_had_is_refused(run, path, job, url, sql, schema):
+    for share in (False, True):
+        with QueueManager(path, share=share):
+            code, _, err = run("move", path, url)
+            assert (code, "is in use" in err) == (3, True)
+    for content in (path.read_bytes()[:200] + b"\xff" * 30_000, b"dear diary" * 100, b""):
+        path.write_bytes(content)
+        code, _, err = run("move", path, url)
+        assert (code, "bunqueue-move" in err, files(path)) == (3, False, {"jobs.db": content})
+    assert run("move", path.with_name("none"), url)[0] == 3
+    assert (run("move", url, path)[0], run("move", path, path)[0]) == (2, 2)
+    assert not tools.has_schema(sql, schema)
+
+
+def test_no_job_is_left_behind_unnoticed(run, path, job, url):
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute("UPDATE jobs SET queue = 'no name'")
+    code, _, err = run("move", path, url)
+    assert (code, job.id in err) == (3, True)
+
+
+@contextmanager
+def held_move(path, url, address, schema, sql, monkeypatch):
+    """A move that has sent its jobs, and waits until the block ends."""
+    monkeypatch.setenv("TMPDIR", str(path.parent))  # a killed one leaves its copy
+    sql(f"alter function {schema}.move_rows reset lock_timeout")
+    with QueueManager(path) as manager:
+        manager.push("q", deduplication=Deduplication("k"))
+    with psycopg.connect(address) as other:
+        other.execute(f"lock {schema}.unique_key in share mode")
+        command = [sys.executable, "-m", "bunqueue_py", "move", path, url]
+        with subprocess.Popen(command) as process:
+            try:
+                waits = "select from pg_locks where not granted and relation = %s::regclass"
+                until(lambda: sql(waits, [f"{schema}.unique_key"]).rowcount, "the move waits", 50)
+                yield process
+            finally:
+                other.rollback()
+
+
+def test_a_move_that_is_killed_or_finds_other_counts_leaves_nothing(
+    run, path, job, url, address, schema, sql, monkeypatch
+):
+    with QueueManager(url, background=False) as manager:
+        with held_move(path, url, address, schema, sql, monkeypatch) as process:
+            with pytest.raises(StorageLockedError):
+                QueueManager(path)
+            process.kill()
+        assert (manager.queues(), manager.get_job(job.id)) == ([], None)
+        with held_move(path, url, address, schema, sql, monkeypatch) as process:
+            stray = manager.push("q")
+        assert (process.returncode, manager.counts().total) == (1, 1)
+        stray.remove()
+        assert (run("move", path, url)[0], manager.counts().total) == (0, 2)
+
+
+def test_jobs_that_wait_in_an_outbox_come_along(run, path, url):
+    with closing(sqlite3.connect(path.with_name("shop.db"))) as connection:
+        with QueueManager(path) as manager, manager.joining(connection):
+            job = manager.push("q", 1)
+        connection.commit()
+    assert QueueManager.open_readonly(path).get_job(job.id) is None
+    assert run("move", path, url)[0] == 0
+    with QueueManager(url) as manager:
+        assert manager.pull("q").id == job.id
+
+
+def test_many_jobs_of_an_unknown_serializer_and_those_that_only_the_file_keeps(
+    run, path, url, slow_rounds
+):
+    class Backwards(JsonSerializer):
+        name = "backwards"
+
+        def dumps(self, value):
+            return b"\xff\0" + super().dumps(value)[::-1]
+
+        def loads(self, data):
+            return super().loads(data[:1:-1])
+
+    count, long = slow_rounds(2_500, 140_000), "x" * 3_000_000
+    config = ManagerConfig(serializer=Backwards(), keep_completed=None, max_completed_bytes=0)
+    with QueueManager(path, config=config) as manager:
+        for _ in range(3):
+            last = manager.push("done", long, custom_id="nightly")
+            manager.ack(manager.pull("done"), long)
+            manager.flush()
+            manager.push("done")
+            manager.ack(manager.pull("done"))
+        for first in range(0, count, 500):
+            manager.push_batch("q", [("n", n) for n in range(first, first + 500)])
+    assert run("move", path, url)[0] == 0
+    with QueueManager(url, config=config) as manager:
+        assert manager.counts() == QueueManager.open_readonly(path).counts()
+        found = manager.get_job(queue="done", custom_id="nightly")
+        assert (found.id, found.data == found.result() == long) == (last.id, True)
+        manager.push("q", count)
+        last_jobs = manager.get_jobs("q", offset=count - 99)
+        assert [job.data for job in last_jobs] == list(range(count - 99, count + 1))
+        assert [job.data for job in manager.pull_batch("q", 1_100)] == list(range(1_100))

@@ -1,0 +1,108 @@
+"""Behind pgbouncer in transaction mode, where each call may get another session of the server."""
+
+import os
+import shutil
+import subprocess
+import time
+
+import psycopg
+import pytest
+
+from bunqueue_py import PostgresStorage, QueueEvents, QueueManager, Worker
+from bunqueue_py.testing import Harness
+from tests.support.postgres_server import Server, needs_programs
+from tests.support.waiting import TIMEOUT, until
+
+PGBOUNCER = shutil.which("pgbouncer", path=os.pathsep.join([*os.get_exec_path(), "/usr/sbin"]))
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.posix,
+    needs_programs,
+    pytest.mark.skipif(not PGBOUNCER, reason="pgbouncer is not installed"),
+]
+
+SETTINGS = """
+[databases]
+postgres = host={folder} user=postgres
+[pgbouncer]
+unix_socket_dir = {folder}
+listen_port = 6432
+auth_type = any
+pool_mode = transaction
+default_pool_size = 3
+server_round_robin = 1
+server_login_retry = 0.2
+server_check_query =
+"""
+
+
+@pytest.fixture(scope="module")
+def server():
+    with Server(fsync="off", log_statement="all", log_parameter_max_length=0) as server:
+        yield server
+
+
+@pytest.fixture
+def pooler(server):
+    """Its address."""
+    server.sql("drop schema if exists bunqueue cascade")
+    server.log.write_text("")
+    settings, socket = server.folder / "pgbouncer.ini", server.folder / ".s.PGSQL.6432"
+    settings.write_text(SETTINGS.format(folder=server.folder))
+    with subprocess.Popen([PGBOUNCER, "-q", settings], user=server.user) as process:
+        try:
+            address = f"{server.address}&port=6432"
+            until(lambda: psycopg.pq.PGconn.ping(address.encode()) == 0, "pgbouncer answers")
+            yield address
+        finally:
+            process.kill()
+    socket.unlink()
+
+
+@pytest.mark.parametrize("direct", [False, True], ids=["polling", "listen_address"])
+def test_jobs_results_and_events_pass_between_managers(server, pooler, direct):
+    def listens():
+        time.sleep(0.02)
+        return 'listen "bunqueue"' in server.log.read_text()
+
+    storage = PostgresStorage(pooler, listen_address=server.address if direct else None)
+    completed = []
+    with QueueManager(storage) as adder, QueueManager(storage) as runner:
+        QueueEvents("q", adder).on("completed", completed.append)
+        adder.set_rate_limit("q", 10, 0.05)
+        Worker("q", lambda job: job.data, manager=runner, concurrency=4).start()
+        jobs = [adder.push("q", i, group=f"g{i % 3}", delay=i % 2 / 20) for i in range(30)]
+        with psycopg.connect(pooler) as connection, adder.joining(connection):
+            jobs.append(adder.push("q", 30))
+        assert [job.result(TIMEOUT) for job in jobs] == list(range(31))
+        until(lambda: len(completed) == 31, "all events have come")
+        until(lambda: listens() == direct, "LISTEN is used on a direct connection only")
+        until(lambda: runner.health().ok, "it is healthy")
+        assert adder.verify().ok
+    assert "statement: prepare" not in server.log.read_text()
+
+
+def test_calls_outlast_a_restart_behind_the_pooler(server, pooler):
+    with QueueManager(pooler) as manager, Worker("q", lambda job: 7, manager=manager):
+        server.stop()
+        server.start()
+        assert manager.push("q").result(TIMEOUT) == 7
+
+
+def test_a_wrong_listen_address_shows_in_health_and_jobs_still_run(server, pooler):
+    storage = PostgresStorage(pooler, listen_address=server.address + "/nowhere")
+    with QueueManager(storage) as runner, QueueManager(pooler) as adder:
+        Worker("q", lambda job: 7, manager=runner).start()
+        until(lambda: "LISTEN fails" in str(runner.health().problems), "health says so")
+        assert adder.push("q").result(TIMEOUT) == 7
+
+
+def test_the_clock_of_a_harness_reaches_no_other_client(pooler):
+    with QueueManager(pooler) as application, Harness(pooler) as h:
+        application.push("q", delay=86_400)
+        h.worker("q", lambda job: 7)
+        job = h.queue("q").add("later", delay=100)
+        h.advance(days=36_000)
+        h.assert_completed(job)
+        assert application.pull("q") is None

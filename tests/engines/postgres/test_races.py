@@ -1,0 +1,205 @@
+"""Two transactions in a forced order. A call that waits for the open one raises `StorageError`."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+
+from bunqueue_py import (
+    Deduplication,
+    DuplicateJobError,
+    JobSpec,
+    PostgresStorage,
+    Queue,
+    QueueManager,
+)
+from tests.support.checks import check
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.slow
+
+REPLACE = Deduplication("k", mode="replace")
+
+
+@pytest.fixture
+def manager(address, schema, clock):
+    storage = PostgresStorage(address, schema=schema, timeout=4)
+    with QueueManager(storage, clock=clock, background=False) as manager:
+        yield manager
+        check(manager)
+
+
+@pytest.fixture
+def other(address, manager):
+    with psycopg.connect(address) as connection:
+        yield connection
+
+
+@pytest.fixture
+def add_uncommitted(manager, other):
+    def add(**options):
+        with manager.joining(other):
+            return manager.push("q", **options)
+
+    return add
+
+
+@pytest.fixture
+def behind(sql, other):
+    """`behind(call)` commits the other transaction once the call waits for it."""
+
+    def run(call):
+        query = "select from pg_stat_activity where %s = any(pg_blocking_pids(pid))"
+        with ThreadPoolExecutor() as threads:
+            called = threads.submit(call)
+            until(lambda: sql(query, [other.info.backend_pid]).rowcount, "the call waits")
+            other.commit()
+            return called.result()
+
+    return run
+
+
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+@pytest.mark.parametrize("mode, seconds", [("replace", 0), ("extend", 0), ("skip", 6)])
+def test_a_job_ends_while_an_application_uses_its_key(
+    manager, clock, other, add_uncommitted, mode, seconds, end
+):
+    key = Deduplication("k", ttl=5, mode=mode)
+    manager.push("q", deduplication=key)
+    running = manager.pull("q")
+    clock.advance(seconds=seconds)
+    new = add_uncommitted(deduplication=key)
+    manager.ack(running)
+    getattr(other, end)()
+    check(manager)
+    taken = end == "commit" and mode != "extend"
+    assert manager.deduplication_owner("q", "k") == (new.id if taken else None)
+    assert manager.push("q", deduplication=Deduplication("k")).duplicate == taken
+
+
+@pytest.mark.parametrize("retried", [False, True])
+def test_clean_up_deletes_a_key_that_its_job_had_to_leave(
+    manager, clock, sql, schema, other, add_uncommitted, retried
+):
+    job = manager.push("q", deduplication=REPLACE)
+    running = manager.pull("q")
+    add_uncommitted(deduplication=REPLACE)
+    manager.ack(running)
+    manager.run_pending()
+    other.rollback()
+    if retried:
+        job.retry()
+    clock.advance(seconds=10)
+    manager.run_pending()
+    assert sql(f"table {schema}.unique_key").rowcount == retried
+    assert sql(f"table {schema}.left_key").rowcount == 0
+
+
+def test_a_job_that_starts_while_it_is_being_replaced_is_not_kept_locked(
+    manager, address, schema, other, behind
+):
+    job = manager.push("q", deduplication=REPLACE)
+    other.execute(f"select {schema}.claim('q', 1, null, 't', 30000, null, false, 0, false)")
+    with psycopg.connect(address) as application:
+
+        def replace():
+            with manager.joining(application):
+                manager.push("q", deduplication=REPLACE)
+
+        behind(replace)
+        manager.ack(job.id, token="t1")
+
+
+def test_a_group_whose_job_is_locked_holds_up_no_other_group(manager, other, add_uncommitted):
+    locked = manager.push("q", group="a", deduplication=REPLACE)
+    free = manager.push("q", group="b")
+    add_uncommitted(group="a", deduplication=REPLACE)
+    assert [manager.pull("q"), manager.pull("q")] == [free, None]
+    other.rollback()
+    assert manager.pull("q") == locked
+
+
+def test_a_joined_job_that_fails_at_once_holds_up_no_ack(manager, add_uncommitted):
+    manager.events.subscribe(lambda event: None)
+    dead = manager.push("q", attempts=1)
+    manager.fail(manager.pull("q"), "text")
+    manager.push("q")
+    assert add_uncommitted(depends_on=[dead]).state == "failed"
+    manager.ack(manager.pull("q"))
+
+
+def test_an_automatic_retry_whose_key_is_being_taken_holds_up_no_deadline(
+    manager, clock, other, add_uncommitted
+):
+    Queue("q", manager).dlq.configure(auto_retry=True, retry_interval=2)
+    dead = manager.push("q", attempts=1, deduplication=Deduplication("k"))
+    manager.fail(manager.pull("q"), "text")
+    expiring = manager.push("elsewhere", ttl=1)
+    add_uncommitted(deduplication=Deduplication("k"))
+    clock.advance(seconds=3)
+    manager.run_pending()
+    assert expiring.refresh().state == "failed"
+    other.rollback()
+    clock.advance(seconds=2)
+    manager.run_pending()
+    assert dead.refresh().state == "waiting"
+
+
+def test_a_scheduler_whose_group_is_being_added_to_holds_up_no_other(
+    manager, clock, other, add_uncommitted
+):
+    limited = {"group": "g", "group_limit": 5}
+    Queue("q", manager).schedulers.upsert("s", every=10, job=JobSpec("n", None, **limited))
+    Queue("elsewhere", manager).schedulers.upsert("s", every=11)
+    add_uncommitted(**limited)
+    clock.advance(seconds=11)
+    manager.run_pending()
+    assert manager.counts("elsewhere").total == 1
+    other.rollback()
+    manager.run_pending()
+    assert manager.counts("q").total == 1
+
+
+def test_settings_for_dead_letters_outlast_the_clean_up_of_their_queue(
+    manager, sql, schema, other, behind
+):
+    queue = Queue("q", manager)
+    other.execute(f"set local bunqueue.now = {2**50}; select {schema}.tidy_queue('q', 0)")
+    behind(lambda: queue.dlq.configure(max_entries=7))
+    assert sql(f"select dlq->'max_entries' from {schema}.queue").fetchall() == [(7,)]
+
+
+def test_a_refused_replacement_holds_up_no_dependency(manager, add_uncommitted):
+    waiting = manager.push("q", depends_on=[manager.push("q")], deduplication=REPLACE)
+    with pytest.raises(DuplicateJobError):
+        add_uncommitted(deduplication=REPLACE)
+    manager.ack(manager.pull("q"))
+    assert manager.pull("q") == waiting
+
+
+def test_waiting_for_a_result_does_not_cost_a_job_its_place(manager, schema, other, behind):
+    first = manager.push("q")
+    manager.push("q")
+    other.execute(f"select {schema}.await_outcome(%s)", [first.id])
+    assert behind(lambda: manager.pull("q")).id == first.id
+
+
+def test_a_run_under_a_limit_starts_after_the_one_that_made_room(address, schema, sql):
+    with (
+        QueueManager(PostgresStorage(address, schema=schema), background=False) as manager,
+        psycopg.connect(address) as other,
+        ThreadPoolExecutor() as threads,
+    ):
+        Queue("q", manager).limits.set_concurrency(1)
+        manager.push_batch("q", [("first", None), ("second", None)])
+        first = manager.pull("q")
+        other.execute(f"lock table {schema}.lane_change")
+        second = threads.submit(manager.pull, "q")
+        blocked = (
+            "select from pg_stat_activity where %s = any(pg_blocking_pids(pid)) "
+            "and query_start < now() - interval '100 ms'"
+        )
+        until(lambda: sql(blocked, [other.info.backend_pid]).fetchall(), "the claim waits")
+        manager.ack(first)
+        other.commit()
+        assert second.result().started_at >= first.refresh().finished_at

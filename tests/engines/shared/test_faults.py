@@ -1,0 +1,401 @@
+"""A shared file whose socket, file or processes fail, and what the owner keeps for others."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import shutil
+import socket
+import sqlite3
+import subprocess
+import sys
+import threading
+import tracemalloc
+import weakref
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bunqueue_py import (
+    JsonSerializer,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    SerializationError,
+    SqliteStorage,
+    StorageError,
+    StorageLockedError,
+    WaitTimeoutError,
+    Worker,
+)
+from bunqueue_py.engines.shared import engine, links, server, sockets
+from tests.engines.shared.programs import OWNER, Program, address_file, impatient, problems, program
+from tests.support.waiting import TIMEOUT, Gate, until
+
+pytestmark = pytest.mark.slow
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+
+
+@pytest.fixture(autouse=True)
+def short_periods(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "CHECK_S", 0.05, raising=False)
+    monkeypatch.setattr(links, "WARN_AFTER_S", 0.1)
+    monkeypatch.setattr(links, "IDLE_S", 0.05, raising=False)
+
+
+@pytest.fixture
+def other(path: Path) -> Iterator[Program]:
+    """Another process that owns the file."""
+    with program(path, OWNER) as started:
+        assert started.read() == "open"
+        yield started
+
+
+@pytest.fixture
+def owner(path: Path) -> Iterator[QueueManager]:
+    with QueueManager(path, share=True) as manager:
+        yield manager
+
+
+@pytest.fixture
+def joined(owner: QueueManager, path: Path) -> Iterator[QueueManager]:
+    with QueueManager(path, share="join") as manager:
+        yield manager
+
+
+# -- one file, two paths ---------------------------------------------------------------------------
+
+
+@on_linux
+@pytest.mark.parametrize("share", [False, True])
+def test_a_second_owner_by_another_path_is_refused(other: Program, path: Path, share: bool) -> None:
+    twin = path.with_name("twin.db")
+    path.rename(twin)  # like a second mount, but needs no rights
+    with pytest.raises(StorageLockedError, match="Mount the whole folder"):
+        QueueManager(twin, share=share)
+    other.kill()
+    QueueManager(twin, share=share).close()
+
+
+@on_linux
+def test_a_closing_owner_keeps_the_locks_of_other_connections(path: Path) -> None:
+    with QueueManager(path):
+        reader = sqlite3.connect(path)
+        reader.execute("SELECT * FROM jobs").fetchall()
+    with program(path, "QueueManager(path).close(); say('closed')") as next_owner:
+        assert next_owner.read() == "closed"
+    # the last connection deletes the log, so it has seen the reader's lock
+    assert os.path.exists(f"{path}-wal")
+    reader.close()
+    QueueManager(path).close()
+
+
+@on_linux
+def test_a_file_mounted_without_its_folder_opens_but_is_not_healthy(tmp_path: Path) -> None:
+    if not shutil.which("unshare") or subprocess.run(["unshare", "-m", "true"]).returncode:
+        pytest.skip("needs the right to mount")
+    QueueManager(tmp_path / "jobs.db").close()
+    (tmp_path / "a b.db").touch()
+    code = "import bunqueue_py as b; print(b.QueueManager('a b.db').health().problems)"
+    script = 'mount --bind jobs.db "a b.db" && exec "$0" -c "$1"'
+    done = subprocess.run(
+        ["unshare", "-m", "sh", "-c", script, sys.executable, code],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+    )
+    assert "mount the folder" in done.stdout
+    assert done.stderr.count("mount the folder") == 1
+
+
+# -- no owner --------------------------------------------------------------------------------------
+
+
+@pytest.mark.posix
+def test_a_takeover_waits_for_a_missing_file_and_creates_none(other: Program, path: Path) -> None:
+    away = path.parent / "away"
+    away.mkdir()
+    names = ["jobs.db-wal", "jobs.db-shm", "jobs.db"]
+    with QueueManager(path, share=True) as manager:
+        manager.push("q", durable=True)
+        with other.frozen():
+            for name in names:
+                (path.parent / name).rename(away / name)
+            other.kill()
+        until(lambda: "Put it back" in problems(manager) or path.exists(), "a takeover was tried")
+        assert not path.exists()
+        with impatient(manager), pytest.raises(StorageError, match="moved away"):
+            manager.counts("q")
+        for name in names:
+            (away / name).rename(path.parent / name)
+        assert manager.counts("q").waiting == 1
+        assert manager.health().ok
+
+
+def test_a_takeover_is_tried_again_after_an_unexpected_error(
+    other: Program, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken(*args: Any, **options: Any) -> None:
+        raise RuntimeError("unexpected")
+
+    with QueueManager(path, share=True) as manager:
+        manager.push("q", durable=True)
+        with monkeypatch.context() as patch:
+            patch.setattr(sqlite3, "connect", broken)
+            other.kill()
+            until(lambda: "unexpected" in problems(manager), "a takeover has failed")
+        assert manager.counts("q").waiting == 1
+
+
+@pytest.mark.posix
+def test_a_lock_file_that_is_created_again_still_counts_the_joined_processes(
+    owner: QueueManager, joined: QueueManager, path: Path
+) -> None:
+    lock = Path(f"{path}.lock")
+    before = lock.read_text()
+    lock.unlink()
+
+    def is_back() -> bool:
+        owner.push("q", durable=True)
+        return lock.exists() and bool(lock.read_text())
+
+    until(is_back, "the lock file is back")
+    assert lock.read_text() == before
+
+
+def test_health_is_not_ok_without_an_owner_that_answers(
+    other: Program, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with QueueManager(path, share="join") as manager:
+        with monkeypatch.context() as patch, other.frozen():
+            patch.setattr(engine, "HEALTH_S", 0.1)
+            report = manager.health()
+        assert (report.ok, report.owner) == (False, other.pid)
+        assert "does not answer" in report.problems[0]
+        until(lambda: manager.health().ok, "the owner answers")
+        other.kill()
+        monkeypatch.setattr(engine, "HEALTH_S", 0.1)
+        until(lambda: "no process owns" in problems(manager), "the owner is missed")
+
+
+def test_a_call_that_is_refused_after_its_caller_gave_up_is_logged(
+    other: Program, path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with QueueManager(path, share="join") as manager:
+        with other.frozen(), impatient(manager), pytest.raises(StorageError, match="as soon as"):
+            manager.push("q", depends_on=["no such job"])
+        until(lambda: "no such job" in caplog.text, "the refusal is logged")
+
+
+@pytest.mark.posix
+def test_a_join_gives_up_if_the_backlog_of_a_frozen_owner_is_full(path: Path) -> None:
+    with program(path, f"import socket; socket.SOMAXCONN = 1; {OWNER}") as other:
+        assert other.read() == "open"
+        with other.frozen(), ExitStack() as waiting:
+            for _ in range(5):
+                one = waiting.enter_context(socket.socket(socket.AF_UNIX))
+                one.setblocking(False)
+                with sockets._address(f"{path}.sock") as address:
+                    one.connect_ex(address)
+            with pytest.raises(StorageLockedError):
+                QueueManager(SqliteStorage(path, answer_timeout=0.1, lock_timeout=1), share="join")
+
+
+@on_linux
+def test_an_owner_that_does_not_ignore_sigpipe_survives_a_lost_peer(path: Path) -> None:
+    code = f"import signal; signal.signal(signal.SIGPIPE, signal.SIG_DFL); {OWNER}"
+    with program(path, code) as other:
+        assert other.read() == "open"
+        with QueueManager(path, share="join") as manager:
+            manager.counts("q")
+            with other.frozen(), impatient(manager), pytest.raises(StorageError):
+                manager.counts("q")  # closes the connection before the owner can reply
+            assert manager.push("q", 1, durable=True).data == 1
+
+
+# -- the socket ------------------------------------------------------------------------------------
+
+
+def test_a_deleted_socket_is_created_again_and_no_run_is_lost(
+    owner: QueueManager, joined: QueueManager, path: Path
+) -> None:
+    gate = Gate()
+    with Worker(Queue("q", joined), gate):
+        job = owner.push("q", 1, attempts=1)
+        gate.await_begun()
+        until(lambda: _delete(address_file(path)), "the address is deleted")
+        with ThreadPoolExecutor(4) as pool:  # needs new connections
+            assert not any(pool.map(lambda _: joined.pull("empty", 0.1), range(4)))
+        gate.open.set()
+        assert job.result(TIMEOUT) == 1
+    QueueManager(path, share="join").close()
+
+
+def test_health_is_not_ok_while_no_socket_can_be_created(
+    owner: QueueManager, path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    place = address_file(path)
+    until(lambda: _replace_by_folder(place), "a folder is in the way")
+    until(lambda: "cannot connect" in problems(owner), "the fault is reported")
+    place.rmdir()
+    until(lambda: owner.health().ok, "the socket is back")
+    assert [record.levelname for record in caplog.records].count("ERROR") == 1
+
+
+def _delete(place: Path) -> bool:
+    try:
+        place.unlink()
+    except PermissionError:  # on Windows, while the owner reads it
+        return False
+    return True
+
+
+def _replace_by_folder(place: Path) -> bool:
+    try:
+        place.unlink()
+        place.mkdir()
+    except OSError:  # the owner was faster
+        return False
+    return True
+
+
+# -- notices ---------------------------------------------------------------------------------------
+
+
+def test_a_process_that_loses_events_still_gets_the_result_that_it_awaits(
+    owner: QueueManager, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bunqueue_py.model.events.BUFFER_SIZE", 10)
+    code = """
+    import asyncio
+    async def main():
+        manager = QueueManager(path, share="join")
+        manager.events.subscribe(lambda event: None, types="pushed")
+        say(await manager.push("mine"))
+    asyncio.run(main())
+    """
+    with program(path, code) as other:
+        job = owner.pull("mine", TIMEOUT)
+        until(lambda: job.id in owner.backend.watched("mine"), "the job is awaited")
+        with other.frozen():
+            for _ in range(300):  # until the socket is full, too
+                owner.push_batch("other", [("job", None)] * 5)
+                threading.Event().wait(0.001)
+            owner.ack(job, "done")
+            owner.push_batch("other", [("job", None)] * 20)
+            assert owner.stats().listeners.lost
+        assert other.process.wait(TIMEOUT) == 0
+        assert other.read() == "done"
+
+
+def test_awaiting_a_result_that_cannot_be_decoded_raises(owner: QueueManager, path: Path) -> None:
+    class Picky(JsonSerializer):
+        def __init__(self) -> None:
+            super().__init__()
+            self.loads = lambda data: 1 / 0  # type: ignore[method-assign]
+
+    async def wait(manager: QueueManager, job_id: str) -> None:
+        await asyncio.wait_for(manager.aio.wait_for(job_id), TIMEOUT)
+
+    job = owner.push("q")
+    owner.ack(owner.pull("q"), "done")
+    config = ManagerConfig(serializer=Picky())
+    with (
+        QueueManager(path, share="join", config=config) as manager,
+        pytest.raises(SerializationError),
+    ):
+        asyncio.run(wait(manager, job.id))
+
+
+# -- what is kept for each connection, call and worker ---------------------------------------------
+
+
+def test_the_owner_ends_the_threads_of_idle_connections(
+    owner: QueueManager, joined: QueueManager
+) -> None:
+    def serving() -> int:
+        return sum(thread.name == "bunqueue-share-call" for thread in threading.enumerate())
+
+    with ThreadPoolExecutor(10) as pool:
+        pulls = [pool.submit(joined.pull, "q", TIMEOUT) for _ in range(10)]
+        until(lambda: serving() > 10, "all threads wait")
+        owner.push_batch("q", [("job", None)] * 10)
+        assert all(pull.result() for pull in pulls)
+    until(lambda: serving() <= 2, "only the notices and one connection for calls are left")
+    assert joined.counts("q").active == 10
+
+
+def growth(call: Callable[[], Any]) -> int:
+    """By how many bytes the memory of this process grows when the call is made a second time."""
+    tracemalloc.start()
+    try:
+        sizes = []
+        for _ in range(2):
+            call()
+            gc.collect()
+            sizes.append(tracemalloc.get_traced_memory()[0])
+        return sizes[1] - sizes[0]
+    finally:
+        tracemalloc.stop()
+
+
+def test_the_owner_forgets_an_iteration_that_was_left_early(joined: QueueManager) -> None:
+    queue = Queue("q", joined)
+    queue.add_bulk([("job", None)] * 500)
+    joined.flush()
+    assert growth(lambda: [next(queue.iter_jobs()) for _ in range(10)]) < 200_000
+
+
+def test_the_owner_forgets_the_pulls_of_coroutines(joined: QueueManager) -> None:
+    async def pull() -> None:
+        for _ in range(300):
+            await joined.aio.pull("q", 0.001)
+
+    assert growth(lambda: asyncio.run(pull())) < 40_000
+
+
+@pytest.mark.parametrize("then", ["awaits another", "closes"])
+def test_the_owner_forgets_an_await_that_has_timed_out(
+    owner: QueueManager, joined: QueueManager, then: str
+) -> None:
+    async def give_up(job_id: str) -> None:
+        with pytest.raises(WaitTimeoutError):
+            await joined.aio.wait_for(job_id, 0.001)
+
+    first, second = owner.push("q"), owner.push("q")
+    asyncio.run(give_up(first.id))
+    if then == "closes":
+        joined.close()
+    else:
+        asyncio.run(give_up(second.id))
+    until(lambda: first.id not in owner.backend.watched("q"), "the owner has forgotten it")
+
+
+def test_the_owner_forgets_a_listener_that_ended_while_it_was_frozen(
+    other: Program, path: Path
+) -> None:
+    with QueueManager(path, share="join") as manager:
+        before = manager.stats().listeners
+        unsubscribe = manager.events.subscribe(print)
+        assert manager.stats().listeners != before
+        with other.frozen(), impatient(manager):
+            with pytest.raises(StorageError):
+                manager.counts("q")  # uses up the only connection
+            unsubscribe()
+        until(lambda: manager.stats().listeners == before, "the owner has heard of it")
+
+
+def test_a_joined_manager_forgets_a_closed_worker(joined: QueueManager) -> None:
+    handler = Gate()
+    handler.open.set()
+    with Worker(Queue("q", joined), handler):
+        joined.push("q").result(TIMEOUT)
+    alive = weakref.ref(handler)
+    del handler
+    until(lambda: gc.collect() >= 0 and alive() is None, "the handler is freed")

@@ -1,5 +1,0 @@
-"""Over a joined manager: see conftest.py."""
-
-from tests.unit_suite import load
-
-globals().update(load("test_stats"))

@@ -1,0 +1,112 @@
+"""Tasks in whole programs: all executors, forks, `bunqueue-py run`, and type checkers."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.support import ROOT
+from tests.support.commands import COMMAND, running
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.slow
+
+SHOP = """
+import asyncio, os
+from app import tasks
+from bunqueue_py import Recycle, current_job
+
+@tasks.task
+def plain(n):
+    return [n, current_job().name]
+
+@tasks.task
+async def coroutine():
+    return id(asyncio.get_running_loop())
+
+@tasks.task(queue="cpu", executor="process")
+def compute():
+    return [os.getpid(), current_job().name, plain.delay(2).result()]
+
+@tasks.periodic(every=3600, immediately=True, queue="slow")
+def linger():
+    current_job().cancelled.wait()
+    return current_job().cancelled.reason
+
+async def main():
+    async with tasks.workers("default"):
+        assert await coroutine.delay() == id(asyncio.get_running_loop())
+
+if __name__ == "__main__":
+    import shop  # once more, by its name
+    with tasks.workers("default", "cpu", recycle=Recycle(5)):
+        pid, *rest = compute.delay().result()
+        assert pid != os.getpid() and rest == ["compute", [2, "plain"]]
+        if hasattr(os, "fork"):
+            if os.fork() == 0:
+                os._exit(shop.plain.delay(0).result()[0])
+            assert os.wait()[1] == 0
+    asyncio.run(main())
+"""
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("app.py").write_text("from bunqueue_py import Tasks\ntasks = Tasks('jobs.db')\n")
+    Path("shop.py").write_text(SHOP)
+
+
+def test_tasks_run_on_every_executor_and_are_called_from_processes_and_forks(shop):
+    subprocess.run([sys.executable, "shop.py"], timeout=TIMEOUT, check=True)
+
+
+def test_a_main_module_runs_tasks_of_modules_that_import_it_again(shop):
+    with open("app.py", "a") as app:
+        app.write(
+            "if __name__ == '__main__':\n"
+            "    import shop\n"
+            "    with tasks.workers('default'):\n"
+            "        assert shop.plain.delay(1).result() == [1, 'plain']\n"
+        )
+    subprocess.run([sys.executable, "app.py"], timeout=TIMEOUT, check=True)
+
+
+@pytest.mark.posix
+def test_the_command_runs_all_workers_until_sigterm(shop):
+    with running(*COMMAND, "run", "shop:tasks", "--concurrency", "2") as process:
+        with QueueManager("jobs.db", share="join") as manager:
+            assert manager.push("cpu", name="compute").result(TIMEOUT)[1] == "compute"
+            until(lambda: manager.counts("slow").active, "the periodic task runs")
+            assert [worker.concurrency for worker in manager.workers.list()] == [2, 2, 2]
+        process.terminate()
+        assert process.wait(TIMEOUT) == 0
+    assert QueueManager.open_readonly("jobs.db").get_jobs("slow")[0].return_value == "closing"
+    for target in ("shop", "shop:typo", "shop:os", "app:tasks"):
+        assert subprocess.run([*COMMAND, "run", target], timeout=TIMEOUT).returncode == 2
+
+
+@pytest.mark.parametrize(
+    "checker",
+    [["mypy", "--strict"], ["pyright", "--pythonpath", sys.executable]],
+    ids=lambda c: c[0],
+)
+def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
+    pytest.importorskip(checker[0])
+    file = ROOT / "tests/support/typed_calls.py"
+    said = subprocess.run(
+        [sys.executable, "-m", *checker, file],
+        cwd=ROOT,
+        env={**os.environ, "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"},  # it would look for a newer one
+        capture_output=True,
+        text=True,
+    )
+    refused = {int(line) for line in re.findall(r"typed_calls.py:(\d+):.* error:", said.stdout)}
+    lines = enumerate(file.read_text().splitlines(), 1)
+    assert refused == {n for n, line in lines if line.endswith("# wrong")}, (
+        said.stdout + said.stderr
+    )

@@ -1,0 +1,106 @@
+"""The buffer between the threads that add events and the thread that calls a listener."""
+
+import threading
+from collections import deque
+from typing import Any
+
+import pytest
+
+from bunqueue_py import QueueManager
+from bunqueue_py.model import events as events_module
+from tests.support.waiting import TIMEOUT, until
+
+
+def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Adders take no lock while there is room, and the reader is rung for only where it sleeps."""
+    monkeypatch.setattr(events_module, "BUFFER_SIZE", 400)
+    monkeypatch.setattr(events_module, "AT_ONCE", 100)
+    got: list[int] = []
+    box = events_module.Mailbox("test", got.append, lambda: 0)
+    box.start()
+    adders, each = 8, 2_000
+    start = threading.Barrier(adders)
+
+    def add(number: int) -> None:
+        start.wait(TIMEOUT)
+        for n in range(each):
+            box.offer(number * each + n)
+            assert box.backlog <= 400
+
+    threads = [threading.Thread(target=add, args=(n,)) for n in range(adders)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(TIMEOUT)
+    assert box.close(TIMEOUT)
+    assert len(got) == len(set(got))
+    assert len(got) + box.lost == adders * each
+    for number in range(adders):
+        mine = [n for n in got if n // each == number]
+        assert mine == sorted(mine)
+
+
+def test_an_event_added_while_the_reader_falls_asleep_is_delivered() -> None:
+    got: list[str] = []
+
+    class Late(events_module.Mailbox):
+        def drain(self) -> int:
+            delivered = super().drain()
+            if "late" not in got:
+                self.offer("late")  # it is still awake, so it is not woken for this one
+            return delivered
+
+    box = Late("test", got.append, lambda: 0)
+    box.start()
+    box.offer("first")
+    until(lambda: got == ["first", "late"], "both")
+    assert box.close(TIMEOUT)
+
+
+def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
+    got: list[int] = []
+    box = events_module.Mailbox("test", got.append, lambda: 0)
+    box._wakeup.release()  # as an exception leaves it that lands between bell and flag
+    box.offer(1)
+    assert box.awake
+    box.start()
+    until(lambda: got == [1], "it is delivered")
+    assert box.close(TIMEOUT)
+
+
+def test_a_reader_that_falls_asleep_while_a_call_adds_an_event_is_woken(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Verbs add to a listener's buffer in line: each looks at its reader after that."""
+
+    class Sleepy(deque[Any]):
+        def append(self, item: Any) -> None:
+            box.awake = False  # it saw nothing, and sleeps
+            box._wakeup.acquire(False)
+            super().append(item)
+
+    monkeypatch.setattr(events_module, "deque", Sleepy)
+    with QueueManager(background=False) as manager:
+        manager.events.subscribe(
+            lambda event: None, types=("pushed", "active", "completed", "empty")
+        )
+        (box,) = manager._state.events.mailboxes()
+        assert isinstance(box, events_module.Mailbox)
+
+        def rung(verb: Any) -> Any:
+            before = len(box.items)
+            found = verb()
+            assert len(box.items) > before
+            assert box.awake
+            assert not box._wakeup.locked()
+            return found
+
+        rung(lambda: manager.push("q"))
+        job = rung(lambda: manager.pull("q"))
+        rung(lambda: manager.ack(job))
+        rung(lambda: manager.push("q", custom_id="c"))
+        rung(lambda: manager.push_batch("q", [("a", 1), ("b", 2)]))
+        assert [raw[0] for raw in box.items].count("empty") == 1
+        box.items.clear()

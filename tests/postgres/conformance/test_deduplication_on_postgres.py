@@ -1,5 +1,0 @@
-"""On PostgreSQL: see conftest.py."""
-
-from tests.unit_suite import load
-
-globals().update(load("test_deduplication"))

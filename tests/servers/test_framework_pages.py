@@ -1,0 +1,137 @@
+"""The programs in docs/with/ do what their pages say. Django has a file of its own."""
+
+import http.client
+import json
+import re
+import socket
+from contextlib import closing
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.servers.programs import needs, python, write_page
+from tests.support import ROOT
+from tests.support.servers import ask, serve
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.slow
+
+
+def status_of(port: int, path: str, cookie: str = "") -> int:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)) as connection:
+        connection.request("GET", path, headers={"Cookie": cookie})
+        with connection.getresponse() as answer:
+            answer.read()
+            return answer.status
+
+
+def check_shop(port: int, admin_cookie: str) -> None:
+    """What both web apps have: a job and its result, and a dashboard for the admin only."""
+    path = "/jobs/" + ask(port, "POST", "/welcome", '{"name": "ada"}')["id"]
+    until(lambda: ask(port, "GET", path)["state"] in ("completed", "failed"), "the job has ended")
+    assert ask(port, "GET", path) == {"state": "completed", "result": "Welcome, ada"}
+    assert status_of(port, "/jobs/unknown") == 404
+    assert status_of(port, "/admin/jobs/") == 403
+    assert status_of(port, "/admin/jobs/", admin_cookie + "wrong") == 403
+    assert status_of(port, "/admin/jobs/", admin_cookie) == 200
+
+
+@pytest.mark.posix
+@needs("flask", "gunicorn")
+def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from flask import Flask
+
+    login = Flask("login")
+    login.secret_key = "for this test"
+    monkeypatch.setenv("FLASK_SECRET_KEY", login.secret_key)
+    session = login.session_interface.get_signing_serializer(login).dumps({"is_admin": True})
+    write_page(manual, "flask", tmp_path)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        serve(tmp_path, "bunqueue_py", "run", "shop:tasks", "--concurrency", "4") as workers,
+    ):
+        workers.read_until("runs until SIGTERM")
+        command = f"gunicorn --workers 2 shop:app --bind fd://{listener.fileno()}"
+        with serve(tmp_path, *command.split(), listener=listener):
+            check_shop(listener.getsockname()[1], f"session={session}")
+
+
+@pytest.mark.posix
+@needs("fastapi", "uvicorn")
+def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ADMIN_TOKEN", "for-this-test")
+    write_page(manual, "fastapi", tmp_path)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        serve(tmp_path, "uvicorn", "shop:app", "--fd", str(listener.fileno()), listener=listener),
+    ):
+        port = listener.getsockname()[1]
+        check_shop(port, "admin=for-this-test")
+        assert ask(port, "POST", "/welcome-and-wait", '{"name": "cy"}') == {"result": "Welcome, cy"}
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        assert manager.counts().completed == 2
+
+
+@needs("fastapi", "httpx2")
+def test_the_fastapi_application_is_tested_on_the_harness(tmp_path: Path) -> None:
+    write_page(ROOT / "docs", "fastapi", tmp_path)
+    assert "1 passed" in python(tmp_path, "-m", "pytest", "-q", "test_shop.py")
+    assert not (tmp_path / "jobs.db").exists()
+
+
+WITH_A_TRANSPORT_THAT_PRINTS = """
+import functools, json, sys, sentry_sdk
+
+class Printing(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        if event := envelope.get_event():
+            events.append(event)
+
+events = []
+sentry_sdk.init = functools.partial(
+    sentry_sdk.init, transport=Printing(), auto_enabling_integrations=False
+)
+import shop
+json.dump(events, sys.stdout)
+"""
+
+
+@needs("sentry_sdk")
+def test_sentry(manual: Path, tmp_path: Path) -> None:
+    write_page(manual, "sentry", tmp_path)
+    events = json.loads(python(tmp_path, "-c", WITH_A_TRANSPORT_THAT_PRINTS))
+    charge, export = sorted(events, key=lambda event: event["tags"]["job"])
+    assert charge["tags"] == {"queue": "bills", "job": "charge"}
+    assert charge["contexts"]["job"]["attempt"] == 3
+    (exception,) = charge["exception"]["values"]
+    frame = exception["stacktrace"]["frames"][-1]
+    assert (exception["type"], frame["function"]) == ("ConnectionError", "charge")
+    assert "vars" not in frame
+    assert export["message"] == "export has failed: timeout"
+
+
+@needs("structlog")
+def test_structlog(manual: Path, tmp_path: Path) -> None:
+    write_page(manual, "structlog", tmp_path)
+    lines = [json.loads(line) for line in python(tmp_path, "shop.py").splitlines()]
+    own = [line for line in lines if "account" in line]
+    assert [(line["queue"], line["job"], line["attempt"]) for line in own] == [
+        ("bills", "charge", 1),
+        ("bills", "charge", 2),
+        ("emails", "thank", 1),
+    ]
+    (failure,) = [line for line in lines if "ConnectionError" in line["event"]]
+    assert (failure["level"], failure["job_id"]) == ("warning", own[0]["job_id"])
+    assert {"event": "done", "level": "info"} in lines
+
+
+@needs("opentelemetry", "opentelemetry.sdk")
+def test_opentelemetry(manual: Path, tmp_path: Path) -> None:
+    write_page(manual, "opentelemetry", tmp_path)
+    printed = re.findall(r"^\{.*?^\}", python(tmp_path, "shop.py"), flags=re.M | re.S)
+    spans = {span["name"]: span for span in map(json.loads, printed)}
+    assert len(printed) == 4
+    for parent, child in pairwise(["checkout", "add bills", "process bills", "ask the bank"]):
+        assert spans[child]["parent_id"] == spans[parent]["context"]["span_id"]

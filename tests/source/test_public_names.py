@@ -1,0 +1,78 @@
+"""The package has exactly the recorded public names.
+
+`python tests/source/test_public_names.py` writes the list anew.
+"""
+
+import types
+from importlib import import_module
+from operator import attrgetter
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+
+import bunqueue_py
+
+LIST = Path(__file__).with_name("public_names.txt")
+REFRESH = "python tests/source/test_public_names.py"
+
+
+def public_names() -> list[str]:
+    """What `dir` shows without underscore, but for the package's own modules."""
+    return sorted(
+        name
+        for name in dir(bunqueue_py)
+        if not name.startswith("_")
+        and not (
+            isinstance(value := getattr(bunqueue_py, name), ModuleType)
+            and value.__name__.startswith("bunqueue_py.")
+        )
+    )
+
+
+def test_the_package_has_exactly_the_recorded_public_names() -> None:
+    listed = LIST.read_text(encoding="utf-8").split()
+    actual = public_names()
+    new = sorted(set(actual) - set(listed))
+    gone = sorted(set(listed) - set(actual))
+    assert (new, gone) == ([], []), (
+        f"public names changed: new {new}, gone {gone}. If that is meant, run `{REFRESH}`, "
+        "look at the difference, and say so in CHANGELOG.md."
+    )
+    assert listed == actual, f"the list is not sorted or repeats a name; run `{REFRESH}`"
+
+
+def test_a_star_import_gives_only_the_public_names() -> None:
+    space: dict[str, object] = {}
+    exec("import types; from bunqueue_py import *", space)
+    assert sorted(set(space) - {"__builtins__", "types"}) == public_names()
+    assert space["types"] is types
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [
+        ("bunqueue_py.aio", "AsyncCalls"),
+        ("bunqueue_py.client.job", "Job"),
+        ("bunqueue_py.client.job_log_filter", "JobLogFilter"),
+        ("bunqueue_py.client.worker", "Worker"),
+        ("bunqueue_py.event_hub", "EventHub"),
+        ("bunqueue_py.manager", "Workers"),
+        ("bunqueue_py.model.backoff", "Backoff"),
+        ("bunqueue_py.model.health", "HealthReport"),
+        ("bunqueue_py.model.job_logs", "LogEntry"),
+        ("bunqueue_py.observe.webhooks", "Webhooks"),
+        ("bunqueue_py.postgres.storage", "PostgresStorage"),
+        ("bunqueue_py.readonly", "ReadonlyManager"),
+        ("bunqueue_py.storage.memory", "MemoryStorage"),
+    ],
+)
+def test_a_moved_class_can_be_imported_from_its_old_module(module: str, name: str) -> None:
+    found = getattr(import_module(module), name)
+    assert isinstance(found, type)
+    assert attrgetter(f"{module.removeprefix('bunqueue_py.')}.{name}")(bunqueue_py) is found
+
+
+if __name__ == "__main__":
+    LIST.write_text("".join(f"{name}\n" for name in public_names()), encoding="utf-8")
+    print(f"{LIST.name}: {len(public_names())} names")

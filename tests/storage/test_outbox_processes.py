@@ -1,0 +1,131 @@
+"""Jobs in a transaction, from programs of their own: one that is killed, and one with Django."""
+
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from itertools import count
+
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.support.processes import KILLED
+
+# Kills itself before the n-th SQL statement of any connection, the queue's own among them.
+DYING = """
+import itertools, os, sqlite3, sys
+from bunqueue_py import FlowNode, FlowProducer, QueueManager
+
+steps, connect = None, sqlite3.connect
+
+def step(statement):
+    if steps and not statement.startswith(("PRAGMA", "SELECT")) and next(steps) == int(sys.argv[1]):
+        os.kill(os.getpid(), 9)
+
+def traced(*args, **options):
+    connection = connect(*args, **options)
+    connection.set_trace_callback(step)
+    return connection
+
+sqlite3.connect = traced
+shop = sqlite3.connect("shop.db")
+shop.execute("CREATE TABLE orders (id)")
+manager = QueueManager("jobs.db", background=False)
+steps = itertools.count()
+with shop:
+    shop.execute("INSERT INTO orders VALUES (17)")
+    with manager.joining(shop):
+        manager.push("q", "alone")
+        child = FlowNode("q", "b", "child")
+        FlowProducer(manager).add(FlowNode("q", "a", "parent", children=[child]))
+manager.close()
+"""
+
+WITH_DJANGO = """
+from contextlib import suppress
+from django.conf import settings
+from django.db import connection, transaction
+from bunqueue_py import QueueManager, ValidationError
+
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}
+settings.configure(DATABASES={"default": database})
+with QueueManager("jobs.db") as manager:
+    with suppress(ValidationError), manager.joining(connection):
+        manager.push("q", "autocommit")
+    with suppress(KeyError), transaction.atomic(), manager.joining(connection):
+        manager.push("q", "rolled back")
+        raise KeyError
+    with transaction.atomic(), manager.joining(connection):
+        with suppress(KeyError), transaction.atomic():
+            manager.push("q", "rolled back to the savepoint")
+            raise KeyError
+        manager.push("q", "outer")
+        with transaction.atomic():
+            manager.push("q", "inner")
+"""
+
+
+def run(program, folder, *arguments):
+    command = [sys.executable, "-c", program, *arguments]
+    return subprocess.run(command, cwd=folder, timeout=120, check=False).returncode
+
+
+def work_off(folder):
+    done = []
+    with QueueManager(folder / "jobs.db", background=False) as manager:
+        while job := manager.pull("q"):
+            done.append(job.data)
+            manager.ack(job)
+    return done
+
+
+@pytest.mark.slow
+def test_the_books_balance_after_a_kill_at_every_step(tmp_path):
+    seen = set()
+    for step in count():
+        folder = tmp_path / str(step)
+        folder.mkdir()
+        status = run(DYING, folder, str(step))
+        done = work_off(folder) + work_off(folder)
+        with closing(sqlite3.connect(folder / "shop.db")) as shop:
+            ordered = bool(shop.execute("SELECT * FROM orders").fetchall())
+            assert done == (["alone", "child", "parent"] if ordered else []), step
+            assert not ordered or not shop.execute("SELECT * FROM bunqueue_outbox").fetchall()
+        if status == 0:
+            break
+        assert status == KILLED
+        seen.add(ordered)
+    assert seen == {False, True}
+
+
+def test_django(tmp_path):
+    pytest.importorskip("django")
+    assert run(WITH_DJANGO, tmp_path) == 0
+    assert work_off(tmp_path) == ["outer", "inner"]
+
+
+OLDER_OWNER = """
+import sys
+from bunqueue_py import QueueManager
+from bunqueue_py.engines.memory.ops import outbox
+
+with QueueManager("jobs.db", share=True):
+    del outbox.leave_deletion_to_adds
+    print("open", flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sqlite3's autocommit")
+def test_a_connection_without_autocommit_adds_through_an_owner_of_an_older_release(tmp_path):
+    command, pipe = [sys.executable, "-c", OLDER_OWNER], subprocess.PIPE
+    with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe) as owner:
+        assert owner.stdout.readline()
+        with (
+            QueueManager(tmp_path / "jobs.db", share="join") as manager,
+            closing(sqlite3.connect(tmp_path / "shop.db", autocommit=False)) as shop,
+        ):
+            with shop, manager.joining(shop):
+                job = manager.push("q", 7)
+            assert manager.get_job(job.id).data == 7

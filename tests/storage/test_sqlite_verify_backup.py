@@ -1,0 +1,484 @@
+"""`backup` and `verify` of a file."""
+
+import os
+import pkgutil
+import re
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import (
+    JobCounts,
+    Report,
+    SqliteStorage,
+    StorageCorruptError,
+    StorageError,
+    StorageFullError,
+    StorageLockedError,
+    ValidationError,
+)
+from tests.support.sqlite_files import (
+    as_root,
+    change,
+    crash_copy,
+    damage,
+    folder,
+    garble_schema,
+    look,
+    managed,
+    mounted,
+    names,
+    neighbour,
+    torn_copy,
+    waiting_in,
+)
+
+
+@pytest.fixture
+def target(tmp_path: Path) -> Path:
+    inner = tmp_path / "backups"
+    inner.mkdir()
+    return inner / "copy.db"
+
+
+def backup(path: Path, target: object) -> None:
+    SqliteStorage(path).backup(target)  # type: ignore[arg-type]
+
+
+def verify(path: Path) -> Report:
+    return SqliteStorage(path).verify()
+
+
+def filled(path: Path, jobs: int = 3, size: int = 10) -> list[str]:
+    """Makes a file with that many jobs, closed in good order; their ids."""
+    with managed(path) as manager:
+        added = manager.push_batch("emails", [("welcome", "x" * size)] * jobs)
+    return [job.id for job in added]
+
+
+def ids_in(path: Path) -> list[str]:
+    return [row[0] for row in look(path, "SELECT id FROM jobs ORDER BY seq")]
+
+
+# -- backup ------------------------------------------------------------------------------------
+
+
+def test_a_backup_of_a_file_in_use_has_every_commit_and_can_be_opened(
+    path: Path, target: Path
+) -> None:
+    with managed(path) as manager:
+        ids = [job.id for job in manager.push_batch("emails", [("welcome", "x" * 3000)] * 50)]
+        backup(path, target)
+        assert names(target.parent) == ["copy.db"]
+        last = manager.push("emails")
+    assert ids_in(target) == ids
+    assert ids_in(path) == [*ids, last.id]
+    assert waiting_in(target) == ids
+    assert look(target, "PRAGMA journal_mode") == [("wal",)]
+    assert look(target, "PRAGMA auto_vacuum") == [(2,)]
+
+
+def test_a_backup_of_a_closed_file_leaves_no_trace_beside_it(path: Path, target: Path) -> None:
+    ids = filled(path, 5)
+    before = folder(path.parent)
+    backup(path, bytes(target))
+    assert folder(path.parent) == before
+    assert waiting_in(target) == ids
+
+
+def test_a_backup_of_a_file_left_by_a_crash_includes_its_log(
+    path: Path, target: Path, tmp_path: Path
+) -> None:
+    with managed(path) as manager:
+        job = manager.push("emails")
+        cut = crash_copy(path, tmp_path / "cut.db")
+    backup(cut, target)
+    assert ids_in(target) == [job.id]
+
+
+def test_a_backup_is_consistent_while_the_owner_writes(
+    path: Path, target: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bunqueue_py.storage.sqlite.database._PAGES", 1)
+    ids = filled(path, 20, 3000)
+    steps = []
+    with managed(path) as manager:
+
+        class Busy(sqlite3.Connection):
+            def backup(self, *arguments: object, **options: object) -> None:
+                def write(*_: object) -> None:  # a commit between any two pages
+                    steps.append(manager.push("emails"))
+                    manager.change_priority(ids[0], len(steps))
+
+                options["progress"] = write
+                super().backup(*arguments, **options)  # type: ignore[arg-type]
+
+        real = sqlite3.connect
+        with monkeypatch.context() as patched:
+            patched.setattr(
+                sqlite3,
+                "connect",
+                lambda *arguments, **options: real(*arguments, factory=Busy, **options),
+            )
+            backup(path, target)
+    assert len(steps) >= 20
+    assert look(target, "SELECT COUNT(*), MAX(priority) FROM jobs") == [(20, 0)]
+    assert look(target, "PRAGMA integrity_check") == [("ok",)]
+
+
+@pytest.mark.parametrize("in_a_checkpoint", [False, True])
+def test_a_backup_replaces_an_older_one_together_with_its_log(
+    path: Path, target: Path, tmp_path: Path, in_a_checkpoint: bool
+) -> None:
+    # left where it is, the log would be taken for one of the new copy
+    ids = filled(path)
+    with managed(tmp_path / "other.db") as manager:
+        manager.push_batch("emails", [("welcome", "x" * 1000)] * 40)
+        if in_a_checkpoint:
+            with closing(sqlite3.connect(tmp_path / "other.db")) as connection:
+                torn_copy(connection, tmp_path / "other.db", target)
+        else:
+            crash_copy(tmp_path / "other.db", target)
+    assert names(target.parent) == ["copy.db", "copy.db-wal"]
+    backup(path, target)
+    assert names(target.parent) == ["copy.db"]
+    assert ids_in(target) == ids
+
+
+def test_a_backup_can_replace_an_empty_file(path: Path, target: Path) -> None:
+    ids = filled(path)
+    target.touch()
+    backup(path, target)
+    assert ids_in(target) == ids
+
+
+def test_a_backup_to_a_link_replaces_the_file_behind_it(path: Path, target: Path) -> None:
+    ids = filled(path)
+    os.symlink(target, target.with_name("link"))
+    backup(path, target.with_name("link"))
+    assert ids_in(target) == ids
+    assert target.with_name("link").is_symlink()
+
+
+def make_foreign(path: Path) -> None:
+    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        connection.execute("CREATE TABLE songs (title)")
+
+
+def make_text(path: Path) -> None:
+    path.write_text("precious\n" * 1000)
+
+
+def make_short(path: Path) -> None:
+    path.write_text("x")
+
+
+@pytest.mark.parametrize(
+    ("make", "kind"),
+    [
+        (make_foreign, StorageError),
+        (make_text, StorageCorruptError),
+        # only on POSIX does SQLite take a file of one byte for an empty one
+        (make_short, StorageError if os.name == "posix" else StorageCorruptError),
+    ],
+)
+def test_a_file_that_is_not_ours_is_never_replaced(
+    path: Path, target: Path, make: Callable[[Path], None], kind: type[StorageError]
+) -> None:
+    filled(path)
+    make(target)
+    before = folder(target.parent)
+    with pytest.raises(kind, match="target already exists and is not replaced") as caught:
+        backup(path, target)
+    assert type(caught.value) is kind
+    assert folder(target.parent) == before
+
+
+def test_a_backup_to_the_file_itself_is_refused_under_any_name(path: Path) -> None:
+    ids = filled(path)
+    os.symlink(path, path.with_name("link"))
+    for name in ("jobs.db", "link"):
+        with pytest.raises(ValidationError, match=r"must not be .*itself"):
+            backup(path, path.with_name(name))
+    assert ids_in(path) == ids
+
+
+def test_a_backup_to_a_file_opened_by_a_manager_is_refused(path: Path, target: Path) -> None:
+    filled(path)
+    with managed(target) as manager:
+        job = manager.push("emails")
+        with pytest.raises(StorageLockedError, match="owned by"):
+            backup(path, target)
+    assert ids_in(target) == [job.id]
+
+
+def test_a_target_that_a_shell_has_open_is_refused(path: Path, target: Path) -> None:
+    filled(path)
+    ids = filled(target, 1)
+    with closing(sqlite3.connect(target, isolation_level=None)) as shell:
+        shell.execute("BEGIN")
+        shell.execute("SELECT * FROM jobs").fetchall()
+        with pytest.raises(StorageError, match="another program has it open"):
+            backup(path, target)
+    assert ids_in(target) == ids
+
+
+@pytest.mark.parametrize("value", ["", ":memory:", 3, None])
+def test_a_backup_to_an_invalid_path_is_refused(path: Path, value: object) -> None:
+    filled(path)
+    with pytest.raises(ValidationError, match="target"):
+        backup(path, value)
+
+
+def test_a_backup_to_a_missing_folder_is_refused(path: Path, tmp_path: Path) -> None:
+    filled(path)
+    with pytest.raises(StorageError, match="no folder"):
+        backup(path, tmp_path / "nowhere" / "copy.db")
+
+
+def test_a_missing_or_foreign_file_cannot_be_backed_up(
+    path: Path, target: Path, tmp_path: Path
+) -> None:
+    with pytest.raises(StorageError, match="no such file"):
+        backup(path, target)
+    make_foreign(path)
+    with pytest.raises(StorageError, match="another application"):
+        backup(path, target)
+    os.unlink(path)
+    make_text(path)
+    with pytest.raises(StorageCorruptError, match=re.escape(repr(str(path)))):
+        backup(path, target)
+    assert names(target.parent) == []
+
+
+def test_damage_in_the_source_is_reported_with_the_path_of_the_source(
+    path: Path, target: Path
+) -> None:
+    filled(path, 300)
+    os.truncate(path, 8 * 4096)
+    with pytest.raises(StorageCorruptError, match=re.escape(repr(str(path)))):
+        backup(path, target)
+    assert names(target.parent) == []
+
+
+def test_a_schema_that_cannot_even_be_quoted_is_damage(path: Path, target: Path) -> None:
+    filled(path)
+    backup(path, target)
+    for garbled in (path, target):
+        garble_schema(garbled)
+    report = verify(path)
+    assert not report.ok
+    assert "damaged" in report.problems[0]
+    filled(path.with_name("other.db"))
+    for source in (path, path.with_name("other.db")):  # as source and as target
+        with pytest.raises(StorageCorruptError, match="damaged"):
+            backup(source, target)
+
+
+class Interrupt(BaseException):
+    """As Ctrl-C."""
+
+
+@pytest.mark.parametrize("at", ["_copy", "sync_file", "sync_folder"])
+def test_an_interrupted_backup_keeps_the_older_one(
+    path: Path, target: Path, monkeypatch: pytest.MonkeyPatch, at: str
+) -> None:
+    newer, older = filled(path), filled(target, 1)
+    module = f"bunqueue_py.storage.sqlite.database.{at}"
+    real = pkgutil.resolve_name(module)
+
+    def broken(*arguments: object) -> None:
+        real(*arguments)
+        raise Interrupt
+
+    monkeypatch.setattr(module, broken)
+    with pytest.raises(Interrupt):
+        backup(path, target)
+    assert names(target.parent) == ["copy.db"]
+    assert ids_in(target) == (newer if at == "sync_folder" else older)
+
+
+@pytest.mark.posix
+def test_a_kill_during_a_backup_keeps_the_older_one_and_the_next_attempt_cleans_up(
+    path: Path, target: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    newer, older = filled(path), filled(target, 1)
+
+    def child() -> None:
+        monkeypatch.setattr(os, "fsync", lambda _: os.kill(os.getpid(), 9))
+        backup(path, target)
+
+    with pytest.raises(AssertionError, match="ended with -9"), neighbour(child):
+        pass
+    left = names(target.parent)
+    assert left[0] == "copy.db"
+    assert len(left) == 3, "a lock and a part of the copy"
+    assert ids_in(target) == older
+    backup(path, target)
+    assert names(target.parent) == ["copy.db"]
+    assert ids_in(target) == newer
+
+
+@as_root
+def test_a_full_disk_during_a_backup_keeps_the_older_one(path: Path, tmp_path: Path) -> None:
+    filled(path, 300, 4000)
+    with mounted(tmp_path / "small", "-o", "size=500k") as disk:
+        ids = filled(disk / "copy.db", 1)
+        with pytest.raises(StorageFullError, match=r"small/copy\.db"):
+            backup(path, disk / "copy.db")
+        assert names(disk) == ["copy.db"]
+        assert ids_in(disk / "copy.db") == ids
+
+
+# -- verify ------------------------------------------------------------------------------------
+
+
+def test_verify_reports_the_contents_of_an_undamaged_file(path: Path) -> None:
+    with managed(path) as manager:
+        for n in range(5):
+            manager.push("emails", "x" * 10_000)
+            if n < 2:
+                manager.ack(manager.pull("emails"), "x" * 10_000 * n)
+        manager.fail(manager.pull("emails"), "no", unrecoverable=True)
+        manager.pull("emails")
+        manager.push("emails", priority=5)
+        manager.push("emails", delay=3600)
+        manager.push("other", depends_on=[manager.push("other")])
+        during = verify(path)
+        expected = manager.counts()
+        assert during.log_bytes > 0
+    after = verify(path)
+    assert expected == JobCounts(2, 1, 1, 1, 1, 2, 1)
+    assert during.jobs == expected
+    for report in (during, after):
+        assert report.ok
+        assert report.problems == ()
+        assert [(report.schema_version,)] == look(path, "PRAGMA user_version")
+    assert after.log_bytes == 0
+    assert after.file_bytes == path.stat().st_size
+
+
+def test_verify_changes_nothing_and_makes_no_file(path: Path) -> None:
+    filled(path, 0)
+    before = folder(path.parent)
+    assert verify(path).jobs == JobCounts()
+    assert folder(path.parent) == before
+
+
+ORPHANS = {
+    "1 payloads that belong to no job, for example x": "INSERT INTO payloads VALUES ('x', x'00')",
+    "1 results that belong to no job, for example x": "INSERT INTO results VALUES ('x', x'00')",
+    "2 jobs without a payload, for example": "UPDATE jobs SET data = 0 WHERE id <> :id",
+    "1 jobs that have their payload twice, for example :id": (
+        "INSERT INTO payloads VALUES (:id, x'00')"
+    ),
+    "1 jobs that have their result twice, for example :id": (
+        "INSERT INTO results VALUES (:id, x'00')"
+    ),
+    "1 jobs in a state that does not exist, for example :id": (
+        "UPDATE jobs SET state = 5 WHERE id = :id"
+    ),
+    "there is no table rest": "DROP TABLE rest",
+}
+
+
+@pytest.mark.parametrize(("problem", "statement"), ORPHANS.items())
+def test_verify_reports_rows_that_do_not_belong_together(
+    path: Path, problem: str, statement: str
+) -> None:
+    with managed(path) as manager:
+        job = manager.push_batch("emails", [("welcome", 1)] * 3)[0]
+        manager.ack(manager.pull("emails"), 1)
+    change(path, statement.replace(":id", f"'{job.id}'"))
+    report = verify(path)
+    assert not report.ok
+    assert report.problems[0].startswith(problem.replace(":id", job.id))
+    assert report.jobs is not None
+
+
+def test_verify_names_damaged_rows_and_counts_the_others(path: Path) -> None:
+    ids = filled(path, 5)
+    change(path, "UPDATE jobs SET meta = '[' WHERE id IN (?, ?)", ids[1], ids[3])
+    report = verify(path)
+    assert len(report.problems) == 2
+    assert all(ids[n] in problem for n, problem in zip((1, 3), report.problems, strict=True))
+    assert report.jobs == JobCounts(waiting=5)
+
+
+def test_verify_reports_only_the_first_of_many_problems(path: Path) -> None:
+    filled(path, 200)
+    change(path, "UPDATE jobs SET meta = '['")
+    assert len(verify(path).problems) == 100
+
+
+def test_verify_returns_damage_and_does_not_raise_it(path: Path) -> None:
+    ids = filled(path, 300, 100)
+    content = path.read_bytes()
+    leaf = next(
+        at
+        for at in range(0, len(content), 4096)
+        if content[at] == 13 and ids[150].encode() in content[at : at + 4096]
+    )
+    damage(path, leaf, b"\xff" * 4096)
+    report = verify(path)
+    assert not report.ok
+    assert report.jobs is None
+    assert len(report.problems) > 1  # what was found before it could not go on
+    assert "damaged" in report.problems[-1]
+    os.truncate(path, 4 * 4096)
+    report = verify(path)
+    assert not report.ok
+    assert report.schema_version is None
+    assert "damaged" in report.problems[0]
+    make_text(path)
+    assert "not an SQLite database" in verify(path).problems[0]
+
+
+def test_verify_finds_an_index_that_does_not_fit_its_table(path: Path) -> None:
+    # the quick check at opening does not see that
+    filled(path)
+    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        connection.execute("UPDATE jobs SET state = 3")
+        connection.execute("PRAGMA writable_schema = ON")
+        connection.execute("UPDATE sqlite_schema SET sql = replace(sql, 'state = 3', 'state = 0')")
+        connection.execute("PRAGMA writable_schema = RESET")
+    report = verify(path)
+    assert not report.ok
+    assert "completed" in report.problems[0]
+
+
+@pytest.mark.parametrize("make", [make_foreign, Path.touch, lambda path: None])
+def test_verify_raises_for_a_foreign_file(path: Path, make: Callable[[Path], None]) -> None:
+    make(path)
+    with pytest.raises(StorageError, match=re.escape(repr(str(path)))):
+        verify(path)
+
+
+def test_running_out_of_memory_is_not_reported_as_damage(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise MemoryError
+
+    filled(path)
+    monkeypatch.setattr("bunqueue_py.storage.sqlite.rows.RowDecoder.row", fail)
+    with pytest.raises(MemoryError):
+        verify(path)
+
+
+def test_verify_does_not_count_a_queue_whose_rows_are_all_damaged(path: Path) -> None:
+    filled(path, 1)
+    for before, after, statement in (
+        ("state INTEGER NOT NULL", "state", "SELECT 1"),
+        ("state,", "state INTEGER NOT NULL,", "UPDATE jobs SET state = NULL"),
+    ):
+        with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+            connection.execute(statement)
+            connection.execute("PRAGMA writable_schema = ON")
+            connection.execute("UPDATE sqlite_schema SET sql = replace(sql, ?, ?)", (before, after))
+    report = verify(path)
+    assert not report.ok
+    assert report.jobs == JobCounts()

@@ -1,0 +1,191 @@
+"""Access to the inside of an engine for tests. `check(manager)` asserts that all its indexes
+agree."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from bunqueue_py import BunqueueError
+from bunqueue_py.clock import SystemClock as SystemClock
+from bunqueue_py.engines.memory.ops import cleanup
+from bunqueue_py.engines.memory.ops.locking import check_status
+from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.testing import VirtualClock
+
+
+def check(manager: Any) -> None:
+    """Asserts the invariants of all indexes, with all shards locked."""
+    if manager._postgres is not None:
+        assert manager._postgres.db.read("find_problems") == []
+        return
+    state: State = manager._state
+    state.shards.holding_all(lambda shards: _check_shards(state, shards))
+
+
+def _check_shards(state: State, shards: Sequence[Shard]) -> None:
+    now = state.now()
+    for shard in shards:
+        check_status(state, shard)
+        shard.deadlines.check()
+        if shard.dirty is not None:
+            shard.dirty.check()
+        for queue in shard.queues.values():
+            queue.check(now)
+        completed = [r for q in shard.queues.values() for r in q.completed.values()]
+        assert shard.finished == len(completed), "count of finished jobs"
+        sizes = sum(len(r.data) + max(0, r.result_size) for r in completed)
+        assert shard.finished_bytes == sizes, "bytes of finished jobs"
+    state.schedules.check()
+    state.logs.check()
+    records = sum(q.admitted - q.departed for q in state.queues.values())
+    assert records == len(state.index), "index against queues"
+    for job_id, record in state.index.items():
+        assert record.id == job_id, "index key"
+
+
+def break_off(manager: Any) -> None:
+    """Leaves every shard as an exception does that lands within an operation: the next call
+    rebuilds."""
+    for shard in () if manager._postgres else manager._state.shards.shards:
+        shard.status = BROKEN
+
+
+def is_open(manager: Any) -> bool:
+    """Whether the manager still takes calls."""
+    try:
+        manager.backend.check_open()
+    except BunqueueError:
+        return False
+    return True
+
+
+def webhook_sender(manager: Any) -> Any:
+    """The object that sends the manager's webhooks; for a shared file, it is in the owner."""
+    return (manager._postgres or manager._local).webhooks
+
+
+def sweep_deadlines(manager: Any) -> None:
+    """Takes all deadlines out that no longer matter, also where they are too few for the clean-up
+    to care."""
+    for shard in () if manager._postgres else manager._state.shards.shards:
+        _, left = cleanup.sweep_deadlines(manager._state, shard, begin=True)
+        while left:
+            _, left = cleanup.sweep_deadlines(manager._state, shard, begin=False)
+
+
+def next_wake(manager: Any) -> int | None:
+    """When the background thread would wake next, in milliseconds of the timeline."""
+    if (engine := manager._postgres) is not None:
+        # a delayed job stays due until it is claimed
+        due_ms = engine.db.value(
+            "least((select min(due_ms) from $.job), (select min(planned_ms) from $.schedule), $1)",
+            engine.context.alarm.due_ms,
+        )
+    else:
+        due_ms = manager._state.alarm.due_ms
+    return None if due_ms == NEVER else due_ms
+
+
+def pass_time(manager: Any, clock: VirtualClock, seconds: float) -> int:
+    """Lets time pass with a stop wherever the background thread would wake; returns how many."""
+    end, stops = clock.timeline_ms() + round(seconds * 1000), 0
+    # there, clean-up comes with the pulse of each second; these two stand for all of them
+    pulse = partial(_clean_up_database, manager) if manager._postgres else int
+    pulse()
+    while (due := next_wake(manager)) is not None and due <= end:
+        clock.advance(milliseconds=max(0, due - clock.timeline_ms()))
+        manager.run_pending()
+        stops += 1
+    clock.advance(milliseconds=end - clock.timeline_ms())
+    pulse()
+    return stops
+
+
+def _clean_up_database(manager: Any) -> None:
+    manager._postgres.maintenance._next_cleanup = 0
+    manager.run_pending()
+
+
+def waiters(manager: Any, kind: str, subject: str) -> int:
+    """How many callers wait: for a job of a queue (`ready`), for a queue to be `empty`, or for the
+    `outcome` of a job."""
+    if manager._postgres is not None:
+        return len(manager._postgres.signals._waiters.get((kind, subject), ()))
+    state = manager._state
+    if kind == "outcome":
+        return sum(len(shard.watched.get(subject, ())) for shard in state.shards.shards)
+    queue = state.queues.get(subject)
+    return 0 if queue is None else len(queue.waiters if kind == "ready" else queue.empty_waiters)
+
+
+def late_pass(manager: Any) -> None:
+    """A pass of the background thread, which sees how late it is; `run_pending` is never late."""
+    manager._loop.turn()
+
+
+def between_bites(manager: Any, call: Callable[[], None]) -> None:
+    """Has `call` run wherever a long pass of the background gives way to other threads."""
+    manager._loop.let_others_run = call
+    between_bites_of_the_clean_up(manager, call)
+
+
+def between_bites_of_the_clean_up(manager: Any, call: Callable[[], None]) -> None:
+    """Has `call` run wherever the clean-up gives way to other threads."""
+    (clean_up,) = (task for task in manager._loop._tasks if task.name == "clean-up")
+    clean_up.tick.__self__._let_others_run = call
+
+
+def watch_lock(manager: Any, queue: str) -> list[int]:
+    """Has each hold of the lock of the queue's shard noted from now on, by this thread: as the
+    number of functions that were called meanwhile."""
+    holds: list[int] = []
+    shard = manager._state.shards.of(queue)
+    shard.lock = _WatchedLock(shard.lock, holds)
+    for each in shard.queues.values():
+        each.lock = shard.lock
+    return holds
+
+
+class _WatchedLock:
+    def __init__(self, lock: Any, holds: list[int]) -> None:
+        self._lock = lock
+        self._holds = holds
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._lock, name)
+
+    def __enter__(self) -> None:
+        self._lock.__enter__()
+        self._holds.append(0)
+        sys.setprofile(self._count)
+
+    def __exit__(self, *error: Any) -> None:
+        sys.setprofile(None)
+        self._lock.__exit__(*error)
+
+    def _count(self, frame: Any, event: str, arg: Any) -> None:
+        self._holds[-1] += event == "call"
+
+
+def steps(call: Callable[[], object]) -> int:
+    """The number of steps that the interpreter takes for the call: its cost on any machine."""
+    count = 0
+
+    def step(frame: Any, event: str, arg: Any) -> Any:
+        nonlocal count
+        frame.f_trace_opcodes, frame.f_trace_lines = True, False
+        count += event == "opcode"
+        return step
+
+    before = sys.gettrace()
+    sys.settrace(step)
+    try:
+        call()
+    finally:
+        sys.settrace(before)
+    return count

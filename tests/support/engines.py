@@ -1,0 +1,219 @@
+"""Puts the managers and harnesses of a test on one engine; see the fixture `engine`.
+
+Each function changes what `QueueManager()` and `Harness()` without a storage mean, and checks the
+engine's data when the manager closes. A manager that names its storage is left alone.
+"""
+
+import itertools
+import os
+import threading
+
+from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
+from bunqueue_py.client import manager as manager_module
+from bunqueue_py.engines.shared.engine import SharedEngine
+from bunqueue_py.engines.shared.links import SocketLink
+from bunqueue_py.engines.shared.server import PROTOCOL, Greeting, Server
+from bunqueue_py.engines.shared.takeover import Takeover
+from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.testing import Harness
+from tests.support.checks import check, is_open
+from tests.support.storage_check import check_storage
+from tests.support.waiting import TIMEOUT
+
+ENGINES = ("memory", "file", "shared", "postgres")
+
+
+def use_files(patch, folder):
+    """Each manager gets a new file in the folder. Returns the storages that were made."""
+    checked, storages = manager_module.checked_storage, []
+    start_writer = Writer.start
+
+    def checked_storage(given):
+        if given is not None:
+            return checked(given)
+        storages.append(SqliteStorage(folder / f"{len(storages)}.db"))
+        return storages[-1]
+
+    def compare_with_file(manager):
+        engine = manager.backend
+        # a process that has really connected has no state, and running workers keep changing it
+        if type(engine) is not SharedEngine and not engine.attached():
+            storage = manager._state.storage
+            if storage in storages:
+                check_storage(manager, storage.real_path)
+
+    def start_without_syncing(writer, *arguments, **options):
+        for storage in storages:
+            if storage._session is not None and storage._session.writer is writer:
+                storage._skip_syncing()  # no test here cuts the power
+        start_writer(writer, *arguments, **options)
+
+    patch.setattr(manager_module, "checked_storage", checked_storage)
+    patch.setattr(Writer, "start", start_without_syncing)
+    _before_close(patch, compare_with_file)
+    return storages
+
+
+def use_shared_files(patch, folder):
+    """Each manager connects to the owner of a new file, which runs in this process too. A harness
+    owns its file, and gives the test the manager of `Harness.join()`. Returns the managers that
+    were connected."""
+    storages, opened = use_files(patch, folder), []
+    make_engine, own_engine = QueueManager._make_engine, QueueManager._local.fget
+    harness_manager = Harness.manager.fget
+
+    def connect(manager, config, clock, ids, storage, **options):
+        owner = make_engine(manager, config, clock, ids, storage, **options)
+        if storage not in storages:
+            return owner
+        opened.append(manager)
+        return _ConnectedEngine(manager, owner)
+
+    def connected_manager(harness):
+        owner = harness_manager(harness)
+        if owner.storage not in storages:
+            return owner
+        if "connected" not in vars(owner):
+            owner.connected = harness.join()
+        return owner.connected
+
+    patch.setattr(QueueManager, "_make_engine", connect)
+    # the checks of a test look into the owner
+    patch.setattr(
+        QueueManager,
+        "_local",
+        property(
+            lambda m: (
+                getattr(m._engine, "owner", None) or getattr(m, "_owner", None) or own_engine(m)
+            )
+        ),
+    )
+    patch.setattr(Harness, "manager", property(connected_manager))
+    return opened
+
+
+class _ConnectedEngine(SharedEngine):
+    """Reaches its owner through a socket (on Windows, a named pipe), and opens and closes that
+    owner. Without threads, `run_pending` also does the owner's work."""
+
+    def __init__(self, manager, owner):
+        config, path = owner.state.config, owner.state.storage.real_path
+        super().__init__(manager, config, owner.clock, lambda _: None, threaded=owner.runs_threads)
+        self.owner = owner
+        takeover = Takeover(owner.state, [], 0)
+        takeover.end()
+        self.server = Server(owner, path, "", 0, takeover)
+        self.server.start()
+        greeting = Greeting(PROTOCOL, "", 0, config.serializer.name, os.getpid(), 0)
+        self.calls.use(SocketLink(path, greeting, self.take_notice, id, TIMEOUT))
+        (self.peer,) = self.server._peers.values()
+
+    def open(self):
+        self.owner.open()
+
+    def run_pending(self):
+        done = self.owner.run_pending()
+        self._receive_notices()
+        return done + super().run_pending()
+
+    def deliver_events(self):
+        self._receive_notices()
+        return super().deliver_events()
+
+    def _receive_notices(self):
+        if not self.runs_threads and not self.calls.closed and self.peer.step():
+            received = threading.Event()
+            self._outcomes[0] = None, lambda *_: received.set()
+            self.peer.echo(0)
+            self.peer.step()
+            assert received.wait(TIMEOUT)
+
+    def close(self, deadline):
+        self._receive_notices()
+        try:
+            ended, problem = super().close(deadline)
+        finally:
+            self.server.close()
+            owner_ended, owner_problem = self.owner.close(deadline)
+        return ended and owner_ended, problem or owner_problem
+
+
+def use_postgres(patch, address, schemas):
+    """Each manager and harness gets an empty schema, and so does each new path of a harness.
+    Returns the managers that were opened."""
+    init_manager, init_harness = QueueManager.__init__, Harness.__init__
+    opened, harness_schemas = {}, {}
+
+    def open_manager(manager, storage=None, **options):
+        if storage is not None or type(manager) is not QueueManager:
+            return init_manager(manager, storage, **options)
+        number = next(n for n in itertools.count() if n not in opened or not is_open(opened[n]))
+        serializer = getattr(options.get("config"), "serializer", ManagerConfig().serializer)
+        name = schemas.empty(number, serializer.name, hasattr(options.get("clock"), "is_virtual"))
+        init_manager(manager, PostgresStorage(address, schema=name), **options)
+        opened[number] = manager
+
+    def open_harness(harness, storage=None, *arguments, **options):
+        if storage is None or isinstance(storage, os.PathLike):
+            key = storage or harness
+            if key not in harness_schemas:
+                serializer = ManagerConfig().serializer.name
+                harness_schemas[key] = schemas.empty(f"h{len(harness_schemas)}", serializer, True)
+            storage = PostgresStorage(address, schema=harness_schemas[key])
+        init_harness(harness, storage, *arguments, **options)
+        opened[harness] = harness.manager
+
+    def check_tables(manager):
+        if manager._postgres is not None:
+            check(manager)
+            assert [t.error for t in manager._postgres.context.tasks.all() if t.failures] == []
+
+    patch.setattr(QueueManager, "__init__", open_manager)
+    patch.setattr(Harness, "__init__", open_harness)
+    _before_close(patch, check_tables)
+    return opened.values()
+
+
+def _before_close(patch, call):
+    close = QueueManager.close
+
+    def checked_close(manager, *arguments, **options):
+        try:
+            if manager._closed is None and is_open(manager):
+                call(manager)
+        finally:
+            done = close(manager, *arguments, **options)
+        return done
+
+    patch.setattr(QueueManager, "close", checked_close)
+
+
+class Schemas:
+    """Schemas that are emptied and used again, which is much faster than creating them."""
+
+    def __init__(self, sql):
+        self._sql = sql
+        self._names = set()
+
+    def empty(self, number, serializer, virtual_clock):
+        name = f"bunqueue_suite_{os.getpid()}_{number}"
+        self._names.add(name)
+        tables = self._sql(
+            "select tablename from pg_tables where schemaname = %s", [name]
+        ).fetchall()
+        if tables:
+            emptied = {table for (table,) in tables} - {"bunqueue_schema", "leader"}
+            self._sql(
+                "".join(f"delete from {name}.{table};" for table in emptied)
+                + f"update {name}.leader set until_ms = 0;"
+                + f"select setval('{name}.worker_numbers', 1, false)"
+            )
+            self._sql(
+                f"update {name}.bunqueue_schema set serializer = %s, virtual_clock = %s",
+                [serializer, virtual_clock],
+            )
+        return name
+
+    def drop(self):
+        for name in self._names:
+            self._sql(f"drop schema if exists {name} cascade")

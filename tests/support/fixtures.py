@@ -1,0 +1,148 @@
+"""The fixtures that all folders have. A module changes `manager` by overriding `storage`, `config`
+or `clock`, or with the marker `threads`."""
+
+import itertools
+import os
+import sys
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager
+from bunqueue_py.testing import Harness, SeededIds, VirtualClock
+from bunqueue_py.testing.pytest_plugin import no_thread_left
+from tests.support import ROOT
+from tests.support.checks import check, is_open
+from tests.support.engines import Schemas
+from tests.support.faulty_disk import Disk
+from tests.support.postgres_server import VARIABLE, any_server, is_available
+
+JOIN_GRACE = 2.0
+_schema_numbers = itertools.count()
+
+
+@pytest.fixture(autouse=True)
+def no_leaked_threads():
+    """Fails the test after which a thread of ours is still alive, two seconds later."""
+    with no_thread_left(JOIN_GRACE):
+        yield
+
+
+@pytest.fixture
+def clock():
+    return VirtualClock()
+
+
+@pytest.fixture
+def storage():
+    return None
+
+
+@pytest.fixture
+def config():
+    return None
+
+
+@pytest.fixture
+def manager(request, storage, config):
+    """A manager on `clock`, without threads; with the marker `threads`, one with threads on the
+    real clock. Its indexes are checked at the end."""
+    options = {}
+    if not request.node.get_closest_marker("threads"):
+        clock = request.getfixturevalue("clock")
+        options = {"clock": clock, "background": False, "_ids": SeededIds()}
+    with QueueManager(storage, config=config, **options) as opened:
+        yield opened
+        if is_open(opened):
+            check(opened)
+
+
+@pytest.fixture
+def queue(manager):
+    return Queue("q", manager)
+
+
+@pytest.fixture
+def events(manager):
+    """All events of `manager` that were delivered so far."""
+    received = []
+    manager.events.subscribe(received.append)
+    return received
+
+
+@pytest.fixture
+def h():
+    with Harness() as harness:
+        yield harness
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "jobs.db"
+
+
+@pytest.fixture
+def disk(monkeypatch):
+    """A disk that fails on demand, and works again at the end."""
+    disk = Disk(monkeypatch)
+    yield disk
+    disk.mend()
+    disk.gate.set()
+
+
+@pytest.fixture
+def busy_switching():
+    """Has Python switch between threads as often as it can, so that races show."""
+    before = sys.getswitchinterval()
+    sys.setswitchinterval(1e-5)
+    yield
+    sys.setswitchinterval(before)
+
+
+@pytest.fixture(
+    params=[ROOT / "docs", *sorted(ROOT.glob("tests/released/*/pages"))],
+    ids=lambda folder: "docs" if folder.name == "docs" else folder.parent.name,
+)
+def manual(request):
+    """The folder of today's pages, then that of each release: their programs must all work."""
+    return request.param
+
+
+@pytest.fixture(scope="session")
+def slow_rounds():
+    """`slow_rounds(short, long)`: how many rounds a slow test does, by BUNQUEUE_SLOW."""
+    return lambda short, long: short if os.environ.get("BUNQUEUE_SLOW") == "short" else long
+
+
+# -- PostgreSQL ------------------------------------------------------------------------------------
+
+
+@pytest.fixture(scope="session")
+def address():
+    if not is_available():
+        pytest.skip(f"no PostgreSQL: install it, or set {VARIABLE}")
+    with any_server(fsync="off") as found:
+        yield found
+
+
+@pytest.fixture(scope="session")
+def sql(address):
+    """`sql(statement, values)` returns a cursor."""
+    import psycopg  # it cannot be imported without libpq
+
+    with psycopg.connect(address, autocommit=True, prepare_threshold=None) as connection:
+        yield connection.execute
+
+
+@pytest.fixture
+def schema(sql):
+    """The name of a schema that does not exist yet, and is dropped afterwards."""
+    name = f"bunqueue_test_{os.getpid()}_{next(_schema_numbers)}"
+    yield name
+    sql(f"drop schema if exists {name} cascade")
+
+
+@pytest.fixture(scope="session")
+def schemas(sql):
+    made = Schemas(sql)
+    yield made
+    made.drop()

@@ -1,0 +1,117 @@
+"""A PostgreSQL server of the tests' own, on a socket in a temporary folder.
+
+`python -m tests.support.postgres_server COMMAND...` runs a command with one in
+`BUNQUEUE_TEST_POSTGRES`.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+VARIABLE = "BUNQUEUE_TEST_POSTGRES"
+
+
+def find_programs():
+    """The folder of `postgres`, from the path or where Debian puts it; `None` if there is none."""
+    if os.name != "posix":
+        return None  # `Server` listens on a Unix socket; there, give an address in `VARIABLE`
+    found = shutil.which("postgres") or max(
+        Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None
+    )
+    return found and Path(found).resolve().parent
+
+
+needs_programs = pytest.mark.skipif(
+    not find_programs(), reason="starts a server of its own, and PostgreSQL is not installed"
+)
+
+
+class Server:
+    """`settings` go into its configuration, such as `fsync="off"`. With a `primary`, it is a
+    replica of that server."""
+
+    def __init__(self, primary=None, **settings):
+        # not pytest's folder: its path is too long for a socket, and closed to other users
+        self.folder = Path(tempfile.mkdtemp(prefix="bunqueue-pg-"))
+        self.data = self.folder / "data"
+        self.log = self.folder / "log"
+        self.address = f"postgresql://postgres@/postgres?host={self.folder}"
+        #: the server refuses to run as root
+        self.user = "nobody" if os.geteuid() == 0 else None
+        if self.user:
+            shutil.chown(self.folder, self.user)
+        if primary is None:
+            self.run("initdb", "-Upostgres", "--auth=trust", "-EUTF8", "--locale=C", "--no-sync")
+        else:
+            self.run("pg_basebackup", "-d", primary.address, "-R", "--checkpoint=fast", "--no-sync")
+        settings = {"listen_addresses": "", "unix_socket_directories": self.folder, **settings}
+        with (self.data / "postgresql.conf").open("a") as file:
+            file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
+
+    def run(self, program, *arguments, check=True):
+        done = subprocess.run(
+            [find_programs() / program, "-D", self.data, *arguments],
+            user=self.user,
+            cwd=self.folder,
+            env={name: text for name, text in os.environ.items() if not name.startswith("PG")},
+            capture_output=True,
+            text=True,
+        )
+        assert not (check and done.returncode), done.stdout + done.stderr
+
+    def start(self):
+        self.run("pg_ctl", "start", "--log", self.log)
+
+    def stop(self, mode="immediate"):
+        """`immediate` is a crash: nothing more is written."""
+        self.run("pg_ctl", "stop", "--mode", mode, check=False)
+
+    def sql(self, statement):
+        """Returns the rows, if there are any."""
+        import psycopg  # `is_available` is also asked where that is missing
+
+        with psycopg.connect(self.address, autocommit=True) as connection:
+            cursor = connection.execute(statement)
+            return cursor.description and cursor.fetchall()
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *error):
+        self.stop()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def has_driver():
+    """Without its `binary` part, psycopg cannot be imported unless the system has libpq."""
+    try:
+        import psycopg  # noqa: F401
+    except ImportError:
+        return False
+    return True
+
+
+def is_available():
+    return has_driver() and bool(os.environ.get(VARIABLE) or find_programs())
+
+
+@contextmanager
+def any_server(**settings):
+    """The address in the environment, or that of a new server."""
+    if os.environ.get(VARIABLE):
+        yield os.environ[VARIABLE]
+    else:
+        with Server(**settings) as server:
+            yield server.address
+
+
+if __name__ == "__main__":
+    with Server(fsync="off") as started:
+        sys.exit(subprocess.call(sys.argv[1:], env={**os.environ, VARIABLE: started.address}))

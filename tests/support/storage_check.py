@@ -1,0 +1,233 @@
+"""`check_storage(manager, path)` compares the file with memory: every job, setting and count."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from typing import Any
+
+from bunqueue_py import QueueManager
+from bunqueue_py.engines.memory.ops.archive import file_keeps_completed
+from bunqueue_py.engines.memory.ops.dependents import TOMBSTONE_KIND, edges_name, tombstone_body
+from bunqueue_py.engines.memory.ops.marks import QUEUE_KIND, held_key_body
+from bunqueue_py.engines.memory.registries.outboxes import ALIAS_KIND, OUTBOX_KIND, RECEIPT_KIND
+from bunqueue_py.engines.memory.registries.results import LINES
+from bunqueue_py.engines.memory.shard.dirty import (
+    GROUP_KIND,
+    HELD_KEY_KIND,
+    group_name,
+    held_key_name,
+)
+from bunqueue_py.engines.memory.shard.queue_state import group_body, settings_body
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.subscriptions import WEBHOOK_KIND
+from bunqueue_py.model.codec import options_text
+from bunqueue_py.model.job import COMPLETED, ExtrasRow, links_of
+from bunqueue_py.model.links import EDGES_KIND, INLINE_EDGES
+from bunqueue_py.model.logs import LOG_KIND
+from bunqueue_py.model.minutes import MINUTES_KIND, minutes_name
+from bunqueue_py.model.options import DedupPolicy
+from bunqueue_py.model.rows import (
+    DEDUP,
+    ENTERED,
+    EXTRAS,
+    ID,
+    INLINE_BYTES,
+    OPTIONS,
+    RESULT,
+    RESULT_SIZE,
+    RUN_AT,
+    JobRow,
+    stored_row,
+)
+from bunqueue_py.model.schedule import (
+    HISTORY_KIND,
+    PROGRESS_KIND,
+    SCHEDULE_KIND,
+    definition_body,
+    schedule_name,
+)
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
+
+
+def check_storage(manager: QueueManager, path: str) -> None:
+    """Flushes, and compares every row with its record, every setting, every result."""
+    manager.flush()
+    state = manager._state
+    now = state.now()
+    with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as connection:
+        decoder = RowDecoder(state.options.default)
+        rows = list(stored_jobs(connection, decoder, path))
+        rest = {(kind, key): body for kind, key, body in stored_metadata(connection, path)}
+        apart = dict(connection.execute("SELECT id, data FROM results"))
+    found: dict[str, JobRow] = {}
+    for row in rows:
+        assert isinstance(row, tuple), row
+        assert row[ID] not in found, "a job twice on disk"
+        found[row[ID]] = row
+    assert found.keys() == state.index.keys(), "who exists on disk and in memory"
+    for job_id, record in state.index.items():
+        row = found[job_id]
+        kept = stored_row(record, seq_of(record) or 0)
+        claimed = record.delivery is not None and not record.delivery.begun
+        _same(_bare(row, now, claimed), _bare(kept, now, claimed), job_id)
+        assert row[-3] == record.data, "payload on disk"
+        result = state.results.get(job_id) if record.state == COMPLETED else None
+        if result is not None:
+            stored = row[RESULT] if len(result) <= INLINE_BYTES else apart[job_id]
+            assert stored == result, "result on disk"
+        elif row[RESULT_SIZE] < 0:
+            assert row[RESULT] is None, "a result that is none"
+            assert job_id not in apart, "a result that is none, apart"
+    assert apart.keys() <= found.keys(), "a result without a job"
+    for queue in state.queues.values():
+        on_disk = _that_matter(rest.pop((QUEUE_KIND, queue.name), None), now)
+        assert on_disk == _that_matter(_as_json(settings_body(queue)), now), "settings"
+        for group in () if queue.groups is None else queue.groups.by_name.values():
+            stored = rest.pop((GROUP_KIND, group_name(queue.name, group.name)), None)
+            assert (stored is not None) is group.stored, "whether a group has settings on disk"
+            kept = _that_matter(_as_json(group_body(group)), now)
+            assert _that_matter(stored, now) == kept, "settings of a group"
+        for holder in queue.unique_keys.deleted_holders():
+            key = (HELD_KEY_KIND, held_key_name(queue.name, holder.unique_key or ""))
+            assert isinstance(holder.dedup_policy, DedupPolicy), "a job that is gone holds a key"
+            assert rest.pop(key, None) == held_key_body(holder.id, holder.dedup_policy), (
+                "a held key"
+            )
+    _check_figures(state, rest)
+    for schedule in state.schedules.of(None):
+        name = schedule_name(schedule.queue.name, schedule.id)
+        body = _as_json(definition_body(schedule.definition))
+        assert rest.pop((SCHEDULE_KIND, name), None) == body, "a scheduler"
+        come = rest.pop((PROGRESS_KIND, name), None)
+        assert come is not None, "a scheduler without progress"
+        assert come[2:] == list(schedule.progress), "how far a scheduler has come"
+        assert rest.pop((HISTORY_KIND, name), {}) == _as_json(schedule.history), "its last jobs"
+    _ties(state, rest)
+    rest.pop(("last_commit", ""), None)  # the owner of a shared file counts its commits
+    assert not rest, f"something on disk of which memory knows nothing: {rest}"
+
+
+def _ties(state: Any, rest: dict[tuple[str, str], Any]) -> None:
+    """Compares the stored edges and proofs with memory, and removes them from `rest`."""
+    for record in state.index.values():
+        links = links_of(record)
+        if links is None or len(links.edges) <= INLINE_EDGES:
+            continue
+        for i, chunk in enumerate(links.chunks()):
+            stored = rest.pop((EDGES_KIND, edges_name(record.id, i)))
+            assert stored[::2] == chunk[::2], "edges on disk"
+            assert list(map(_fixed, stored[1::2])) == list(map(_fixed, chunk[1::2])), "their kinds"
+    for job_id, proof in state.tombstones.pinned.items():
+        stored = rest.pop((TOMBSTONE_KIND, job_id), None)
+        if stored is None:
+            # one that stays in the file needs no proof there
+            assert file_keeps_completed(state), "a proof that a dependent needs"
+            continue
+        result = state.results.pinned.get(job_id)
+        assert stored[:-1] == _as_json(tombstone_body(proof, result))[:-1], "a proof on disk"
+
+
+def _fixed(code: int) -> int:
+    """An edge without its status, which is in the row of the other job."""
+    return code & ~7
+
+
+def _same(disk: tuple[Any, ...], memory: tuple[Any, ...], job_id: str) -> None:
+    different = [
+        (i, *pair)
+        for i, pair in enumerate(zip(disk, memory, strict=True))
+        if len({*map(repr, pair)}) > 1
+    ]
+    assert disk == memory, f"job {job_id} on disk and in memory: {different}"
+
+
+def _bare(row: JobRow, now: int, claimed: bool) -> tuple[Any, ...]:
+    """The row without parts that are stored elsewhere or change with time alone. A due job counts
+    as ready from its due time on. Whether a claimed job has started is not stored."""
+    parts = list(row)
+    parts[RESULT] = parts[-3] = None
+    parts[OPTIONS] = options_text(row[OPTIONS])
+    extras, terms = row[EXTRAS], row[DEDUP]
+    if row[3] == 0 and row[RUN_AT] <= now:
+        parts[ENTERED] = parts[RUN_AT] = 0
+    if extras is not None:
+        dead_letter, links = extras.dead_letter, extras.links
+        if links is not None:
+            edges = links.edges
+            if isinstance(edges, dict):
+                edges = {job_id: _fixed(code) for job_id, code in edges.items()}
+                if len(edges) > INLINE_EDGES:
+                    edges = len(edges)
+            links = links._replace(edges=edges)
+        extras = extras._replace(
+            by_wall_clock=extras.by_wall_clock and row[RUN_AT] > now,
+            # the stacks of earlier runs are not kept
+            attempts=tuple(
+                a._replace(failure=a.failure._replace(stack=())) for a in extras.attempts
+            ),
+            # a letter's moments follow from the settings
+            dead_letter=dead_letter and (dead_letter.since_ms, dead_letter.auto_retries),
+            timeline=None if claimed else extras.timeline,
+            links=links,
+        )
+        if extras == ExtrasRow():
+            extras = None
+    parts[EXTRAS], parts[DEDUP] = extras, terms
+    return tuple(parts)
+
+
+def _that_matter(body: dict[str, Any] | None, now: int) -> dict[str, Any]:
+    """The settings but for those that have ended by time: memory lets them go when it next looks,
+    and the row tells when they ended."""
+    matter = dict(body or {})
+    limits = _live(matter.pop("limits", {}), now)
+    if limits:
+        matter["limits"] = limits
+    if not matter.get("paused", True):
+        del matter["paused"]
+    return matter
+
+
+def _live(limits: dict[str, Any], now: int) -> dict[str, Any]:
+    limits = dict(limits)
+    if limits.get("cool_until", now) <= now:
+        limits.pop("cool_until", None)
+    if limits.get("ends") is not None and limits["ends"] <= now:
+        for part in ("max", "per", "ends"):
+            del limits[part]
+    return limits
+
+
+def _as_json(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _as_json(part) for key, part in value.items()}
+    return [_as_json(part) for part in value] if isinstance(value, (list, tuple)) else value
+
+
+def _check_figures(state: State, rest: dict[tuple[str, str], Any]) -> None:
+    """Takes out of `rest` the counts by the minute, the webhooks and the logs, which are as memory
+    has them. Of the hour that goes on, the file may know less."""
+    deleted_counters = {queue.name: queue.counters for queue in state.queues.values()}
+    for shard in state.shards.shards:
+        assert not shard.deleted_counters.keys() & shard.queues.keys(), "counted twice"
+        deleted_counters.update(shard.deleted_counters)
+    for queue_name, tally in deleted_counters.items():
+        for hour, text in ({} if tally is None else tally.closed).items():
+            assert rest.pop((MINUTES_KIND, minutes_name(queue_name, hour))) == text, "an hour"
+        if tally is not None:
+            rest.pop((MINUTES_KIND, minutes_name(queue_name, tally.hour)), None)
+    for row_id in state.outboxes.stored_aliases:
+        assert rest.pop((ALIAS_KIND, row_id)), "an alias"
+    for database in state.outboxes.databases:
+        assert rest.pop((OUTBOX_KIND, database)), "an outbox"
+        for row_id in state.outboxes.receipts.get(database, ()):
+            assert rest.pop((RECEIPT_KIND, row_id))[0] == database, "a receipt"
+    for hook in state.webhooks.views():
+        body = _as_json(state.webhooks.body(hook.id))
+        assert rest.pop((WEBHOOK_KIND, hook.id), None) == body, "a webhook"
+    for job_id, lines in state.logs.lines():
+        for line in lines:
+            name = (LOG_KIND, f"{job_id}\0{line.number % LINES}")
+            assert rest.pop(name, None) == list(line), "a line of a log"
