@@ -35,13 +35,13 @@ def states(path, ids):
     return [QueueManager.open_readonly(path).get_state(job_id) for job_id in ids]
 
 
-def test_without_a_file_both_ways_to_name_one_are_given(capsys):
+def test_without_a_file_the_error_shows_both_ways_to_specify_one(capsys):
     assert main(["status"]) == 2
     assert "--at FILE, or set BUNQUEUE_DATA_PATH" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("kind", ["none", "empty", "text", "foreign", "damaged"])
-def test_a_file_that_cannot_be_used_stays_as_it_is(run, path, kind):
+def test_an_unusable_file_is_left_unchanged(run, path, kind):
     if kind == "foreign":
         with closing(sqlite3.connect(path)) as connection:
             connection.execute("CREATE TABLE orders (id)")
@@ -57,7 +57,7 @@ def test_a_file_that_cannot_be_used_stays_as_it_is(run, path, kind):
     assert files(path) == before
 
 
-def test_reading_writes_nothing_and_only_one_job_shows_its_data(run, path, dead):
+def test_read_commands_write_nothing_and_only_the_job_command_shows_data(run, path, dead):
     before = files(path)
     for form in ([], ["--json"]):
         for arguments in (["status"], ["jobs", "q", "--find", "secret"], ["job", dead[0]]):
@@ -69,7 +69,7 @@ def test_reading_writes_nothing_and_only_one_job_shows_its_data(run, path, dead)
 
 
 @pytest.mark.slow
-def test_an_owner_without_share_is_named_and_its_file_is_read(run, path, dead):
+def test_a_non_sharing_owner_is_named_and_its_file_is_still_read(run, path, dead):
     with QueueManager(path):
         assert json.loads(run("status", "--json")[1])[0]["dead"] == 3
         assert str(os.getpid()) in run("status")[2]
@@ -77,7 +77,7 @@ def test_an_owner_without_share_is_named_and_its_file_is_read(run, path, dead):
     assert (code, str(os.getpid()) in err, "without share" in err) == (3, True, True)
 
 
-def test_an_owner_that_shares_is_joined(run, path):
+def test_the_command_connects_to_a_sharing_owner(run, path):
     with QueueManager(path, share=True) as manager:
         with Worker(Queue("q", manager), lambda job: 8 // job.data, concurrency=3):
             assert json.loads(run("status", "--json")[1])[0]["concurrency"] == 3
@@ -87,7 +87,7 @@ def test_an_owner_that_shares_is_joined(run, path):
         assert manager.pull("q").priority == 4
 
 
-def test_bounds_make_status_a_health_check(run, path):
+def test_status_with_thresholds_works_as_a_health_check(run, path):
     long_ago = VirtualClock(datetime(2020, 1, 1, tzinfo=timezone.utc))
     with QueueManager(path, clock=long_ago, background=False) as manager:
         manager.push("late")
@@ -99,7 +99,7 @@ def test_bounds_make_status_a_health_check(run, path):
     assert run("status", "--max-failed", "0")[0] == 1
 
 
-def test_retry_all_says_how_many_and_needs_a_yes(run, path, dead):
+def test_retry_all_shows_the_count_and_needs_confirmation(run, path, dead):
     code, _, err = run("retry", "--all", "q", "--error", "Timeout")
     assert (code, "2 dead letters" in err, "--yes" in err) == (2, True, True)
     assert run("retry", "--all", "q", "--older-than", "1h", "--yes")[0] == 1
@@ -109,7 +109,7 @@ def test_retry_all_says_how_many_and_needs_a_yes(run, path, dead):
     assert states(path, dead) == ["waiting", "waiting", "delayed"]
 
 
-def test_remove_takes_what_a_filter_finds_or_ids_from_stdin(run, path, dead):
+def test_remove_accepts_a_filter_or_ids_from_stdin(run, path, dead):
     assert run("remove", "--all", "q", "--state", "failed", "--error", "Key", "--yes")[0] == 0
     code, _, err = run("remove", "-", stdin=f"nonsense\r\n\r\n{dead[0]}\r\n".encode())
     assert (code, "nonsense" in err) == (1, True)
@@ -131,7 +131,7 @@ def test_remove_takes_what_a_filter_finds_or_ids_from_stdin(run, path, dead):
         (2, ["status", "--serializer", "nowhere:at_all"]),
     ],
 )
-def test_bad_input_gets_a_sentence_and_changes_nothing(run, path, dead, code, arguments):
+def test_bad_input_prints_a_short_error_and_changes_nothing(run, path, dead, code, arguments):
     found, out, err = run(*arguments, stdin=b"\xff\x00\xfe")
     assert (found, out) == (code, "")
     assert 0 < len(err) < 1_000
@@ -145,7 +145,7 @@ def test_data_is_read_from_stdin(run, path, dead, encoding):
     assert QueueManager.open_readonly(path).get_job(out.strip()).data == "Åda"
 
 
-def test_text_cannot_steer_the_terminal(run, path):
+def test_terminal_control_characters_are_escaped(run, path):
     text = "a\x1b[2J\u202e\x9b\u200fb"
     with QueueManager(path) as manager:
         job = manager.push("q", text, name=text, attempts=1)

@@ -47,7 +47,7 @@ def lasting_lines(text):
 
 
 @pytest.mark.posix
-def test_the_transcripts_of_the_page_hold_beside_a_running_program():
+def test_the_documented_transcripts_match_beside_a_running_program():
     program, *transcripts = blocks_of((ROOT / "docs/command_line.md").read_text(encoding="utf-8"))
     Path("shop.py").write_text(program.code)
     steps = [step for block in transcripts for step in re.split(r"(?m)^\$ ", block.code)[1:]]
@@ -60,7 +60,7 @@ def test_the_transcripts_of_the_page_hold_beside_a_running_program():
             assert lasting_lines(subprocess.getoutput(line)) == lasting_lines(expected), line
 
 
-def test_the_program_of_the_page_runs_and_status_keeps_its_keys(manual):
+def test_the_documented_program_runs_and_the_keys_of_status_are_stable(manual):
     program = blocks_of((manual / "command_line.md").read_text(encoding="utf-8"))[0]
     Path("shop.py").write_text(program.code)
     with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
@@ -100,7 +100,7 @@ def test_a_terminal_gets_colour_and_lines_that_fit(dead_letter, monkeypatch):
 
 
 @pytest.mark.posix
-def test_a_terminal_is_asked(dead_letter):
+def test_retry_all_asks_for_confirmation_on_a_terminal(dead_letter):
     for typed, code, dead in [(b"\n", 1, 1), (b"y\n", 0, 0)]:
         assert on_terminal("retry", "--all", "q", typed=typed)[0] == code
         assert QueueManager.open_readonly("jobs.db").counts().failed == dead
@@ -123,7 +123,7 @@ def test_watching_ends_quietly(dead_letter, end):
         assert not re.search(b"Traceback|Error", process.stderr.read())
 
 
-def test_a_service_that_starts_during_a_command_joins_it_and_takes_over(dead_letter):
+def test_a_service_started_during_a_command_connects_to_it_and_takes_over_the_file(dead_letter):
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with running(*COMMAND, "add", "q", "double", "21", "--wait", **pipes) as process:
         assert b"no worker" in process.stderr.readline()
@@ -136,7 +136,7 @@ def test_a_service_that_starts_during_a_command_joins_it_and_takes_over(dead_let
                 assert manager.health().owner == os.getpid()
 
 
-def test_the_dashboard_is_served_to_those_who_have_its_link(dead_letter):
+def test_the_dashboard_is_served_to_clients_that_have_its_link(dead_letter):
     def status_of(method, path):
         with closing(HTTPConnection(url.netloc, timeout=TIMEOUT)) as connection:
             connection.request(method, path, headers={"sec-fetch-site": "same-origin"})

@@ -46,7 +46,7 @@ def test_each_bound_itself_is_accepted(field: str) -> None:
 
 
 @pytest.mark.parametrize("field", BOUNDS)
-def test_one_past_each_bound_is_refused_with_field_value_and_bounds(field: str) -> None:
+def test_a_value_just_out_of_bounds_is_refused_with_field_value_and_bounds(field: str) -> None:
     low, high = BOUNDS[field]
     for value in (low - 1, high + 1, -(10**30), 10**30):
         with pytest.raises(ValidationError, match=field) as caught:
@@ -57,15 +57,13 @@ def test_one_past_each_bound_is_refused_with_field_value_and_bounds(field: str) 
 
 @pytest.mark.parametrize("field", BOUNDS)
 @pytest.mark.parametrize("value", NO_INTS)
-def test_a_value_that_is_no_int_is_refused_with_the_name_of_its_field(
-    field: str, value: Any
-) -> None:
+def test_a_non_int_value_is_refused_with_the_name_of_its_field(field: str, value: Any) -> None:
     with pytest.raises(ValidationError, match=field):
         ManagerConfig(**{field: value})
 
 
 @pytest.mark.parametrize("field", sorted(set(BOUNDS) - {"keep_completed", "shards"}))
-def test_none_is_refused_where_it_means_nothing(field: str) -> None:
+def test_none_is_refused_where_it_has_no_meaning(field: str) -> None:
     with pytest.raises(ValidationError, match=field):
         ManagerConfig(**{field: None})
 
@@ -77,7 +75,7 @@ def test_none_means_no_bound_for_completed_jobs_and_the_cpu_count_for_shards() -
 
 
 @pytest.mark.parametrize("shards", sorted(set(range(1, 65)) - {1, 2, 4, 8, 16, 32, 64}))
-def test_shards_that_are_no_power_of_two_are_refused(shards: int) -> None:
+def test_a_shard_count_that_is_not_a_power_of_two_is_refused(shards: int) -> None:
     with pytest.raises(ValidationError, match="power of two"):
         ManagerConfig(shards=shards)
 
@@ -96,7 +94,7 @@ def test_a_manager_has_the_configured_number_of_shards(shards: int) -> None:
 @pytest.mark.parametrize(
     ("cpus", "shards"), [(None, 1), (1, 1), (2, 2), (3, 4), (4, 4), (5, 8), (48, 64), (500, 64)]
 )
-def test_without_a_number_there_are_as_many_shards_as_the_next_power_of_two_of_the_cpus(
+def test_the_default_shard_count_is_the_cpu_count_rounded_up_to_a_power_of_two(
     monkeypatch: pytest.MonkeyPatch, cpus: int | None, shards: int
 ) -> None:
     monkeypatch.setattr(os, "cpu_count", lambda: cpus)
@@ -146,7 +144,7 @@ def test_the_error_names_the_method_that_a_serializer_lacks() -> None:
 
 
 @pytest.mark.parametrize("name", [None, "", 5, b"x", "a\0b", "\ud83d", "x" * 257, object()])
-def test_a_serializer_has_a_name_that_a_file_can_remember(name: Any) -> None:
+def test_a_serializer_needs_a_name_that_can_be_stored_in_a_file(name: Any) -> None:
     class Named(Half):
         def loads(self, data: bytes) -> object:
             return data
@@ -173,7 +171,7 @@ def test_a_manager_takes_a_config_and_nothing_else(config: Any) -> None:
 
 
 @pytest.mark.parametrize("storage", [":memory:", 5, True, MemoryStorage, object()])
-def test_a_manager_refuses_what_is_no_storage(storage: Any) -> None:
+def test_a_manager_refuses_an_invalid_storage(storage: Any) -> None:
     with pytest.raises(ValidationError, match="storage"):
         QueueManager(storage, background=False)
 

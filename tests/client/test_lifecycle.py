@@ -77,7 +77,7 @@ def script(code: str, **env: str) -> subprocess.CompletedProcess[str]:
 # -- close -----------------------------------------------------------------------------------
 
 
-def test_close_can_be_repeated_and_returns_that_all_has_ended() -> None:
+def test_close_can_be_repeated_and_returns_true() -> None:
     manager = QueueManager()
     manager.push("q")
     assert manager.close() is True
@@ -287,7 +287,7 @@ def race_pushes_against_close(push: Callable[[QueueManager, int], int]) -> None:
     assert refused == [1] * 8
 
 
-def test_a_push_that_races_with_close_raised_or_was_counted() -> None:
+def test_a_push_that_races_with_close_either_raises_or_is_counted() -> None:
     """No push slips past the last flush, and none that returned is forgotten."""
 
     def one(manager: QueueManager, i: int) -> int:
@@ -298,7 +298,7 @@ def test_a_push_that_races_with_close_raised_or_was_counted() -> None:
         race_pushes_against_close(one)
 
 
-def test_a_batch_that_races_with_close_raised_or_was_counted_whole() -> None:
+def test_a_batch_that_races_with_close_either_raises_or_is_counted_in_full() -> None:
     def batch(manager: QueueManager, i: int) -> int:
         return len(manager.push_batch(f"q{i % 3}", [("n", n) for n in range(5)]))
 
@@ -329,7 +329,7 @@ def use_and_close(times: int) -> None:
     assert open_descriptors() <= descriptors
 
 
-def test_managers_and_workers_that_come_and_go_leave_no_threads_or_descriptors() -> None:
+def test_opening_and_closing_managers_and_workers_leaks_no_threads_or_descriptors() -> None:
     use_and_close(200)
 
 
@@ -445,7 +445,7 @@ began.wait()
 @pytest.mark.parametrize(
     "more", ["", "threading.Thread(target=quick).start()", "ThreadPoolExecutor().submit(quick)"]
 )
-def test_handlers_that_use_pools_of_threads_fail_no_job_when_the_program_ends(
+def test_handlers_that_use_thread_pools_fail_no_job_at_program_exit(
     tmp_path: Path, handler: str, more: str
 ) -> None:
     """And everything else in the program continues to work."""
@@ -462,20 +462,20 @@ def test_handlers_that_use_pools_of_threads_fail_no_job_when_the_program_ends(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ENDINGS)
-def test_a_handler_that_never_ends_keeps_no_program_from_exiting(ending: str) -> None:
+def test_a_hanging_handler_does_not_prevent_program_exit(ending: str) -> None:
     """Within five seconds, even if the worker would wait longer."""
     exits(ending, more='queue.add("n", "endless", priority=1)')
 
 
 @pytest.mark.slow
-def test_an_immediate_exit_is_immediate() -> None:
+def test_os_exit_ends_the_program_immediately() -> None:
     """Os._exit runs nothing of ours."""
     done = script(EXITING.format(more="", end="import os; os._exit(4)"))
     assert done.returncode == 4
 
 
 @pytest.mark.slow
-def test_a_program_ended_by_ctrl_c_exits_as_python_does() -> None:
+def test_a_program_ended_by_ctrl_c_exits_like_any_python_program() -> None:
     # a shell has those in the background ignore it
     listen = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
     code = EXITING.format(more="", end=f"{listen}; signal.raise_signal(signal.SIGINT)")
@@ -514,7 +514,7 @@ def in_child(fn: Callable[[], None]) -> None:
 
 
 @pytest.mark.posix
-def test_in_a_forked_child_every_call_raises_and_the_parent_goes_on() -> None:
+def test_in_a_forked_child_every_call_raises_and_the_parent_continues() -> None:
     """In memory."""
     with QueueManager() as manager:
         queue = Queue("q", manager)
@@ -565,7 +565,7 @@ def test_a_forked_child_may_exit_from_within_the_parents_with_block() -> None:
 
 @pytest.mark.parametrize("kind", ["thread", "loop"])
 @pytest.mark.posix
-def test_workers_and_listeners_that_a_child_inherits_raise_whatever_locks_were_held(
+def test_inherited_workers_and_listeners_raise_in_a_child_even_if_locks_were_held(
     kind: str,
 ) -> None:
     async def later(job: Job) -> Any:
@@ -653,7 +653,7 @@ def test_a_forked_child_may_open_a_manager_of_its_own() -> None:
 
 
 @pytest.mark.posix
-def test_a_fork_while_other_threads_hold_the_locks_deadlocks_nobody() -> None:
+def test_a_fork_while_other_threads_hold_locks_does_not_deadlock() -> None:
     """Eight threads push and pull all the time, so some lock is always taken."""
     stop = threading.Event()
     with QueueManager(config=ManagerConfig(shards=1)) as manager:
@@ -747,7 +747,7 @@ with Worker("q", lambda job: job.data + 1):
 
 
 @pytest.mark.slow
-def test_the_default_manager_is_one_however_many_threads_ask_first() -> None:
+def test_concurrent_first_uses_create_only_one_default_manager() -> None:
     works("""
 import sys, threading
 from bunqueue_py import get_default_manager
@@ -803,7 +803,7 @@ def test_an_invalid_storage_is_refused(storage: Any) -> None:
         QueueManager(storage)
 
 
-def test_the_first_job_of_a_manager_times_out_also_if_a_pull_has_waited_for_it() -> None:
+def test_the_first_job_of_a_manager_times_out_even_if_a_pull_was_waiting_for_it() -> None:
     with QueueManager() as manager:
         puller = threading.Thread(target=manager.pull, args=("q", TIMEOUT))
         puller.start()
@@ -826,7 +826,7 @@ def test_run_returns_after_the_last_call_of_a_listener(monkeypatch: pytest.Monke
         assert heard
 
 
-def test_two_batches_at_once_leave_the_garbage_collector_running(
+def test_two_concurrent_batches_leave_the_garbage_collector_enabled(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def stopped_by_a_batch_that_ends_now() -> bool:

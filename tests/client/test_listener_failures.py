@@ -72,7 +72,7 @@ def test_a_listener_that_blocks_delays_neither_jobs_nor_other_listeners() -> Non
         release.set()
 
 
-def test_a_listener_may_end_itself_push_and_close_a_worker() -> None:
+def test_a_listener_may_unsubscribe_push_and_close_a_worker() -> None:
     done: list[str] = []
     with QueueManager() as manager:
         queue = Queue("q", manager)
@@ -176,7 +176,7 @@ def test_very_frequent_progress_reports_cause_few_events_and_keep_the_last_value
     assert len([e for e in received if e.type == "progress"]) < 2_000
 
 
-def test_a_worker_whose_pulls_fail_waits_longer_each_time_and_logs_once(
+def test_a_worker_with_failing_pulls_backs_off_and_logs_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     waits: list[int] = []

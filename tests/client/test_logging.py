@@ -69,7 +69,7 @@ def test_an_application_that_wants_silence_attaches_a_null_handler() -> None:
     assert (done.stdout, done.stderr) == ("", "")
 
 
-def test_a_failed_attempt_is_one_line_and_the_last_has_a_traceback(
+def test_a_failed_attempt_logs_one_line_and_the_last_attempt_logs_a_traceback(
     h: Harness, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue = h.queue("payments")

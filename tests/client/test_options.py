@@ -247,7 +247,7 @@ def test_a_group_limit_without_a_group_is_refused(manager: QueueManager, door: D
 
 @pytest.mark.parametrize("door", DOORS)
 @pytest.mark.parametrize("option", KNOWN)
-def test_a_misspelt_option_is_a_type_error_naming_it_and_the_known_ones(
+def test_a_misspelt_option_raises_a_type_error_that_lists_the_known_options(
     manager: QueueManager, option: str, door: Door
 ) -> None:
     """Every option name misspelt."""
@@ -264,7 +264,7 @@ def test_a_misspelt_option_is_a_type_error_naming_it_and_the_known_ones(
 
 
 @pytest.mark.parametrize("door", DOORS)
-def test_a_misspelt_option_is_found_among_good_ones(manager: QueueManager, door: Door) -> None:
+def test_a_misspelt_option_is_found_among_valid_options(manager: QueueManager, door: Door) -> None:
     options = {"priority": 5, "tags": ["a"], "attempts": 2, "atempts": 2, "retries": 1}
     with pytest.raises(TypeError, match=r"'atempts', 'retries'"):
         door(manager, "mail", options)
@@ -285,7 +285,7 @@ def test_a_misspelt_option_is_found_among_good_ones(manager: QueueManager, door:
         ({"removeOnComplete": True, "priorty": 1}, "'remove_on_complete', 'priority'"),
     ],
 )
-def test_the_option_that_was_meant_is_named(
+def test_the_error_suggests_the_intended_option(
     manager: QueueManager, given: dict[str, Any], meant: str
 ) -> None:
     with pytest.raises(TypeError) as caught:
@@ -493,7 +493,7 @@ def test_delay_and_run_at_together_are_refused(manager: QueueManager) -> None:
     assert manager.counts() == before[1]
 
 
-def test_a_part_of_a_millisecond_is_waited_for(manager: QueueManager) -> None:
+def test_a_delay_of_a_fraction_of_a_millisecond_is_respected(manager: QueueManager) -> None:
     assert manager.push("mail", delay=0.0001).run_at == START + MS
     moment = START + timedelta(seconds=5, microseconds=1)
     assert manager.push("mail", run_at=moment).run_at == START + timedelta(seconds=5) + MS
@@ -526,7 +526,7 @@ def test_options_of_a_call_override_single_defaults_of_its_queue(manager: QueueM
     assert (own.max_attempts, own.priority, own.tags) == (5, 9, ("all",))
 
 
-def test_defaults_hold_for_bulk_too_and_belong_to_the_queue_object_alone(
+def test_defaults_apply_to_bulk_adds_and_only_to_their_queue_object(
     manager: QueueManager,
 ) -> None:
     queue = Queue("mail", manager, defaults={"attempts": 5, "priority": 2})
@@ -543,7 +543,7 @@ def test_defaults_are_copied(manager: QueueManager) -> None:
     assert queue.add("a").max_attempts == 5
 
 
-def test_a_run_at_of_the_call_overrides_a_default_delay_and_the_other_way_round(
+def test_run_at_and_delay_in_a_call_each_override_a_default_of_the_other(
     manager: QueueManager,
 ) -> None:
     moment = START + timedelta(days=2)
@@ -558,7 +558,7 @@ def test_a_run_at_of_the_call_overrides_a_default_delay_and_the_other_way_round(
         by_delay.add("f", delay=5, run_at=moment)
 
 
-def test_a_job_spec_is_not_used_up_by_adding_it(manager: QueueManager) -> None:
+def test_a_job_spec_can_be_reused_after_adding_it(manager: QueueManager) -> None:
     spec = JobSpec("a", {"n": 1}, priority=5, delay=60, attempts=2)
     shown = repr(spec)
     first, second = manager.push_batch("mail", [spec, spec])
@@ -686,7 +686,7 @@ def test_the_duplicate_of_a_running_job_does_not_carry_its_token(manager: QueueM
 
 @pytest.mark.parametrize("remove", [False, True, KeepJobs(count=5)])
 @pytest.mark.parametrize("how", ["completed", "failed"])
-def test_a_finished_job_of_the_custom_id_is_replaced_and_its_successor_starts_afresh(
+def test_reusing_the_custom_id_of_a_finished_job_replaces_it_with_a_fresh_job(
     manager: QueueManager, how: str, remove: bool | KeepJobs
 ) -> None:
     """Fresh timestamps, attempts, progress, result."""

@@ -89,7 +89,7 @@ def test_a_pull_waits_for_delayed_jobs_up_to_its_timeout(
     assert run(main) == (None, "late")
 
 
-def test_a_cancelled_pull_leaves_its_job_to_the_next(manager: QueueManager) -> None:
+def test_a_cancelled_pull_leaves_its_job_to_the_next_pull(manager: QueueManager) -> None:
     async def main() -> Any:
         first = asyncio.create_task(manager.aio.pull("q", timeout=None))
         second = asyncio.create_task(manager.aio.pull("q", timeout=None))
@@ -346,7 +346,7 @@ def collected(manager: QueueManager, call: Call) -> None:
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
-def test_a_collected_coroutine_that_was_pulling_no_longer_waits_in_line(
+def test_a_garbage_collected_coroutine_stops_waiting_in_a_pull(
     manager: QueueManager,
 ) -> None:
     manager.pull("q")
@@ -360,7 +360,7 @@ def test_a_collected_coroutine_that_was_pulling_no_longer_waits_in_line(
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
-def test_a_collected_coroutine_that_waited_for_a_job_is_no_longer_notified(
+def test_a_garbage_collected_coroutine_that_awaited_a_job_is_not_notified(
     manager: QueueManager,
 ) -> None:
     job = manager.push("q", 1)

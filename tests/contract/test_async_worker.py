@@ -91,7 +91,7 @@ def test_a_coroutine_handler_runs_and_its_return_value_is_the_result(queue: Queu
         assert [job.result(timeout=TIMEOUT) for job in jobs] == [2 * n for n in range(30)]
 
 
-def test_as_many_coroutines_run_at_once_as_the_concurrency_says(queue: Queue) -> None:
+def test_coroutines_run_in_parallel_up_to_the_concurrency(queue: Queue) -> None:
     gate = Gate()
     queue.add_bulk([("n", n) for n in range(20)])
     with Worker(queue, gate, concurrency=10):
@@ -156,7 +156,7 @@ def test_every_exception_of_a_coroutine_fails_only_its_job(
         assert {job.result(timeout=TIMEOUT) for job in good} == {"good"}
 
 
-def test_an_error_whose_text_raises_fails_its_job(queue: Queue) -> None:
+def test_an_exception_whose_str_raises_fails_its_job(queue: Queue) -> None:
     class Mute(Exception):
         def __str__(self) -> str:
             raise RuntimeError("no words")
@@ -189,7 +189,7 @@ def test_a_coroutine_that_cancels_its_own_task_fails_its_job(queue: Queue) -> No
         assert queue.add("n").result(timeout=TIMEOUT) == "good"
 
 
-def test_system_exit_in_a_task_that_a_handler_left_behind_stops_no_worker(
+def test_system_exit_in_a_task_left_by_a_handler_does_not_stop_the_worker(
     queue: Queue, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def leave() -> None:
@@ -223,7 +223,7 @@ def test_a_context_variable_that_a_handler_sets_does_not_reach_the_next_job(queu
     assert seen == ["nothing"] * 3
 
 
-def test_a_result_that_cannot_be_encoded_fails_the_job_for_good(queue: Queue) -> None:
+def test_a_result_that_cannot_be_encoded_fails_the_job_permanently(queue: Queue) -> None:
     async def work(job: Job) -> object:
         return {"a": object()}
 
@@ -332,7 +332,7 @@ def test_a_worker_with_coroutines_respects_its_rate_limit(queue: Queue) -> None:
     assert started[4] - began >= 0.19
 
 
-def test_delay_and_rate_limit_charge_no_attempt(queue: Queue) -> None:
+def test_delay_and_rate_limit_use_no_attempt(queue: Queue) -> None:
     runs: list[int] = []
 
     async def work(job: Job) -> str:
@@ -375,7 +375,7 @@ def test_retry_on_and_no_retry_on_compare_exception_classes(queue: Queue) -> Non
             assert job.refresh().attempts_made == made
 
 
-def test_a_batch_of_coroutines_is_one_call_whose_members_fail_one_by_one(queue: Queue) -> None:
+def test_a_coroutine_batch_is_one_call_and_its_jobs_fail_individually(queue: Queue) -> None:
     calls: list[int] = []
 
     async def work(jobs: list[Job]) -> list[Any]:
@@ -402,7 +402,7 @@ def test_close_waits_for_coroutines_that_finish_in_time(queue: Queue) -> None:
     assert (worker.unfinished, job.refresh().return_value) == ([], 7)
 
 
-def test_close_cancels_unfinished_coroutines_and_releases_their_jobs_uncharged(
+def test_close_cancels_coroutines_and_requeues_their_jobs_without_using_an_attempt(
     queue: Queue,
 ) -> None:
     gate = Gate()
@@ -416,7 +416,7 @@ def test_close_cancels_unfinished_coroutines_and_releases_their_jobs_uncharged(
 
 
 @pytest.mark.slow
-def test_close_does_not_wait_for_a_coroutine_that_will_not_be_cancelled(queue: Queue) -> None:
+def test_close_does_not_wait_for_a_coroutine_that_ignores_cancellation(queue: Queue) -> None:
     begun, stop = threading.Event(), threading.Event()
 
     async def stubborn(job: Job) -> str:
@@ -695,7 +695,7 @@ def stopped_loop(queue: Queue, *, closed: bool) -> tuple[Worker, Job]:
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
-def test_coroutines_collected_with_their_loop_take_no_lock() -> None:
+def test_coroutines_garbage_collected_with_their_loop_take_no_lock() -> None:
     """The collector may be at work in the middle of a call of ours, under the shard's lock."""
     with QueueManager() as manager:
         worker, job = stopped_loop(Queue("q", manager), closed=True)
@@ -733,7 +733,7 @@ def test_closing_a_worker_whose_loop_no_longer_runs_releases_its_job(
         queue.loop.close()  # type: ignore[attr-defined]
 
 
-def test_a_loop_that_is_closed_under_its_worker_is_noticed_by_the_heartbeat() -> None:
+def test_the_heartbeat_detects_that_the_loop_of_a_worker_was_closed() -> None:
     with QueueManager() as manager:
         queue = Queue("q", manager)
         worker, job = stopped_loop(queue, closed=True)

@@ -88,7 +88,7 @@ def test_an_invalid_job_refuses_the_whole_batch_even_behind_a_full_group(queue: 
     assert queue.counts().total == 0
 
 
-def test_the_added_jobs_can_run_and_the_others_be_added_later(queue: Queue) -> None:
+def test_the_added_jobs_can_run_and_the_refused_jobs_can_be_added_later(queue: Queue) -> None:
     specs = [JobSpec("j", i, group="a", group_limit=2) for i in range(5)]
     added = []
     while specs:

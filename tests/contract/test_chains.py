@@ -24,7 +24,7 @@ def pulled(manager: QueueManager, queue: str = "q") -> Job:
     return job
 
 
-def test_the_next_job_starts_with_the_result_of_the_one_before(manager: QueueManager) -> None:
+def test_the_next_job_starts_with_the_result_of_the_previous_job(manager: QueueManager) -> None:
     received: list[JobEvent] = []
     first, second = add_chain(manager, {}, {})
     manager.events.subscribe(received.append)
@@ -133,7 +133,7 @@ def test_the_timeout_of_the_next_job_counts_from_its_start(
     assert last.refresh().failed_reason == "timeout"
 
 
-def test_the_late_end_of_a_lost_run_does_not_start_the_next_job(manager: QueueManager) -> None:
+def test_a_late_outcome_of_a_lost_run_does_not_start_the_next_job(manager: QueueManager) -> None:
     first, last = add_chain(manager, {}, {})
     held = pulled(manager)
     assert manager.release(held)

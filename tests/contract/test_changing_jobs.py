@@ -273,7 +273,7 @@ class TestDataFromAHandler:
 # -- change_priority -------------------------------------------------------------------------
 
 
-def test_a_changed_priority_gives_the_place_of_a_job_added_with_it(
+def test_a_job_with_a_changed_priority_is_ordered_as_if_added_with_it(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
     jobs = {}
@@ -285,7 +285,7 @@ def test_a_changed_priority_gives_the_place_of_a_job_added_with_it(
     assert order(manager) == ["b", "c", "a", "d", "e"]
 
 
-def test_changing_a_priority_back_restores_the_old_place(
+def test_changing_a_priority_back_restores_the_old_position(
     manager: QueueManager, queue: Queue
 ) -> None:
     jobs = queue.add_bulk([(f"job{n}", n) for n in range(5)])
@@ -296,7 +296,7 @@ def test_changing_a_priority_back_restores_the_old_place(
     assert order(manager) == [f"job{n}" for n in range(5)]
 
 
-def test_lifo_is_changed_with_it(manager: QueueManager, queue: Queue) -> None:
+def test_change_priority_can_also_change_lifo(manager: QueueManager, queue: Queue) -> None:
     first, second = queue.add("first"), queue.add("second", attempts=7)
     assert not first.change_priority(0, lifo=False)
     assert second.change_priority(0, lifo=True)

@@ -44,7 +44,7 @@ def deadlines(manager: QueueManager) -> int:
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
-def test_stale_deadlines_are_deleted_when_they_are_more_than_a_fifth(
+def test_stale_deadlines_are_deleted_when_they_exceed_a_fifth_of_all_deadlines(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     jobs = [queue.add("n", ttl=100_000) for _ in range(300)]
@@ -77,7 +77,7 @@ def test_the_deadlines_of_deleted_jobs_do_not_pile_up(
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 @pytest.mark.parametrize(("share", "left"), [(0.2, 400), (0.1, 330)])
-def test_the_share_of_deadlines_that_may_be_stale_is_a_setting(
+def test_the_allowed_share_of_stale_deadlines_is_configurable(
     clock: VirtualClock, share: float, left: int
 ) -> None:
     config = ManagerConfig(shards=1, stale_share=share)
@@ -148,7 +148,7 @@ def test_an_expired_deduplication_key_is_deleted_without_being_looked_up(
     assert manager.stats().memory["deduplication_keys"] == 0
 
 
-def test_a_deduplication_key_that_still_holds_is_never_deleted(
+def test_an_unexpired_deduplication_key_is_never_deleted(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     key = Deduplication("k", ttl=60, mode="extend", hold="ttl")

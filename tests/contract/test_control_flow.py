@@ -26,7 +26,7 @@ from bunqueue_py import (
 from bunqueue_py.testing import Harness, handler_context
 
 
-def test_a_job_that_delays_itself_runs_again_then_and_is_charged_no_attempt() -> None:
+def test_a_job_that_delays_itself_runs_again_later_and_uses_no_attempt() -> None:
     with Harness() as h:
         queue, moments = h.queue("q"), []
 
@@ -46,7 +46,7 @@ def test_a_job_that_delays_itself_runs_again_then_and_is_charged_no_attempt() ->
         assert [(b - a).seconds for a, b in pairwise(moments)] == [60] * 3
 
 
-def test_a_rate_limited_job_pauses_its_queue_and_keeps_its_place() -> None:
+def test_a_rate_limited_job_pauses_its_queue_and_keeps_its_position() -> None:
     with Harness() as h:
         queue, ran = h.queue("q"), []
 
@@ -101,7 +101,7 @@ def test_rate_limited_also_delays_jobs_that_the_worker_has_prefetched() -> None:
         assert ran == [0, 0, 1, 2, 3]
 
 
-def test_a_job_that_delays_itself_by_zero_runs_again_at_once_and_is_charged_no_attempt() -> None:
+def test_a_job_that_delays_itself_by_zero_reruns_at_once_and_uses_no_attempt() -> None:
     with Harness() as h:
         queue, ran = h.queue("q"), []
 
@@ -223,7 +223,7 @@ def test_a_handler_sees_that_its_job_was_cancelled_and_the_job_never_runs_again(
         assert queue.dlq.entries()[0].reason == "cancelled"
 
 
-def test_cancel_answers_by_the_state_of_the_job() -> None:
+def test_the_outcome_of_cancel_depends_on_the_state_of_the_job() -> None:
     with Harness() as h:
         queue = h.queue("q")
         worker = h.worker(queue, lambda job: None)
@@ -246,7 +246,7 @@ def test_cancel_answers_by_the_state_of_the_job() -> None:
             worker.cancel(job, 5)  # type: ignore[arg-type]
 
 
-def test_a_cancelled_job_frees_its_place_in_a_limit_and_its_key() -> None:
+def test_a_cancelled_job_frees_its_concurrency_slot_and_its_key() -> None:
     from bunqueue_py import Deduplication
 
     with Harness() as h:
@@ -281,9 +281,7 @@ def test_a_durable_job_that_is_cancelled_is_on_disk(tmp_path: Any) -> None:
         assert (found.state, found.failed_reason) == ("failed", "cancelled")
 
 
-def test_a_handler_interrupted_by_a_close_returns_its_job_and_any_other_reason_is_a_failure() -> (
-    None
-):
+def test_job_interrupted_requeues_the_job_during_close_and_fails_it_otherwise() -> None:
     with Harness() as h:
         queue = h.queue("q")
 
@@ -432,7 +430,9 @@ def test_once_calls_a_listener_once_and_off_removes_it() -> None:
         ({"retry_on": ()}, {"OSError": 1, "TimeoutError": 1, "KeyError": 1}),
     ],
 )
-def test_which_errors_are_retried_is_decided_by_class(options: Any, runs: dict[str, int]) -> None:
+def test_the_exception_class_decides_whether_an_error_is_retried(
+    options: Any, runs: dict[str, int]
+) -> None:
     import builtins
 
     with Harness() as h:

@@ -81,9 +81,7 @@ def ended_by(queue: Queue, job: Job, ran: str | None, answer: Any) -> str:
 
 
 @pytest.mark.parametrize("rounds", [pytest.param(150), pytest.param(1000, marks=LONG)])
-def test_a_job_that_is_removed_while_it_is_pulled_and_acked_is_never_both(
-    queue: Queue, rounds: int
-) -> None:
+def test_a_job_is_never_both_removed_and_acked_in_a_race(queue: Queue, rounds: int) -> None:
     """Refused while active; removed before (and never run) or after (as a completed job)."""
     ends: Counter[str] = Counter()
     for _ in range(rounds):

@@ -114,7 +114,7 @@ BAD_FILTERS: list[tuple[str, object]] = [
 
 @pytest.mark.parametrize("call", ["entries", "retry_all", "purge"])
 @pytest.mark.parametrize(("option", "value"), BAD_FILTERS, ids=str)
-def test_a_filter_that_makes_no_sense_is_refused_by_name(
+def test_an_invalid_filter_is_refused_by_name(
     queue: Queue, call: str, option: str, value: Any
 ) -> None:
     dead(queue)
@@ -138,7 +138,7 @@ def test_entries_are_found_by_reason(manager: QueueManager, queue: Queue) -> Non
     assert names(queue, reason="stalled") == []
 
 
-def test_entries_are_found_by_age_and_each_age_splits_them_in_two(
+def test_older_than_and_newer_than_split_the_entries_without_overlap(
     queue: Queue, clock: VirtualClock
 ) -> None:
     moments = []
@@ -156,7 +156,7 @@ def test_entries_are_found_by_age_and_each_age_splits_them_in_two(
 
 
 @pytest.mark.not_on("file shared postgres", reason="it counts the work for thousands of jobs")
-def test_a_filtered_page_counts_only_what_it_finds(queue: Queue, clock: VirtualClock) -> None:
+def test_a_filtered_page_counts_only_matching_entries(queue: Queue, clock: VirtualClock) -> None:
     for n in range(600):
         dead(queue, str(n), remove_on_fail=False)
     clock.advance(seconds=1)
@@ -167,7 +167,7 @@ def test_a_filtered_page_counts_only_what_it_finds(queue: Queue, clock: VirtualC
     assert names(queue, newer_than=1) == ["new"]
 
 
-def test_retriable_entries_are_those_with_an_automatic_retry_ahead(
+def test_retriable_entries_are_those_with_a_pending_automatic_retry(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     dead(queue)
@@ -248,7 +248,7 @@ def test_a_changed_max_age_applies_to_existing_entries(
     assert len(queue.dlq) == 0
 
 
-def test_a_job_with_its_own_age_limit_is_deleted_then_and_no_other_job(
+def test_the_age_limit_of_a_job_deletes_only_that_job(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     from bunqueue_py import KeepJobs
@@ -285,7 +285,7 @@ def test_an_entry_that_is_gone_leaves_no_timer(
 
 
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
-def test_ten_thousand_dead_letters_that_come_and_go_leave_no_memory_behind(
+def test_ten_thousand_deleted_dead_letters_leave_no_memory_behind(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.dlq.configure(auto_retry=True, max_entries=10)
@@ -446,7 +446,7 @@ def test_many_automatic_retries_due_at_once_happen_in_bounded_passes(
 # -- retry_all and purge ---------------------------------------------------------------------------
 
 
-def test_retry_all_gives_each_of_a_thousand_fresh_attempts_and_skips_none(
+def test_retry_all_resets_the_attempts_of_a_thousand_jobs_and_skips_none(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.add_bulk([("n", n) for n in range(1000)])
@@ -462,7 +462,7 @@ def test_retry_all_gives_each_of_a_thousand_fresh_attempts_and_skips_none(
 
 @pytest.mark.not_on("shared", reason="Ctrl-C does not reach the owner")
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
-def test_an_interrupted_retry_all_continues_where_it_was(
+def test_an_interrupted_retry_all_resumes_where_it_stopped(
     manager: QueueManager, queue: Queue
 ) -> None:
     def fail_many() -> None:

@@ -129,7 +129,7 @@ def test_a_page_holds_a_hundred_entries_unless_asked_otherwise(
 @pytest.mark.parametrize(
     "page", [{"offset": -1}, {"limit": -1}, {"limit": 1.5}, {"offset": True}], ids=str
 )
-def test_a_page_that_makes_no_sense_is_refused(queue: Queue, page: dict[str, Any]) -> None:
+def test_invalid_page_arguments_are_refused(queue: Queue, page: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=next(iter(page))):
         queue.dlq.entries(**page)
 
@@ -148,7 +148,7 @@ def test_dead_letters_belong_to_their_queue(manager: QueueManager, queue: Queue)
     assert (len(queue.dlq), len(other.dlq)) == (0, 1)
 
 
-def test_a_job_that_is_removed_on_failure_is_no_dead_letter(
+def test_a_job_removed_on_failure_does_not_become_a_dead_letter(
     manager: QueueManager, queue: Queue
 ) -> None:
     dead(manager, remove_on_fail=True)
@@ -296,7 +296,7 @@ def test_a_job_that_is_unknown_or_gone_is_not_found(
 
 
 @pytest.mark.parametrize("verb", ["retry", "remove"])
-def test_a_job_that_is_no_dead_letter_is_refused_and_unchanged(
+def test_a_job_that_is_not_a_dead_letter_is_refused_and_unchanged(
     manager: QueueManager, queue: Queue, verb: str
 ) -> None:
     done, active = manager.push("q"), manager.push("q")

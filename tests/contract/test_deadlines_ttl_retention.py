@@ -245,7 +245,7 @@ def test_no_job_starts_early_and_equal_due_times_run_first_in_first_out(
             assert before.data < after.data
 
 
-def test_a_delayed_job_is_never_taken_for_a_lost_run(
+def test_a_delayed_job_is_never_mistaken_for_a_lost_run(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = manager.push("q", delay=10)
@@ -262,7 +262,7 @@ def test_a_delayed_job_is_never_taken_for_a_lost_run(
         assert manager.pull("q", lock_duration=1) is None
 
 
-def test_a_delay_longer_than_the_lease_of_an_earlier_run_is_waited_out(
+def test_a_delay_longer_than_the_lease_of_an_earlier_run_is_respected(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     manager.push("q", backoff=Backoff.fixed(100, jitter=0))
@@ -276,7 +276,7 @@ def test_a_delay_longer_than_the_lease_of_an_earlier_run_is_waited_out(
     assert job.refresh().stall_count == 0
 
 
-def test_next_due_is_the_earliest_of_all_deadlines_and_none_when_time_changes_nothing(
+def test_next_due_is_the_earliest_deadline_or_none_without_deadlines(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     start = clock.now
@@ -302,7 +302,7 @@ def test_next_due_is_the_earliest_of_all_deadlines_and_none_when_time_changes_no
 # -- moments of the wall clock ---------------------------------------------------------------------
 
 
-def test_a_run_at_is_a_moment_rounded_up_and_never_early(
+def test_run_at_is_rounded_up_to_a_millisecond_and_never_early(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     asked = clock.now + timedelta(seconds=5, microseconds=1)
@@ -356,7 +356,7 @@ def test_a_run_at_follows_a_wall_clock_set_back(manager: QueueManager, clock: Vi
 
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
-def test_a_run_at_given_after_a_jump_means_the_wall_clock_of_now(
+def test_a_run_at_given_after_a_clock_jump_uses_the_current_wall_clock(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     wall = clock.now + timedelta(days=500)
@@ -509,7 +509,9 @@ def test_a_delay_of_more_than_36500_days_is_refused(
 # -- retention: removed at once --------------------------------------------------------------------
 
 
-def test_a_job_removed_on_completion_leaves_a_proof_and_its_result(manager: QueueManager) -> None:
+def test_a_job_removed_on_completion_leaves_a_tombstone_and_its_result(
+    manager: QueueManager,
+) -> None:
     job = completed(manager, {"n": 1}, remove_on_complete=True)
     nothing = completed(manager, remove_on_complete=True)
     assert manager.counts("q").total == 0
@@ -521,7 +523,9 @@ def test_a_job_removed_on_completion_leaves_a_proof_and_its_result(manager: Queu
         job.refresh()
 
 
-def test_a_job_removed_on_failure_leaves_a_proof_of_how_it_failed(manager: QueueManager) -> None:
+def test_a_job_removed_on_failure_leaves_a_tombstone_of_how_it_failed(
+    manager: QueueManager,
+) -> None:
     job = failed(manager, remove_on_fail=True)
     assert manager.counts("q").total == manager.dlq_len("q") == 0
     assert manager.get_job(job.id) is None
@@ -540,7 +544,7 @@ def test_remove_on_complete_and_remove_on_fail_each_apply_to_their_own_outcome(
     assert dead.refresh().state is JobState.FAILED
 
 
-def test_a_failure_with_a_retry_ahead_does_not_delete_the_job(manager: QueueManager) -> None:
+def test_a_failure_with_a_pending_retry_does_not_delete_the_job(manager: QueueManager) -> None:
     job = manager.push("q", remove_on_fail=True, attempts=2, backoff=0)
     manager.fail(pulled(manager), "boom")
     assert job.refresh().state is JobState.WAITING
@@ -548,7 +552,7 @@ def test_a_failure_with_a_retry_ahead_does_not_delete_the_job(manager: QueueMana
     assert manager.get_job(job.id) is None
 
 
-def test_a_finished_job_removed_by_hand_leaves_its_proof(manager: QueueManager) -> None:
+def test_a_finished_job_removed_by_hand_leaves_its_tombstone(manager: QueueManager) -> None:
     done, dead = completed(manager, "r"), failed(manager)
     assert manager.remove(done)
     assert manager.remove(dead)
@@ -575,14 +579,16 @@ def test_a_job_that_was_removed_drained_or_obliterated_unfinished_is_not_found(
 # -- retention: KeepJobs ---------------------------------------------------------------------------
 
 
-def test_a_count_keeps_the_newest_finished_jobs_that_carry_one(manager: QueueManager) -> None:
+def test_a_keep_count_keeps_the_newest_jobs_among_those_with_a_keep_count(
+    manager: QueueManager,
+) -> None:
     unbounded = [completed(manager, i) for i in range(3)]
     counted = [completed(manager, i, remove_on_complete=KeepJobs(count=2)) for i in range(5)]
     assert manager.get_jobs("q", "completed") == unbounded + counted[3:]
     assert [job.result(timeout=0) for job in counted] == list(range(5))
 
 
-def test_completed_and_failed_jobs_that_carry_a_count_are_counted_together(
+def test_completed_and_failed_jobs_with_a_keep_count_are_counted_together(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     keep = {"remove_on_complete": KeepJobs(count=2), "remove_on_fail": KeepJobs(count=2)}
@@ -595,7 +601,7 @@ def test_completed_and_failed_jobs_that_carry_a_count_are_counted_together(
     assert (counts.completed, counts.failed, manager.dlq_len("q")) == (1, 1, 1)
 
 
-def test_a_kept_count_applies_to_its_own_queue(manager: QueueManager) -> None:
+def test_a_keep_count_applies_only_to_its_own_queue(manager: QueueManager) -> None:
     for queue in ("a", "b"):
         for i in range(3):
             completed(manager, i, queue=queue, remove_on_complete=KeepJobs(count=2))
@@ -621,7 +627,7 @@ def test_a_job_that_ran_again_is_counted_by_its_last_finish(manager: QueueManage
     assert manager.get_jobs("q", "completed") == [third, first, fourth]
 
 
-def test_a_job_that_waits_for_a_retry_is_not_removed_by_the_count_of_others(
+def test_a_job_awaiting_a_retry_is_not_removed_by_the_keep_count_of_other_jobs(
     manager: QueueManager,
 ) -> None:
     first = completed(manager, remove_on_complete=KeepJobs(count=1))
@@ -636,7 +642,7 @@ def test_a_job_that_waits_for_a_retry_is_not_removed_by_the_count_of_others(
 
 
 @pytest.mark.parametrize("finish", [completed, failed])
-def test_an_age_removes_the_job_that_long_after_it_finished(
+def test_a_retention_age_counts_from_the_time_the_job_finished(
     manager: QueueManager, clock: VirtualClock, finish: Any
 ) -> None:
     keep = KeepJobs(age=timedelta(minutes=1))
@@ -652,7 +658,7 @@ def test_an_age_removes_the_job_that_long_after_it_finished(
     assert manager.get_job(other.id) == other
 
 
-def test_an_age_counts_from_the_last_finish_and_not_while_the_job_lives_again(
+def test_a_retention_age_counts_from_the_last_finish_and_not_during_a_retry(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = completed(manager, "old", remove_on_complete=KeepJobs(age=60))
@@ -679,7 +685,7 @@ def test_with_count_and_age_a_job_is_deleted_at_the_first_limit_it_reaches(
     assert manager.get_jobs("q") == []
 
 
-def test_an_age_of_zero_removes_with_the_next_pass(manager: QueueManager) -> None:
+def test_a_retention_age_of_zero_removes_the_job_in_the_next_pass(manager: QueueManager) -> None:
     job = completed(manager, remove_on_complete=KeepJobs(age=0))
     manager.run_pending()
     assert manager.get_job(job.id) is None
@@ -720,7 +726,7 @@ def test_keep_completed_deletes_the_oldest_and_stays_close_to_its_bound(
 
 
 @pytest.mark.differs_on("postgres", "Retention limits", reason="they apply at the next clean-up")
-def test_keep_completed_of_zero_keeps_proofs_only(clock: VirtualClock) -> None:
+def test_keep_completed_of_zero_keeps_tombstones_only(clock: VirtualClock) -> None:
     with opened(clock, keep_completed=0) as manager:
         job = completed(manager, "r")
         assert manager.counts("q").total == 0
@@ -768,7 +774,7 @@ def test_keep_completed_takes_the_oldest_of_all_queues(clock: VirtualClock) -> N
     [(8, 400, 400, 20, 15), (64, 640, 640, 40, 9), (1, 1024, 0, 40, 63)],
     ids=["eight shards", "64 shards", "many small queues"],
 )
-def test_keep_completed_bounds_all_queues_together_however_they_are_spread(
+def test_keep_completed_bounds_the_total_of_all_queues_for_any_distribution(
     clock: VirtualClock, shards: int, keep: int, first: int, queues: int, each: int
 ) -> None:
     with opened(clock, keep_completed=keep, shards=shards) as manager:
@@ -866,7 +872,7 @@ def test_a_job_deleted_by_count_before_its_age_takes_no_memory(
 # -- results ---------------------------------------------------------------------------------------
 
 
-def test_results_of_an_obliterated_queue_take_no_room_from_others(clock: VirtualClock) -> None:
+def test_results_of_an_obliterated_queue_do_not_count_toward_the_limit(clock: VirtualClock) -> None:
     with opened(clock, keep_results=2) as manager:
         first = completed(manager, "first")
         completed(manager, "gone", queue="gone")

@@ -206,7 +206,7 @@ def test_a_key_is_free_exactly_when_its_ttl_has_passed(
     assert queue.counts().waiting == 2, "the first job still runs"
 
 
-def test_the_end_of_a_job_whose_key_expired_leaves_the_new_owner_alone(
+def test_finishing_a_job_with_an_expired_key_does_not_affect_the_new_key_owner(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.add("one", deduplication=Deduplication("k", 1))
@@ -231,7 +231,9 @@ def test_skip_keeps_the_ttl_and_extend_restarts_it(
     assert queue.deduplication.owner("k") is None
 
 
-def test_extend_without_a_ttl_uses_that_of_the_owner(queue: Queue, clock: VirtualClock) -> None:
+def test_extend_without_a_ttl_uses_the_ttl_of_the_key_owner(
+    queue: Queue, clock: VirtualClock
+) -> None:
     first = queue.add("one", deduplication=Deduplication("k", 10))
     clock.advance(seconds=6)
     queue.add("two", deduplication=Deduplication("k", mode="extend"))
@@ -241,7 +243,7 @@ def test_extend_without_a_ttl_uses_that_of_the_owner(queue: Queue, clock: Virtua
     assert queue.deduplication.owner("k") is None
 
 
-def test_extend_never_makes_a_key_free_earlier(queue: Queue, clock: VirtualClock) -> None:
+def test_extend_never_shortens_the_lifetime_of_a_key(queue: Queue, clock: VirtualClock) -> None:
     first = queue.add("one", deduplication=Deduplication("k", 10))
     queue.add("two", deduplication=Deduplication("k", 1, "extend"))
     endless = queue.add("three", deduplication=Deduplication("e"))
@@ -277,7 +279,7 @@ def test_replace_replaces_a_pending_owner(
         first.result(timeout=0)
 
 
-def test_replace_lets_an_active_owner_run_and_passes_the_key_on(
+def test_replace_lets_an_active_owner_run_and_transfers_the_key(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.add("one", 1, deduplication=SKIP)
@@ -408,7 +410,7 @@ def test_expired_held_keys_leave_no_memory_behind(
 
 
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
-def test_keys_that_are_taken_and_released_all_day_leave_no_memory_behind(
+def test_repeatedly_taken_and_released_keys_leave_no_memory_behind(
     manager: QueueManager, queue: Queue
 ) -> None:
     keys = manager._state.queues["q"].unique_keys
@@ -423,7 +425,7 @@ def test_keys_that_are_taken_and_released_all_day_leave_no_memory_behind(
 
 
 @pytest.mark.parametrize("key", [SKIP, held()], ids=["live", "held"])
-def test_a_released_key_is_free_and_its_job_runs_on(
+def test_a_released_key_is_free_and_its_job_continues(
     manager: QueueManager, queue: Queue, key: Deduplication
 ) -> None:
     first = queue.add("one", deduplication=key)
@@ -731,7 +733,7 @@ def test_a_batch_that_is_refused_takes_no_key(queue: Queue) -> None:
 # -- together with a custom id -------------------------------------------------------------------
 
 
-def test_a_live_job_of_the_custom_id_is_found_before_the_owner_of_the_key(queue: Queue) -> None:
+def test_a_duplicate_custom_id_takes_precedence_over_a_duplicate_key(queue: Queue) -> None:
     keyed = queue.add("one", deduplication=Deduplication("k", 10))
     named = queue.add("two", custom_id="x")
     again = queue.add("three", custom_id="x", deduplication=REPLACE)
@@ -739,7 +741,7 @@ def test_a_live_job_of_the_custom_id_is_found_before_the_owner_of_the_key(queue:
     assert queue.deduplication.owner("k") == keyed.id, "the key was looked at all the same"
 
 
-def test_a_taken_key_keeps_the_finished_job_of_the_custom_id(
+def test_a_duplicate_key_does_not_replace_the_finished_job_with_the_same_custom_id(
     manager: QueueManager, queue: Queue
 ) -> None:
     named = queue.add("one", custom_id="x")
@@ -817,12 +819,12 @@ def test_a_missing_key_and_an_unknown_field_are_refused(wrong: dict[str, Any]) -
         Deduplication(**wrong)
 
 
-def test_its_repr_is_the_call_that_makes_it() -> None:
+def test_the_repr_of_a_deduplication_object_is_its_constructor_call() -> None:
     assert repr(FULL) == "Deduplication(key='k', ttl=60, mode='extend', hold='ttl')"
     assert eval(repr(FULL)) == FULL
 
 
-def test_two_with_equal_fields_are_equal_and_hash_alike() -> None:
+def test_deduplication_objects_with_equal_fields_are_equal_and_have_the_same_hash() -> None:
     same = Deduplication("k", 60, "extend", "ttl")
     assert same == FULL
     assert hash(same) == hash(FULL)
@@ -841,12 +843,14 @@ def test_two_with_equal_fields_are_equal_and_hash_alike() -> None:
         None,
     ],
 )
-def test_it_differs_from_other_fields_and_other_types(other: object) -> None:
+def test_a_deduplication_object_differs_from_objects_with_other_fields_or_types(
+    other: object,
+) -> None:
     assert other != FULL
 
 
 @pytest.mark.parametrize("field", ["key", "ttl", "mode", "hold", "size"])
-def test_it_cannot_be_changed(field: str) -> None:
+def test_a_deduplication_object_is_immutable(field: str) -> None:
     with pytest.raises(AttributeError):
         setattr(FULL, field, "new")
     with pytest.raises(AttributeError):
@@ -872,7 +876,7 @@ def test_copies_and_unpickled_values_are_equal(how: Callable[[Any], Any]) -> Non
         assert again == value
 
 
-def test_it_can_be_matched_by_position() -> None:
+def test_a_deduplication_object_supports_positional_pattern_matching() -> None:
     match FULL:
         case Deduplication(key, ttl, mode, hold):
             assert (key, ttl, mode, hold) == ("k", 60, "extend", "ttl")

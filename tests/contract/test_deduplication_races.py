@@ -69,7 +69,7 @@ def test_sixteen_threads_that_push_one_key_leave_one_job(mode: Any, hold: Any) -
 
 
 @pytest.mark.parametrize("mode", ["skip", "extend", "replace"])
-def test_a_push_while_the_owner_of_its_key_runs_is_never_lost(mode: Any) -> None:
+def test_a_push_is_not_lost_while_the_job_that_owns_its_key_runs(mode: Any) -> None:
     """Half of the threads push, half run what comes; every pusher that was told `duplicate` saw an
     owner that had not ended, and no two jobs of the key wait at once."""
     rounds = 40

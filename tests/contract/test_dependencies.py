@@ -103,7 +103,7 @@ def test_a_job_whose_dependencies_have_completed_is_ready_at_once(
     "ending", ["unknown", "removed", "failed", "discarded", "cancelled", "failed and removed"]
 )
 @pytest.mark.parametrize("policy", ["fail", "wait", "ignore"])
-def test_a_dependency_that_can_no_longer_complete_is_handled_when_the_dependent_is_added(
+def test_a_dependency_that_cannot_complete_is_handled_when_the_dependent_is_added(
     manager: QueueManager, queue: Queue, other: Queue, ending: str, policy: Any
 ) -> None:
     """Each has one outcome, at once, and nothing hangs."""
@@ -168,7 +168,7 @@ def test_a_job_keeps_its_priority_and_group_while_it_waits_for_dependencies(
     assert grouped.refresh().group == "g"
 
 
-def test_a_gated_job_can_be_read_changed_and_removed(queue: Queue) -> None:
+def test_a_blocked_job_can_be_read_changed_and_removed(queue: Queue) -> None:
     first = queue.add("first")
     job = queue.add("job", 1, depends_on=[first])
     assert job.change_priority(7)
@@ -187,7 +187,7 @@ def test_a_gated_job_can_be_read_changed_and_removed(queue: Queue) -> None:
     assert queue.obliterate() == 4
 
 
-def test_a_gated_job_is_never_deleted_by_age_but_its_ttl_counts(
+def test_a_blocked_job_is_never_deleted_by_age_but_its_ttl_counts(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     first = queue.add("first", delay=timedelta(days=400))
@@ -201,7 +201,7 @@ def test_a_gated_job_is_never_deleted_by_age_but_its_ttl_counts(
     assert (state(timed), timed.failed_reason) == ("failed", "ttl_expired")
 
 
-def test_a_queue_with_gated_jobs_is_not_empty(manager: QueueManager, queue: Queue) -> None:
+def test_a_queue_with_blocked_jobs_is_not_empty(manager: QueueManager, queue: Queue) -> None:
     first = Queue("b", manager).add("first")
     job = queue.add("job", depends_on=[first])
     assert len(queue) == 0
@@ -381,9 +381,7 @@ def test_an_automatic_retry_of_a_job_whose_dependency_has_failed_is_skipped(
     assert state(job) == "waiting"
 
 
-def test_a_dependent_that_waits_for_a_retry_runs_when_it_completes(
-    queue: Queue, other: Queue
-) -> None:
+def test_a_dependent_runs_when_its_retried_dependency_completes(queue: Queue, other: Queue) -> None:
     first = queue.add("first", attempts=1)
     job = other.add("job", depends_on=[first], on_dependency_failure="wait")
     kill(queue)
@@ -494,7 +492,7 @@ def test_a_duplicate_is_found_even_if_its_dependencies_are_unknown(queue: Queue)
     assert (again, again.duplicate, again.depends_on) == (live, True, ())
 
 
-def test_deduplication_never_replaces_a_dependency_or_a_gated_job(
+def test_deduplication_never_replaces_a_dependency_or_a_blocked_job(
     queue: Queue, other: Queue
 ) -> None:
     """Its dependents would never run."""
@@ -634,7 +632,7 @@ def test_dependents_missed_by_an_interrupted_call_are_released_within_half_a_min
 
 
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
-def test_dependents_are_released_although_the_thread_that_should_do_it_is_stuck(
+def test_dependents_are_released_even_if_the_releasing_thread_is_stuck(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     dependencies = manager._state.dependencies
@@ -670,7 +668,7 @@ def test_applying_a_completion_twice_has_no_effect(
     assert state(job) == "waiting"
 
 
-def test_jobs_without_dependencies_take_no_memory_for_them(
+def test_jobs_without_dependencies_use_no_memory_for_dependency_tracking(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.add_bulk([("n", n) for n in range(50)])
@@ -679,7 +677,7 @@ def test_jobs_without_dependencies_take_no_memory_for_them(
     assert manager.stats().memory["depended_on_jobs"] == 0
 
 
-def test_a_dependency_that_is_only_in_the_file_is_found_and_leaves_a_proof_when_cleaned(
+def test_a_dependency_only_on_disk_is_found_and_leaves_a_tombstone_when_cleaned(
     clock: VirtualClock, tmp_path: Path
 ) -> None:
     config = ManagerConfig(keep_completed=None, max_completed_bytes=1)
@@ -738,7 +736,7 @@ def test_a_job_fails_if_one_call_removes_its_dependency_and_an_optional_child(
     assert (state(job), job.failed_reason) == ("failed", "dependency_failed")
 
 
-def test_drain_takes_an_optional_child_after_a_dependency_in_a_later_batch(
+def test_drain_fails_a_job_if_its_dependency_and_optional_child_are_in_separate_batches(
     queue: Queue, other: Queue
 ) -> None:
     dependency = queue.add("pay", delay=600)
@@ -767,7 +765,7 @@ def test_a_job_that_fails_and_is_deleted_at_once_is_returned_with_data_and_reaso
     assert queue.get_job(job.id) is None
 
 
-def test_a_live_custom_id_comes_before_a_key_that_cannot_be_replaced(queue: Queue) -> None:
+def test_a_live_custom_id_takes_precedence_over_a_key_that_cannot_be_replaced(queue: Queue) -> None:
     options: dict[str, Any] = {
         "custom_id": "report-7",
         "deduplication": Deduplication("report", mode="replace"),

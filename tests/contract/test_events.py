@@ -81,7 +81,7 @@ def test_the_first_event_of_a_queue_is_its_creation(
     assert received[0].timestamp == clock.now
 
 
-def test_a_completed_run_sends_active_completed_with_the_result_and_empty(
+def test_a_completed_run_sends_the_active_completed_and_empty_events(
     manager: QueueManager, received: list[JobEvent], clock: VirtualClock
 ) -> None:
     manager.push("q")
@@ -97,7 +97,7 @@ def test_a_completed_run_sends_active_completed_with_the_result_and_empty(
     assert (empty.queue, empty.job_id) == ("q", None)
 
 
-def test_the_event_of_a_job_completed_without_result_has_none(
+def test_the_completed_event_of_a_job_without_a_result_has_result_none(
     manager: QueueManager, received: list[JobEvent]
 ) -> None:
     job = held(manager)
@@ -120,7 +120,7 @@ def test_a_retryable_failure_sends_its_error_attempt_and_next_run(
     assert failed.job_id == job.id
 
 
-def test_a_final_failure_sends_its_reason_then_the_dead_letter_then_empty(
+def test_a_final_failure_sends_the_failed_dead_letter_and_empty_events_in_order(
     manager: QueueManager, received: list[JobEvent]
 ) -> None:
     job = held(manager, attempts=1)
@@ -188,7 +188,7 @@ def test_a_duplicate_sends_the_existing_job(
     assert event.job_id == job.id
 
 
-def test_a_removal_sends_removed_and_empty_if_it_was_the_last(
+def test_a_removal_sends_removed_and_also_empty_for_the_last_job(
     manager: QueueManager, received: list[JobEvent]
 ) -> None:
     first, last = manager.push("q"), manager.push("q")
@@ -254,7 +254,7 @@ def test_a_progress_event_has_percent_and_message(
     assert event.job_id == job.id
 
 
-def test_every_type_that_can_be_subscribed_to_does_occur(
+def test_every_subscribable_event_type_is_actually_sent(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     seen: dict[str, list[JobEvent]] = {kind: [] for kind in TYPES}

@@ -115,7 +115,7 @@ def test_replacing_a_job_removes_it_from_its_old_group(manager: QueueManager, qu
 # -- dead letters --------------------------------------------------------------------------------
 
 
-def test_an_automatic_retry_brings_a_grouped_job_back_under_the_limit_of_its_group(
+def test_an_automatic_retry_of_a_grouped_job_respects_the_group_limit(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.dlq.configure(auto_retry=True, retry_interval=60)
@@ -177,7 +177,7 @@ def test_retry_all_continues_after_many_skipped_jobs(manager: QueueManager, queu
 # -- limits and lost runs ------------------------------------------------------------------------
 
 
-def test_a_lost_run_frees_its_place_in_the_limits_of_queue_and_group(
+def test_a_lost_run_frees_its_queue_and_group_concurrency_slots(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.limits.set_concurrency(2)
@@ -197,7 +197,7 @@ def test_a_lost_run_frees_its_place_in_the_limits_of_queue_and_group(
     assert (following.group, queue.limits.status().active) == ("a", 1)
 
 
-def test_an_expired_lock_frees_its_place_in_the_limit_of_the_group(
+def test_an_expired_lock_frees_its_group_concurrency_slot(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.groups["a"].set_concurrency(1)
@@ -212,7 +212,7 @@ def test_an_expired_lock_frees_its_place_in_the_limit_of_the_group(
     assert manager.pull("q") is None
 
 
-def test_release_owner_frees_the_places_in_groups_and_keeps_the_order_of_jobs(
+def test_release_owner_frees_group_slots_and_keeps_the_order_of_jobs(
     manager: QueueManager, queue: Queue
 ) -> None:
     for group in ("a", "b"):
@@ -265,7 +265,7 @@ def test_change_delay_moves_a_grouped_job_out_of_its_group_and_back(
     assert pulled(manager, "a").id == job.id
 
 
-def test_change_priority_in_a_paused_group_holds_when_it_resumes(
+def test_a_priority_changed_in_a_paused_group_applies_after_resume(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.groups["a"].pause()
@@ -316,7 +316,7 @@ def test_iter_jobs_and_counts_per_priority_include_grouped_jobs(
 
 
 @pytest.mark.not_on("file shared postgres", reason="it counts the work for thousands of jobs")
-def test_iter_jobs_yields_no_grouped_job_twice_while_groups_come_and_go(
+def test_iter_jobs_yields_no_grouped_job_twice_while_groups_are_added_and_deleted(
     manager: QueueManager, queue: Queue
 ) -> None:
     """A group that is empty is forgotten, and one of the same name that comes later is another."""

@@ -139,7 +139,7 @@ def test_children_that_fail_at_the_same_time_fail_their_parent_once() -> None:
 
 @pytest.mark.not_on("file shared postgres", reason="it needs tens of thousands of calls")
 @pytest.mark.slow
-def test_a_parent_of_10_000_and_a_chain_of_5_000_run_in_linear_time_with_pages_of_results() -> None:
+def test_large_flows_and_chains_run_in_linear_time_with_paged_results() -> None:
     with QueueManager() as manager:
         flows = FlowProducer(manager)
         wide = flows.fan_in([FlowNode("q", "c") for _ in range(9_999)], FlowNode("end", "p"))

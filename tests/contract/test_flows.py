@@ -227,7 +227,7 @@ def test_each_failure_policy_has_its_documented_effect(
         assert state(top.job) == "waiting"
 
 
-def test_a_retried_parent_of_several_failed_children_follows_the_policy_of_the_first(
+def test_a_retried_parent_follows_the_policy_of_its_first_failed_child(
     manager: QueueManager, flows: FlowProducer
 ) -> None:
     # as if the first had failed while it waited: from then on it waits for none of the others
@@ -410,7 +410,7 @@ def test_a_change_of_one_child_does_not_affect_its_siblings(
         ({"pritority": 1}, TypeError),
     ],
 )
-def test_options_that_flows_cannot_take_are_refused_at_the_node(
+def test_options_unsupported_in_flows_are_refused_at_the_node(
     options: dict[str, Any], kind: type[Exception]
 ) -> None:
     with pytest.raises(kind):
@@ -660,7 +660,7 @@ def test_a_handler_that_lost_its_lock_cannot_wait_for_children(
     assert state(job) in ("delayed", "waiting")
 
 
-def test_a_job_that_waits_for_children_frees_its_place_in_limits(manager: QueueManager) -> None:
+def test_a_job_that_waits_for_children_frees_its_concurrency_slots(manager: QueueManager) -> None:
     queue = Queue("q", manager)
     queue.limits.set_concurrency(1)
     first, second = queue.add("first"), queue.add("second")
@@ -920,7 +920,7 @@ def test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again
 
 
 @pytest.mark.parametrize("many", [3, 40])
-def test_a_job_added_after_its_dependencies_ended_knows_them_after_a_crash(
+def test_a_job_added_after_its_dependencies_ended_keeps_their_outcomes_after_a_crash(
     tmp_path: Path, many: int
 ) -> None:
     with Harness(tmp_path / "jobs.db") as harness:

@@ -34,7 +34,7 @@ def push(manager: QueueManager, group: str | None, *data: Any, **options: Any) -
 # -- order -----------------------------------------------------------------------------------
 
 
-def test_groups_take_turns_regardless_of_the_order_of_pushes(manager: QueueManager) -> None:
+def test_groups_are_served_round_robin_regardless_of_push_order(manager: QueueManager) -> None:
     push(manager, "a", "a1", "a2", "a3")
     push(manager, "b", "b1")
     push(manager, "c", "c1", "c2")
@@ -49,7 +49,7 @@ def test_ready_ungrouped_jobs_come_before_grouped_ones(manager: QueueManager) ->
     assert take(manager) == ["u3", "a2"]
 
 
-def test_a_new_group_gets_its_turn_after_the_waiting_groups(manager: QueueManager) -> None:
+def test_a_new_group_is_served_after_the_waiting_groups(manager: QueueManager) -> None:
     push(manager, "a", "a1", "a2")
     push(manager, "b", "b1", "b2")
     assert take(manager, 1) == ["a1"]
@@ -57,7 +57,7 @@ def test_a_new_group_gets_its_turn_after_the_waiting_groups(manager: QueueManage
     assert take(manager) == ["b1", "a2", "c1", "b2"]
 
 
-def test_jobs_of_a_group_run_in_the_order_of_any_queue(
+def test_jobs_within_a_group_run_in_normal_queue_order(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     """Priority, then LIFO newest first, then FIFO by run_at and admission."""
@@ -81,7 +81,7 @@ def test_a_priority_gives_a_group_no_additional_turn(manager: QueueManager) -> N
     assert take(manager) == ["a1", "b1", "a2", "b2"]
 
 
-def test_groups_take_turns_within_a_batch(manager: QueueManager) -> None:
+def test_groups_are_served_round_robin_within_a_batch(manager: QueueManager) -> None:
     push(manager, "a", "a1", "a2")
     push(manager, "b", "b1", "b2")
     assert [job.data for job in manager.pull_batch("q", 3)] == ["a1", "b1", "a2"]
@@ -98,7 +98,7 @@ def test_a_group_keeps_its_turn_when_its_first_job_has_expired(
     assert manager.counts("q").failed == 2
 
 
-def test_an_expired_job_in_a_pull_of_one_group_does_not_change_whose_turn_it_is(
+def test_an_expired_job_in_a_single_group_pull_does_not_change_the_round_robin_order(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     push(manager, "a", "a1")
@@ -149,7 +149,7 @@ def test_a_bad_group_name_is_refused(manager: QueueManager, queue: Queue, name: 
     assert list(queue.groups) == []
 
 
-def test_a_group_may_have_any_valid_name_of_a_job(manager: QueueManager, queue: Queue) -> None:
+def test_any_valid_job_name_is_a_valid_group_name(manager: QueueManager, queue: Queue) -> None:
     for name in ("x", "x" * 256, "\N{SNOWMAN} with spaces", "None", "ANY"):
         push(manager, name, name)
         assert take(manager, group=name) == [name]
@@ -243,7 +243,7 @@ def test_a_retried_job_keeps_its_group(
     assert take(manager, group="a") == ["a1"]
 
 
-def test_a_released_job_has_its_old_place_in_its_group(manager: QueueManager) -> None:
+def test_a_released_job_keeps_its_position_in_its_group(manager: QueueManager) -> None:
     push(manager, "a", "a1", "a2")
     job = manager.pull("q")
     assert job is not None
@@ -513,7 +513,7 @@ def calls_of(verb: Callable[[], object]) -> int:
 
 @pytest.mark.not_on("file shared postgres", reason="it counts the work for thousands of jobs")
 @pytest.mark.slow
-def test_999_blocked_groups_of_1000_do_not_slow_down_the_open_one(
+def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     """100,000 queued: a pull, an ack and a push look at the open group alone."""

@@ -70,7 +70,7 @@ def test_a_reminder_comes_after_three_days_and_not_before(make: Make) -> None:
         assert sent == [{"id": 1}]
 
 
-def test_advance_fires_every_timer_at_its_own_moment_and_in_order(make: Make) -> None:
+def test_advance_fires_every_timer_at_its_due_time_and_in_order(make: Make) -> None:
     """Timers of different kinds, and those that earlier firings set."""
     with make() as h:
         mail, calls = h.queue("mail"), h.queue("calls")
@@ -151,7 +151,7 @@ def test_a_handler_that_never_returns_blocks_its_slot_forever(make: Make) -> Non
             h.assert_completed(next_one)
 
 
-def test_advance_within_a_handler_is_its_running_time(make: Make) -> None:
+def test_advance_within_a_handler_simulates_its_running_time(make: Make) -> None:
     """Heartbeats, timeouts and other workers go on meanwhile."""
     with make() as h:
         slow, fast = h.queue("slow"), h.queue("fast")
@@ -176,7 +176,7 @@ def test_advance_within_a_handler_is_its_running_time(make: Make) -> None:
         h.assert_failed(late, "timeout")
 
 
-def test_a_rate_limit_lets_jobs_start_at_exact_moments(make: Make) -> None:
+def test_a_rate_limit_lets_jobs_start_at_exactly_the_right_time(make: Make) -> None:
     with make() as h:
         q = h.queue("import")
         q.limits.set_rate_limit(2, per=60)
@@ -210,7 +210,7 @@ def test_a_due_job_waits_for_the_rate_limit_of_its_worker() -> None:
         assert starts == [0, 60]
 
 
-def test_many_simultaneous_deadlines_all_end_at_their_moment() -> None:
+def test_many_simultaneous_deadlines_all_expire_on_time() -> None:
     with Harness() as h:
         jobs = h.queue("offers").add_bulk([JobSpec("offer", ttl=60) for _ in range(1100)])
         reported: list[Any] = []
@@ -221,7 +221,7 @@ def test_many_simultaneous_deadlines_all_end_at_their_moment() -> None:
 
 
 @pytest.mark.not_on("postgres", reason="it is about a file, or about memory")
-def test_changes_by_background_tasks_are_on_disk(tmp_path: Path) -> None:
+def test_changes_by_maintenance_tasks_are_on_disk(tmp_path: Path) -> None:
     with Harness(tmp_path / "jobs.db") as h:
         h.queue("offers").add("offer", ttl=60)
         h.advance(seconds=60)
@@ -268,7 +268,7 @@ def test_deduplication_keys_expire_on_the_virtual_clock() -> None:
 
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
-def test_the_wall_clock_jumps_alone(make: Make) -> None:
+def test_setting_the_wall_clock_does_not_move_the_timeline(make: Make) -> None:
     with make() as h:
         q = h.queue("q")
         h.worker(q, lambda job: job.now)
@@ -301,7 +301,7 @@ def cost_of_jobs(seconds_apart: float) -> int:
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
-def test_time_in_which_nothing_happens_costs_nothing() -> None:
+def test_advancing_over_idle_time_costs_nothing() -> None:
     """No stop for each minute, for a lock that has ended, or for a beat with nothing to do: one
     more for each job would cost a quarter of it."""
     cost_of_jobs(1)  # the interpreter specialises
@@ -457,7 +457,7 @@ def test_run_until_idle_runs_jobs_added_by_handlers_without_moving_the_clock() -
         assert h.now == START
 
 
-def test_priorities_count_at_every_start() -> None:
+def test_priorities_are_respected_at_every_start() -> None:
     """No job is taken before its turn, as a worker on threads would prefetch short ones."""
     with Harness() as h:
         q = h.queue("q")
@@ -485,7 +485,7 @@ def test_prefetch_is_respected_if_given() -> None:
         assert q.counts().completed == 4
 
 
-def test_workers_take_turns() -> None:
+def test_workers_are_served_round_robin() -> None:
     with Harness() as h:
         q = h.queue("q")
         ran: list[str] = []
@@ -506,7 +506,7 @@ def test_an_endless_loop_of_jobs_raises() -> None:
         assert q.counts().completed == 50
 
 
-def test_max_jobs_that_suffice_are_no_loop() -> None:
+def test_running_exactly_max_jobs_is_not_reported_as_a_loop() -> None:
     with Harness() as h:
         q = h.queue("q")
         h.worker(q, lambda job: None)
@@ -515,7 +515,9 @@ def test_max_jobs_that_suffice_are_no_loop() -> None:
 
 
 @pytest.mark.parametrize("call", ["run_until_idle", "drain"])
-def test_run_until_idle_raises_the_exception_of_a_handler_that_failed_for_good(call: str) -> None:
+def test_run_until_idle_raises_the_exception_of_a_handler_that_failed_permanently(
+    call: str,
+) -> None:
     error = LookupError("no such user")
 
     def work(job: Any) -> None:
@@ -586,7 +588,7 @@ def test_drain_moves_the_clock_from_one_due_time_to_the_next(make: Make) -> None
 
 
 @pytest.mark.parametrize("why", ["no worker", "paused", "hung", "limited"])
-def test_drain_ends_when_more_time_cannot_help(why: str) -> None:
+def test_drain_ends_when_advancing_time_cannot_run_more_jobs(why: str) -> None:
     with Harness() as h:
         q = h.queue("q")
         job = q.add("a")
@@ -849,7 +851,7 @@ def test_the_harness_keeps_all_events_of_a_run() -> None:
 # -- immediate -------------------------------------------------------------------------------------
 
 
-def test_immediate_runs_each_job_as_it_is_added(make: Make) -> None:
+def test_immediate_mode_runs_each_job_as_it_is_added(make: Make) -> None:
     with make(immediate=True) as h:
         q = h.queue("q")
         ran: list[Any] = []
@@ -866,7 +868,7 @@ def test_immediate_runs_each_job_as_it_is_added(make: Make) -> None:
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
-def test_immediate_runs_what_a_handler_adds_after_that_handler(concurrency: int) -> None:
+def test_immediate_mode_runs_jobs_added_by_a_handler_after_that_handler(concurrency: int) -> None:
     with Harness(immediate=True) as h:
         q = h.queue("q")
         ran: list[str] = []
@@ -882,7 +884,7 @@ def test_immediate_runs_what_a_handler_adds_after_that_handler(concurrency: int)
         assert ran == ["begin a", "end a", "begin b", "end b"]
 
 
-def test_immediate_encodes_stores_and_decodes_payloads(make: Make) -> None:
+def test_immediate_mode_encodes_stores_and_decodes_payloads(make: Make) -> None:
     """Nothing is handed over as a live object, and what cannot be
     kept is refused at the door, in immediate mode as in any other."""
     with make(immediate=True) as h:
@@ -908,7 +910,7 @@ def test_immediate_encodes_stores_and_decodes_payloads(make: Make) -> None:
             q.add("b", {"x": object()})
 
 
-def test_immediate_respects_retries_limits_and_dead_letters() -> None:
+def test_immediate_mode_respects_retries_limits_and_dead_letters() -> None:
     with Harness(immediate=True) as h:
         q = h.queue("q")
         q.limits.set_rate_limit(1, per=60)
@@ -925,7 +927,7 @@ def test_immediate_respects_retries_limits_and_dead_letters() -> None:
         assert len(q.dlq) == 2
 
 
-def test_immediate_affects_only_its_own_harness() -> None:
+def test_immediate_mode_affects_only_its_own_harness() -> None:
     with Harness(immediate=True) as now, Harness() as later:
         ran: list[str] = []
         now.worker("q", lambda job: ran.append("now"))
@@ -1015,7 +1017,7 @@ def test_a_drain_that_makes_no_progress_raises(monkeypatch: pytest.MonkeyPatch) 
             h.drain()
 
 
-def test_a_year_of_jobs_in_one_advance_is_not_taken_for_an_endless_loop(
+def test_a_year_of_jobs_in_one_advance_is_not_mistaken_for_an_endless_loop(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("bunqueue_py.testing.simulation.RUNAWAY", 20)

@@ -102,7 +102,7 @@ def test_fail_next_refuses_an_invalid_number_of_times(times: Any) -> None:
 # -- locks -----------------------------------------------------------------------------------------
 
 
-def test_an_expired_lock_charges_an_attempt_and_the_job_runs_again(make: Make) -> None:
+def test_an_expired_lock_counts_as_an_attempt_and_the_job_runs_again(make: Make) -> None:
     with make() as h:
         q = h.queue("q")
         h.worker(q, lambda job: hang() if job.attempt == 1 else "done", concurrency=2)
@@ -247,7 +247,7 @@ def test_the_group_concurrency_of_a_lost_worker_no_longer_counts() -> None:
         assert q.counts().completed == 1
 
 
-def test_only_a_worker_that_runs_here_can_be_lost() -> None:
+def test_only_a_worker_of_this_harness_can_be_lost() -> None:
     with Harness() as h, Harness() as other:
         worker = h.worker("q", lambda job: None)
         with pytest.raises(ValidationError, match="runs in this harness"):
@@ -261,7 +261,7 @@ def test_only_a_worker_that_runs_here_can_be_lost() -> None:
 
 
 @pytest.mark.differs_on("postgres", "Crashes", reason="jobs wait for their leases")
-def test_a_crash_during_a_run_charges_an_attempt_and_the_job_runs_again(tmp_path: Path) -> None:
+def test_a_crash_during_a_run_counts_as_an_attempt_and_the_job_runs_again(tmp_path: Path) -> None:
     with Harness(tmp_path / "jobs.db") as h:
         orders = h.queue("orders")
         done: list[str] = []
@@ -421,7 +421,7 @@ def test_crash_and_restart_is_refused_within_a_handler() -> None:
 
 
 @pytest.mark.differs_on("postgres", "Crashes", reason="jobs wait for their leases")
-def test_a_job_that_kills_its_process_every_time_ends_among_the_dead_letters(
+def test_a_job_that_always_kills_its_process_becomes_a_dead_letter(
     tmp_path: Path,
 ) -> None:
     with Harness(tmp_path / "jobs.db") as h:

@@ -120,7 +120,7 @@ WAYS_OUT = [
 
 @pytest.mark.parametrize(("scene", "text"), WAYS_OUT, ids=lambda x: getattr(x, "__name__", ""))
 @pytest.mark.parametrize("timeout", [None, 5])
-def test_a_wait_for_a_result_that_cannot_come_names_the_reason(
+def test_a_wait_for_a_result_that_can_never_arrive_names_the_reason(
     scene: Callable[..., Any], text: str, timeout: float | None
 ) -> None:
     """A failing job, or a test that forgot a step, cannot look like a hang."""
@@ -303,7 +303,7 @@ def test_added_finds_jobs_by_name_and_by_a_part_of_their_payload() -> None:
         assert h.added("never") == []
 
 
-def test_added_lists_the_added_jobs_if_it_finds_none() -> None:
+def test_added_lists_all_added_jobs_if_none_matches() -> None:
     with Harness() as h:
         h.queue("mail").add("welcome", {"to": "ada"})
         with pytest.raises(AssertionError, match=r"no job 'bye' with \{'to': 'ada'\} was added to"):
@@ -403,7 +403,7 @@ def test_a_missing_folder_raises_the_usual_error(tmp_path: Path) -> None:
 
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
-def test_naive_wall_clocks_and_foreign_parts_are_refused() -> None:
+def test_naive_wall_clocks_foreign_queues_and_invalid_options_are_refused() -> None:
     with Harness() as h, Harness() as other:
         with pytest.raises(ValidationError, match="time zone"):
             h.set_wall_clock(datetime(2030, 1, 1))
@@ -424,7 +424,7 @@ def test_naive_wall_clocks_and_foreign_parts_are_refused() -> None:
             h.timeline(3)  # type: ignore[arg-type]
 
 
-def test_a_worker_without_threads_is_pointed_to_the_harness() -> None:
+def test_the_error_for_a_worker_without_threads_suggests_the_harness() -> None:
     with (
         QueueManager(clock=VirtualClock(), background=False) as manager,
         pytest.raises(ValidationError, match="Harness"),

@@ -120,7 +120,7 @@ def test_serve_runs_beside_another_task_that_closes_it() -> None:
         h.assert_completed(job)
 
 
-def test_immediate_runs_flows_and_what_a_scheduler_adds_at_once() -> None:
+def test_immediate_mode_runs_flows_and_scheduled_jobs_at_once() -> None:
     with Harness(immediate=True) as h:
         q = h.queue("q")
         h.worker(q, lambda job: job.name)

@@ -98,7 +98,7 @@ def test_a_delayed_job_counts_as_waiting_from_its_due_time(
     assert reasons(received) == [("queue_idle", "q")]
 
 
-def test_a_queue_above_its_size_sends_an_event_and_another_when_it_is_well_below(
+def test_a_queue_sends_an_event_above_its_size_threshold_and_again_well_below_it(
     manager: QueueManager, clock: VirtualClock, received: list[JobEvent]
 ) -> None:
     queue = Queue("q", manager)
@@ -212,7 +212,7 @@ def test_a_listener_that_falls_behind_is_reported(
 
 
 @pytest.mark.not_on("postgres", reason="a lost worker's overdue handlers end with its process")
-def test_a_handler_that_runs_on_after_its_timeout_is_overdue_until_it_returns() -> None:
+def test_a_handler_still_running_after_its_timeout_is_overdue_until_it_returns() -> None:
     with Harness() as h:
         received: list[JobEvent] = []
         h.manager.events.subscribe(received.append, types="health")

@@ -476,7 +476,7 @@ def test_iter_jobs_continues_when_its_current_group_is_deleted(
 
 
 @pytest.mark.not_on("file shared postgres", reason="it looks into the memory engine")
-def test_ten_thousand_groups_that_came_and_went_leave_no_memory_behind(
+def test_ten_thousand_deleted_groups_leave_no_memory_behind(
     manager: QueueManager, queue: Queue
 ) -> None:
     for i in range(10_000):
@@ -536,7 +536,7 @@ GROUP_CHANGES: dict[str, Callable[[QueueManager, Queue, Job], Any]] = {
 
 @pytest.mark.parametrize("groups", [1, 7])
 @pytest.mark.parametrize("change", GROUP_CHANGES)
-def test_a_grouped_job_that_changes_its_place_is_yielded_at_most_once(
+def test_a_grouped_job_that_changes_its_position_is_yielded_at_most_once(
     manager: QueueManager, queue: Queue, change: str, groups: int
 ) -> None:
     """Whether it has come or not, and those that stay where they are come once."""
@@ -563,7 +563,7 @@ def test_iter_jobs_excludes_grouped_jobs_added_during_the_iteration(
     assert sorted(seen) == ids(jobs)
 
 
-def test_jobs_of_a_group_run_in_order_after_they_changed_places(
+def test_jobs_of_a_group_run_in_order_after_they_changed_positions(
     manager: QueueManager, queue: Queue
 ) -> None:
     """First in first out from the lane, with one that came back and one of each other kind."""
@@ -584,7 +584,7 @@ def test_jobs_of_a_group_run_in_order_after_they_changed_places(
 
 
 @pytest.mark.parametrize("blocked", [0, 99])
-def test_running_a_grouped_job_costs_at_most_half_more_than_a_plain_one(
+def test_a_grouped_job_costs_at_most_50_percent_more_than_a_plain_job(
     manager: QueueManager, blocked: int
 ) -> None:
     """In units of one without a group, however many groups are blocked and jobs wait."""

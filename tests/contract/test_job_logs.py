@@ -128,7 +128,7 @@ def test_the_log_of_a_finished_job_is_kept_as_long_as_the_job(manager: QueueMana
     assert (memory["logged_jobs"], memory["log_bytes"]) == (0, 0)
 
 
-def test_a_job_deleted_by_keep_completed_takes_its_log_along(clock: VirtualClock) -> None:
+def test_keep_completed_deletes_the_log_together_with_the_job(clock: VirtualClock) -> None:
     config = ManagerConfig(keep_completed=2)
     with QueueManager(clock=clock, background=False, config=config) as manager:
         jobs = []
@@ -142,7 +142,7 @@ def test_a_job_deleted_by_keep_completed_takes_its_log_along(clock: VirtualClock
 
 
 @pytest.mark.differs_on("postgres", "Retention limits", reason="they apply at the next clean-up")
-def test_beyond_keep_logs_jobs_the_jobs_that_wrote_last_keep_their_logs(
+def test_beyond_keep_logs_the_most_recently_written_logs_are_kept(
     clock: VirtualClock,
 ) -> None:
     config = ManagerConfig(keep_logs_jobs=2)
@@ -259,7 +259,7 @@ def test_offset_and_limit_are_checked(manager: QueueManager) -> None:
 
 @pytest.mark.not_on("file shared postgres", reason="it needs tens of thousands of calls")
 @pytest.mark.slow
-def test_a_million_long_lines_of_one_job_take_no_more_room_than_a_hundred(
+def test_a_million_long_log_lines_use_no_more_memory_than_a_hundred(
     manager: QueueManager,
 ) -> None:
     import os

@@ -38,7 +38,7 @@ def take(queue: Queue, n: int = 1_000_000) -> list[Any]:
 
 
 @PARTS
-def test_no_more_are_active_than_the_limit_allows(
+def test_active_jobs_never_exceed_the_concurrency_limit(
     queue: Queue, part: Part, group: str | None
 ) -> None:
     fill(queue, 6, group)
@@ -70,7 +70,7 @@ def test_a_new_concurrency_limit_counts_running_jobs(
 
 @PARTS
 @pytest.mark.parametrize("end", ["ack", "fail", "fail for good", "release", "expiry", "timeout"])
-def test_every_end_of_a_run_frees_its_place_once(
+def test_every_end_of_a_run_frees_its_slot_once(
     queue: Queue, clock: VirtualClock, part: Part, group: str | None, end: str
 ) -> None:
     """Ending a run twice does not free its place twice."""
@@ -143,14 +143,14 @@ def test_limits_of_groups_are_independent_of_each_other(queue: Queue) -> None:
     assert sorted(names) == ["a", "b", "b", "c", "c", "c"]
 
 
-def test_the_limit_of_the_queue_holds_over_all_groups(queue: Queue) -> None:
+def test_the_queue_limit_applies_across_all_groups(queue: Queue) -> None:
     for group in ("a", "b", None):
         fill(queue, 2, group)
     queue.limits.set_concurrency(3)
     assert [job.group for job in take(queue)] == [None, None, "a"]
 
 
-def test_obliterating_a_queue_frees_all_places(queue: Queue) -> None:
+def test_obliterating_a_queue_frees_all_slots(queue: Queue) -> None:
     queue.limits.set_concurrency(2)
     queue.groups["a"].set_concurrency(1)
     fill(queue, 3, "a")
@@ -203,7 +203,7 @@ def test_jobs_over_the_limit_are_neither_dropped_nor_reordered(
 
 
 @PARTS
-def test_a_rate_limit_allows_the_next_start_at_the_exact_moment(
+def test_a_rate_limit_allows_the_next_start_at_exactly_the_right_time(
     queue: Queue, clock: VirtualClock, part: Part, group: str | None
 ) -> None:
     part(queue).set_rate_limit(2, per=10)
@@ -233,7 +233,7 @@ def test_a_start_counts_even_if_the_job_is_released(
 
 
 @PARTS
-def test_a_new_rate_limit_counts_the_starts_under_the_old_one(
+def test_a_new_rate_limit_counts_starts_made_under_the_old_limit(
     queue: Queue, clock: VirtualClock, part: Part, group: str | None
 ) -> None:
     part(queue).set_rate_limit(5, per=10)
@@ -268,7 +268,7 @@ def test_reading_the_status_does_not_change_what_a_new_rate_limit_counts(
 
 
 @pytest.mark.parametrize("looks", [False, True])
-def test_starts_under_an_expired_rate_limit_do_not_count_for_the_next(
+def test_starts_under_an_expired_rate_limit_do_not_count_for_the_next_limit(
     queue: Queue, clock: VirtualClock, looks: bool
 ) -> None:
     queue.limits.set_rate_limit(1, per=60, ttl=1)
@@ -484,9 +484,7 @@ def test_workers_do_not_prefetch_from_a_queue_with_limits(
 
 
 @pytest.mark.parametrize("first", ["plain", "grouped"])
-def test_a_grouped_job_with_a_timeout_is_never_handed_out_unstarted(
-    queue: Queue, first: str
-) -> None:
+def test_a_grouped_job_with_a_timeout_is_never_prefetched(queue: Queue, first: str) -> None:
     backend = queue.manager.backend
     queue.add("j", group=None if first == "plain" else "a")
     queue.add("j", group="a", ttl=1)

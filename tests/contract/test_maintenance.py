@@ -40,7 +40,7 @@ def line_of(manager: QueueManager, name: str) -> Any:
 # -- one task --------------------------------------------------------------------------------------
 
 
-def test_a_task_runs_when_it_is_due_and_no_sooner(clock: VirtualClock) -> None:
+def test_a_maintenance_task_runs_when_it_is_due_and_no_sooner(clock: VirtualClock) -> None:
     alarm = Alarm()
     duty = DueTime(alarm)
     runs: list[int] = []
@@ -91,7 +91,7 @@ def failing(
     return MaintenanceTask("t", tick, duty, registry=errors, retry=pace), plan
 
 
-def test_a_failing_task_is_retried_at_growing_intervals_and_its_circuit_opens_after_five(
+def test_a_failing_task_backs_off_and_its_circuit_opens_after_five_failures(
     clock: VirtualClock,
 ) -> None:
     errors, reported = TaskRegistry(5), list[tuple[str, str | None]]()
@@ -153,7 +153,7 @@ def test_the_background_thread_survives_every_exception_of_a_task(
         stepped.run_pass()
 
 
-def test_an_error_whose_text_raises_is_reported_too(clock: VirtualClock) -> None:
+def test_an_exception_whose_str_raises_is_reported_too(clock: VirtualClock) -> None:
     class Nasty(Exception):
         def __str__(self) -> str:
             raise RuntimeError("no text")
@@ -206,7 +206,7 @@ def test_one_broken_task_stops_no_other(
 
 
 @pytest.mark.differs_on("postgres", "Maintenance tasks", reason="they run every second")
-def test_a_task_that_works_again_sends_an_event_and_catches_up(
+def test_a_recovered_maintenance_task_sends_an_event_and_catches_up(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     received = heard_by(manager)
@@ -403,7 +403,9 @@ DUE_IN_A_SECOND: dict[str, Callable[[QueueManager], Any]] = {
 
 @pytest.mark.differs_on("postgres", "Maintenance tasks", reason="they run every second")
 @pytest.mark.parametrize("reason", DUE_IN_A_SECOND)
-def test_the_background_thread_wakes_up_in_time_for(manager: QueueManager, reason: str) -> None:
+def test_the_background_thread_wakes_up_in_time_for_every_kind_of_deadline(
+    manager: QueueManager, reason: str
+) -> None:
     DUE_IN_A_SECOND[reason](manager)
     due = manager.next_due()
     assert due is not None

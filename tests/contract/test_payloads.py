@@ -268,7 +268,7 @@ def test_data_that_cannot_be_encoded_are_refused_with_the_path_and_change_nothin
 
 
 @pytest.mark.parametrize("what", UNFIT)
-def test_a_result_that_cannot_be_encoded_fails_the_job_for_good_and_the_error_has_its_path(
+def test_an_unencodable_result_fails_the_job_permanently_and_the_error_has_its_path(
     manager: QueueManager, what: str
 ) -> None:
     """The work is done and is not done again."""
@@ -314,7 +314,7 @@ def test_an_invalid_result_without_a_valid_token_does_not_fail_the_job(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("serializer", [None, PickleSerializer(allow_unsafe=True)])
-def test_200000_levels_of_nesting_are_refused_and_the_queue_goes_on(
+def test_200000_levels_of_nesting_are_refused_and_the_queue_continues(
     serializer: PickleSerializer | None,
 ) -> None:
     deep = nested(200_000)

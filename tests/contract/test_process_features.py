@@ -43,7 +43,7 @@ def batches(queue: Queue, size: int, handler: Any = handlers.batch, **options: A
     return Worker(queue, handler, executor="process", batch=batch, **options)
 
 
-def test_a_batch_is_one_call_in_a_process_and_its_members_end_one_by_one(queue: Queue) -> None:
+def test_a_batch_in_a_process_is_one_call_and_its_jobs_finish_individually(queue: Queue) -> None:
     jobs = queue.add_bulk([("n", data) for data in ("a", "bad", "object", (1, {2}))])
     with batches(queue, 4):
         assert jobs[0].result(timeout=TIMEOUT)[:2] == ["a", 4]
@@ -89,7 +89,7 @@ def test_a_process_that_dies_during_a_batch_fails_an_attempt_of_each_job(queue: 
         assert queue.add("n", 1).result(timeout=TIMEOUT)[:2] == [1, 1]
 
 
-def test_killing_a_batch_for_one_job_charges_only_that_job(
+def test_killing_a_batch_for_one_job_counts_as_an_attempt_only_for_that_job(
     queue: Queue,
 ) -> None:
     late = queue.add("n", "wait", timeout=0.1, attempts=1)
@@ -102,7 +102,7 @@ def test_killing_a_batch_for_one_job_charges_only_that_job(
     assert other.refresh().attempts_made == 0
 
 
-def test_closing_releases_a_batch_in_a_process_uncharged(queue: Queue) -> None:
+def test_close_requeues_a_batch_in_a_process_without_using_an_attempt(queue: Queue) -> None:
     jobs = [queue.add("n", data, attempts=1) for data in ("wait", "well")]
     worker = batches(queue, 2).start()
     until(lambda: jobs[0].refresh().progress == 50, "the batch begins")
@@ -125,7 +125,7 @@ def test_cancelling_one_job_of_a_batch_does_not_affect_the_others(queue: Queue) 
     assert jobs[0].refresh().failed_reason == "cancelled"
 
 
-def test_batches_of_coroutines_run_in_processes_and_count_for_their_replacement(
+def test_coroutine_batches_run_in_processes_and_count_toward_recycling(
     queue: Queue,
 ) -> None:
     queue.add_bulk([("n", n) for n in range(8)])
@@ -177,7 +177,7 @@ def test_context_variables_do_not_reach_the_next_job_of_a_process(
         assert {queue.add("n").result(timeout=TIMEOUT) for _ in range(3)} == {"nothing"}
 
 
-def test_a_process_that_dies_between_two_jobs_charges_neither_an_attempt(queue: Queue) -> None:
+def test_a_process_that_dies_between_two_jobs_uses_no_attempt_of_either(queue: Queue) -> None:
     with Worker(queue, handlers.process_id, executor="process"):
         pid = queue.add("n").result(timeout=TIMEOUT)
         os.kill(pid, SIGKILL)

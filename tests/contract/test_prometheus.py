@@ -123,7 +123,7 @@ def test_there_are_histograms_only_if_times_are_measured(engine: str) -> None:
     assert ("bunqueue_storage" in text) is (engine != "memory")
 
 
-def test_a_hundred_queues_have_a_label_and_the_others_are_summed() -> None:
+def test_a_hundred_queues_get_their_own_label_and_the_rest_are_summed() -> None:
     with QueueManager(background=False, clock=VirtualClock()) as manager:
         for n in range(130):
             manager.push(f"q{n}")
@@ -237,7 +237,7 @@ def test_without_its_extra_the_collector_raises_and_names_what_to_install(
         assert manager.metrics.render_prometheus()
 
 
-def test_workers_and_background_tasks_are_counted() -> None:
+def test_workers_and_maintenance_tasks_are_counted() -> None:
     with QueueManager() as manager, Worker("q", lambda job: None, manager=manager, name="w"):
         found = samples(manager.metrics.render_prometheus())
     assert found["bunqueue_workers", ()] == 1

@@ -227,9 +227,7 @@ def test_the_order_is_kept_while_jobs_are_added_between_pulls(
     assert order(manager) == ["first", "b", "c", "d", "last"]
 
 
-def test_a_delayed_job_takes_its_place_by_its_run_at(
-    manager: QueueManager, clock: VirtualClock
-) -> None:
+def test_a_delayed_job_is_ordered_by_its_run_at(manager: QueueManager, clock: VirtualClock) -> None:
     manager.push("q", name="at10", delay=10)
     clock.advance(seconds=5)
     manager.push("q", name="at5")
@@ -239,9 +237,7 @@ def test_a_delayed_job_takes_its_place_by_its_run_at(
     assert order(manager) == ["at5", "at10", "at15"]
 
 
-def test_a_retried_job_takes_its_place_by_its_run_at(
-    manager: QueueManager, clock: VirtualClock
-) -> None:
+def test_a_retried_job_is_ordered_by_its_run_at(manager: QueueManager, clock: VirtualClock) -> None:
     manager.push("q", name="at10", backoff=Backoff.fixed(10, jitter=0))
     manager.fail(pulled(manager), "boom")
     clock.advance(seconds=5)
@@ -266,7 +262,7 @@ def test_a_job_retried_at_once_runs_after_the_waiting_jobs(
     assert order(manager) == ["older", "again", "newer"]
 
 
-def test_a_run_at_in_the_past_gives_the_place_of_that_time(
+def test_a_job_with_a_past_run_at_is_ordered_by_that_time(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     manager.push("q", name="now")
@@ -288,7 +284,7 @@ def test_of_two_jobs_due_at_the_same_time_the_first_added_runs_first(
     assert order(manager) == ["delayed", "ready at once"]
 
 
-def test_delayed_jobs_due_at_the_same_time_run_in_the_order_of_their_adding(
+def test_delayed_jobs_due_at_the_same_time_run_in_the_order_they_were_added(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     for n in range(5):
@@ -332,7 +328,7 @@ def test_a_due_job_overtakes_ready_ones_of_lower_priority_only(
     assert order(manager) == ["high", "due", "plain"]
 
 
-def test_a_released_job_returns_to_its_old_place(
+def test_a_released_job_returns_to_its_old_position(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     for i in range(4):
@@ -346,7 +342,7 @@ def test_a_released_job_returns_to_its_old_place(
 
 
 @pytest.mark.parametrize("options", [{"priority": 4}, {"lifo": True}, {"priority": -4}])
-def test_a_released_job_returns_to_its_old_place_among_jobs_of_its_priority(
+def test_a_released_job_returns_to_its_old_position_among_jobs_of_its_priority(
     manager: QueueManager, options: dict[str, Any]
 ) -> None:
     for i in range(4):
@@ -359,7 +355,9 @@ def test_a_released_job_returns_to_its_old_place_among_jobs_of_its_priority(
     assert order(manager) == undisturbed
 
 
-def test_released_jobs_of_all_priorities_return_to_their_old_places(manager: QueueManager) -> None:
+def test_released_jobs_of_all_priorities_return_to_their_old_positions(
+    manager: QueueManager,
+) -> None:
     for n in range(4):
         manager.push("q", name=f"fifo{n}")
         manager.push("q", name=f"lifo{n}", lifo=True)
@@ -371,7 +369,7 @@ def test_released_jobs_of_all_priorities_return_to_their_old_places(manager: Que
     assert order(manager) == [*(job.name for job in jobs), "last"]
 
 
-def test_a_job_released_with_a_delay_waits_and_is_charged_no_attempt(
+def test_a_job_released_with_a_delay_waits_and_uses_no_attempt(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = pulled_after_push(manager, attempts=1)

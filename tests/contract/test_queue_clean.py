@@ -45,7 +45,7 @@ def enter(queue: Queue, state: str, count: int) -> list[str]:
 @pytest.mark.parametrize("limit", [0, 1, 7, 10, 1000])
 @pytest.mark.parametrize("older_than", [0, 1, 10, timedelta(seconds=11)])
 @pytest.mark.parametrize("state", STATES)
-def test_clean_deletes_the_oldest_jobs_of_the_age_up_to_the_limit(
+def test_clean_deletes_the_oldest_jobs_past_the_age_up_to_the_limit(
     clock: VirtualClock,
     manager: QueueManager,
     queue: Queue,
@@ -95,7 +95,7 @@ def test_jobs_of_a_paused_queue_are_cleaned_by_their_state(queue: Queue) -> None
 
 
 @pytest.mark.differs_on("postgres", "Events", reason="`empty` comes last")
-def test_thousands_are_cleaned_in_several_holds_of_the_lock_with_one_event(
+def test_clean_deletes_thousands_of_jobs_in_several_steps_with_one_event(
     manager: QueueManager, queue: Queue
 ) -> None:
     received: list[JobEvent] = []
@@ -112,7 +112,7 @@ def test_thousands_are_cleaned_in_several_holds_of_the_lock_with_one_event(
     ]
 
 
-def test_a_proof_is_kept_of_a_cleaned_completed_job_but_not_of_a_waiting_one(
+def test_clean_leaves_a_tombstone_for_a_completed_job_but_not_for_a_waiting_job(
     manager: QueueManager, queue: Queue
 ) -> None:
     """Every completed job that is cleaned leaves a proof."""
@@ -147,6 +147,6 @@ def test_a_bad_age_is_refused(queue: Queue, age: Any) -> None:
         queue.clean(age, state="failed")
 
 
-def test_a_limit_beyond_a_batch_is_refused(queue: Queue) -> None:
+def test_a_clean_limit_above_the_batch_maximum_is_refused(queue: Queue) -> None:
     with pytest.raises(ValidationError, match="limit must be an int from 0 to 100,000"):
         queue.clean(0, state="failed", limit=100_001)

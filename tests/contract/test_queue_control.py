@@ -128,7 +128,7 @@ def book(queue: Queue, clock: VirtualClock) -> Book:
 
 
 @pytest.mark.parametrize("state", STATES)
-def test_jobs_of_one_state_are_listed_in_the_order_of_entering_it(book: Book, state: str) -> None:
+def test_jobs_of_one_state_are_listed_in_the_order_they_entered_it(book: Book, state: str) -> None:
     expected = book.expected((state,))
     assert len(expected) >= 2
     assert names(book.queue.get_jobs(state)) == expected
@@ -137,7 +137,7 @@ def test_jobs_of_one_state_are_listed_in_the_order_of_entering_it(book: Book, st
     assert {str(job.state) for job in book.queue.get_jobs(state)} == {state}
 
 
-def test_jobs_of_several_states_are_listed_in_the_order_of_entering_them(
+def test_jobs_of_several_states_are_listed_in_the_order_they_entered_them(
     book: Book,
 ) -> None:
     wrong = []
@@ -157,7 +157,7 @@ def test_a_listing_without_states_has_the_jobs_of_all_states(
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
-def test_pages_put_together_are_the_whole_listing(book: Book, newest_first: bool) -> None:
+def test_all_pages_together_equal_the_full_listing(book: Book, newest_first: bool) -> None:
     for states in (*STATES, ("waiting", "failed"), None):
         whole = names(book.queue.get_jobs(states, newest_first=newest_first))
         for limit in (1, 2, 3, 100):
@@ -180,7 +180,7 @@ def test_a_page_has_at_most_a_hundred_jobs_by_default(queue: Queue) -> None:
     assert len(queue.get_jobs(limit=1000)) == 150
 
 
-def test_jobs_of_the_same_millisecond_are_listed_in_the_order_of_adding(queue: Queue) -> None:
+def test_jobs_of_the_same_millisecond_are_listed_in_the_order_they_were_added(queue: Queue) -> None:
     queue.add("a", lifo=True)
     queue.add("b")
     queue.add("c", priority=-1)
@@ -284,7 +284,7 @@ def test_an_unknown_state_is_refused_with_the_valid_ones(queue: Queue, states: A
 
 
 @pytest.mark.parametrize("states", [5, True, 1.5, object()])
-def test_anything_but_states_is_refused_as_states(queue: Queue, states: Any) -> None:
+def test_invalid_values_for_states_are_refused(queue: Queue, states: Any) -> None:
     with pytest.raises((ValidationError, TypeError)):
         queue.get_jobs(states)
 
@@ -480,7 +480,7 @@ def test_a_custom_id_is_free_after_drain_remove_and_obliterate(queue: Queue) -> 
         assert queue.get_job(custom_id="x") is None
 
 
-def test_drain_and_obliterate_return_and_send_the_number_of_jobs_once(
+def test_drain_and_obliterate_return_the_job_count_and_send_it_in_one_event(
     queue: Queue, manager: QueueManager
 ) -> None:
     received: list[tuple[str, int | None]] = []
@@ -905,7 +905,7 @@ def test_a_job_is_refused_in_place_of_a_queue(queue: Queue, manager: QueueManage
     assert manager.queues() == ["mail"]
 
 
-def test_a_queue_object_of_another_manager_means_its_name(
+def test_a_queue_object_of_another_manager_is_treated_as_its_name(
     queue: Queue, manager: QueueManager
 ) -> None:
     with QueueManager(clock=VirtualClock(), background=False) as second:

@@ -46,7 +46,7 @@ def test_an_iterator_reads_the_events_of_its_queue_in_order(
     assert numbers == list(range(numbers[0], numbers[0] + 4))
 
 
-def test_iteration_blocks_for_the_next_and_ends_with_close(queue: Queue) -> None:
+def test_iteration_blocks_until_the_next_event_and_ends_with_close(queue: Queue) -> None:
     events, seen = QueueEvents(queue), []
     reader = iter(events)
 
@@ -65,7 +65,7 @@ def test_iteration_blocks_for_the_next_and_ends_with_close(queue: Queue) -> None
         next(reader)
 
 
-def test_closing_the_manager_ends_iteration_after_what_is_buffered() -> None:
+def test_closing_the_manager_ends_iteration_after_the_buffered_events() -> None:
     manager = QueueManager()
     reader = iter(QueueEvents("q", manager))
     manager.push("q")
@@ -82,7 +82,7 @@ def test_two_iterators_each_yield_every_event(queue: Queue) -> None:
         assert next(first) == next(second)
 
 
-def test_callbacks_get_events_of_their_type_and_a_star_gets_all(queue: Queue) -> None:
+def test_callbacks_get_events_of_their_type_and_a_wildcard_gets_all_events(queue: Queue) -> None:
     received: list[str] = []
     with QueueEvents(queue) as events:
         events.on("completed", lambda e: received.append("one"))

@@ -5,7 +5,7 @@ import pytest
 from bunqueue_py import KeepJobs, Queue
 
 
-def test_a_silent_run_without_a_lock_times_out_in_the_first_pass(manager, clock):
+def test_a_lockless_run_without_heartbeats_times_out_in_the_first_pass(manager, clock):
     job = manager.push("q", stall_timeout=7, timeout=20, attempts=1)
     manager.pull("q", lock_duration=None)
     clock.advance(seconds=21)
@@ -14,9 +14,7 @@ def test_a_silent_run_without_a_lock_times_out_in_the_first_pass(manager, clock)
 
 
 @pytest.mark.parametrize(("interval", "state"), [(2, "waiting"), (4, "waiting"), (5, "unknown")])
-def test_a_late_pass_retries_a_dead_letter_unless_its_age_came_first(
-    manager, clock, interval, state
-):
+def test_a_late_pass_retries_a_dead_letter_unless_it_expired_first(manager, clock, interval, state):
     Queue("q", manager).dlq.configure(auto_retry=True, retry_interval=interval)
     job = manager.push("q", attempts=1, remove_on_fail=KeepJobs(age=4))
     manager.fail(manager.pull("q"), "no")
@@ -25,7 +23,7 @@ def test_a_late_pass_retries_a_dead_letter_unless_its_age_came_first(
     assert manager.get_state(job.id) == state
 
 
-def test_a_job_that_is_too_old_does_not_count_among_those_to_keep(manager, clock):
+def test_a_job_past_its_retention_age_does_not_count_toward_the_keep_count(manager, clock):
     kept = manager.push("q", remove_on_complete=KeepJobs(count=2))
     manager.push("q", remove_on_complete=KeepJobs(count=2, age=1))
     for job in manager.pull_batch("q", 2):
@@ -37,7 +35,7 @@ def test_a_job_that_is_too_old_does_not_count_among_those_to_keep(manager, clock
 
 
 @pytest.mark.parametrize(("high", "low"), [(5, 0), (0, -5)])
-def test_an_expired_job_lets_no_lower_priority_go_first(manager, clock, high, low):
+def test_an_expired_job_does_not_let_a_lower_priority_job_run_first(manager, clock, high, low):
     manager.push("q", priority=high, ttl=1)
     urgent = manager.push("q", priority=high)
     manager.push("q", priority=low)

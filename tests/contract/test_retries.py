@@ -121,7 +121,7 @@ def test_an_error_given_as_text_or_exception_is_stored_as_text(
     assert job.refresh().error == "SystemExit: 3"
 
 
-def test_an_error_whose_text_raises_is_stored_by_its_type(manager: QueueManager) -> None:
+def test_an_exception_whose_str_raises_is_stored_by_its_type(manager: QueueManager) -> None:
     class Mute(Exception):
         def __str__(self) -> str:
             raise RuntimeError("no text")
@@ -175,7 +175,7 @@ def test_a_back_off_of_zero_retries_at_once(manager: QueueManager, clock: Virtua
     [(4, 4), (2.5, 2.5), (timedelta(minutes=1), 60), (None, 1)],
     ids=["int", "float", "timedelta", "default"],
 )
-def test_a_bare_duration_is_exponential_with_a_jitter_of_a_half(
+def test_a_plain_duration_means_exponential_back_off_with_50_percent_jitter(
     manager: QueueManager, clock: VirtualClock, backoff: Any, base: float
 ) -> None:
     options = {} if backoff is None else {"backoff": backoff}
@@ -190,7 +190,7 @@ def test_a_bare_duration_is_exponential_with_a_jitter_of_a_half(
     assert 2.6 < max(seconds) <= 3
 
 
-def test_a_fixed_back_off_has_a_jitter_of_a_fifth_by_default(
+def test_a_fixed_back_off_has_20_percent_jitter_by_default(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     waits = waits_of(manager, clock, attempts=200, backoff=Backoff.fixed(100))
@@ -208,7 +208,7 @@ def test_a_jitter_out_of_bounds_is_refused_by_its_name(make: Any, jitter: Any) -
 
 
 @pytest.mark.parametrize("jitter", [0.1, 0.5, 1])
-def test_jitter_stays_within_its_bounds_and_fills_them(
+def test_jitter_covers_its_whole_range_and_stays_within_it(
     manager: QueueManager, clock: VirtualClock, jitter: float
 ) -> None:
     waits = waits_of(manager, clock, attempts=300, backoff=Backoff.fixed(10, jitter=jitter))
@@ -233,7 +233,7 @@ def test_an_exponential_back_off_is_capped_at_an_hour_by_default(
     assert waits[20:] == [3600] * 19
 
 
-def test_an_exponential_back_off_is_capped_at_what_it_was_given(
+def test_an_exponential_back_off_is_capped_at_its_max_delay(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     rule = Backoff.exponential(1, max_delay=timedelta(seconds=5), jitter=0)
@@ -251,12 +251,12 @@ def test_the_maximum_delay_applies_after_the_jitter(
     assert set(waits[11:]) == {60}
 
 
-def test_a_delay_above_the_maximum_is_cut_to_it(manager: QueueManager, clock: VirtualClock) -> None:
+def test_a_delay_above_the_maximum_is_capped(manager: QueueManager, clock: VirtualClock) -> None:
     rule = Backoff.exponential(100, max_delay=10, jitter=0)
     assert waits_of(manager, clock, attempts=3, backoff=rule) == [10, 10]
 
 
-def test_a_thousand_attempts_overflow_nothing(manager: QueueManager, clock: VirtualClock) -> None:
+def test_a_thousand_attempts_cause_no_overflow(manager: QueueManager, clock: VirtualClock) -> None:
     """The last wait would be 2**998 s without the cap"""
     waits = waits_of(manager, clock, attempts=1000, backoff=EXACT)
     assert len(waits) == 999
@@ -264,7 +264,7 @@ def test_a_thousand_attempts_overflow_nothing(manager: QueueManager, clock: Virt
     assert set(waits[12:]) == {3600}
 
 
-def test_the_longest_back_off_of_all_overflows_nothing(
+def test_the_longest_possible_back_off_causes_no_overflow(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     ever = timedelta(days=36_500)
@@ -404,7 +404,7 @@ def test_a_custom_back_off_must_be_callable(rule: Any) -> None:
 
 
 @pytest.mark.parametrize("backoff", ["soon", None, -1, math.nan, 36_500 * 86_400 + 1, [1]])
-def test_a_back_off_that_is_none_is_refused(manager: QueueManager, backoff: Any) -> None:
+def test_an_invalid_back_off_is_refused(manager: QueueManager, backoff: Any) -> None:
     with pytest.raises(ValueError, match="backoff"):
         manager.push("q", backoff=backoff)
     assert manager.counts("q").total == 0
@@ -413,7 +413,7 @@ def test_a_back_off_that_is_none_is_refused(manager: QueueManager, backoff: Any)
 # -- unrecoverable ---------------------------------------------------------------------------------
 
 
-def test_an_unrecoverable_failure_ends_the_job_whatever_attempts_remain(
+def test_an_unrecoverable_failure_ends_the_job_even_with_attempts_left(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = held(manager, attempts=10)
@@ -484,7 +484,7 @@ def raised_from(cause: Exception) -> Exception:
         return error
 
 
-def test_a_cause_outlasts_frames_and_the_log_has_all_lines(
+def test_trimming_a_traceback_drops_frames_before_causes_and_the_log_has_all_lines(
     manager: QueueManager, caplog: pytest.LogCaptureFixture
 ) -> None:
     def kept(limit: int) -> list[str]:
@@ -501,7 +501,7 @@ def test_a_cause_outlasts_frames_and_the_log_has_all_lines(
 
 
 @pytest.mark.skipif(sys.version_info < (3, 11), reason="needs notes and exception groups")
-def test_the_members_of_a_group_are_stored_and_logged(
+def test_the_members_of_an_exception_group_are_stored_and_logged(
     manager: QueueManager, caplog: pytest.LogCaptureFixture
 ) -> None:
     noted = KeyError("second")
@@ -539,7 +539,7 @@ def test_a_very_deep_traceback_and_a_very_long_error_are_bounded(manager: QueueM
     assert len(job.refresh().error or "") <= 8192
 
 
-def test_text_that_is_no_valid_unicode_is_kept_escaped(manager: QueueManager) -> None:
+def test_invalid_unicode_is_stored_escaped(manager: QueueManager) -> None:
     job = held(manager)
     manager.fail(job, ValueError("bad \ud800 text"))
     (job.refresh().error or "").encode()
@@ -601,7 +601,7 @@ def test_a_timeout_applies_to_runs_without_a_lock(
     assert job.refresh().failed_reason == "timeout"
 
 
-def test_a_job_that_always_exceeds_its_timeout_fails_for_it_after_its_attempts(
+def test_a_job_that_always_times_out_fails_with_reason_timeout(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = manager.push("q", timeout=3, attempts=2, backoff=0)
@@ -620,7 +620,7 @@ def test_a_job_that_always_exceeds_its_timeout_fails_for_it_after_its_attempts(
     ]
 
 
-def test_the_late_end_of_a_run_that_timed_out_is_ignored(
+def test_a_late_outcome_of_a_timed_out_run_is_ignored(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     stuck = [held(manager, timeout=0.2, attempts=1) for _ in range(2)]
@@ -658,7 +658,7 @@ def test_a_timeout_has_no_effect_on_a_run_that_ended_in_time(
 # -- lost deliveries -------------------------------------------------------------------------------
 
 
-def test_an_expired_lock_charges_an_attempt_and_a_stall_and_retries_with_back_off(
+def test_an_expired_lock_counts_as_an_attempt_and_a_stall_and_retries_with_back_off(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     received: list[JobEvent] = []
@@ -697,7 +697,7 @@ def test_a_job_lost_in_each_of_its_attempts_fails_as_stalled(
     assert (job.failed_reason, job.attempts_made, job.stall_count) == ("stalled", 2, 2)
 
 
-def test_a_job_lost_three_times_fails_as_stalled_whatever_attempts_remain(
+def test_a_job_lost_three_times_fails_as_stalled_even_with_attempts_left(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = manager.push("q", attempts=100, backoff=0)
@@ -722,7 +722,7 @@ def test_ordinary_failures_and_timeouts_do_not_count_as_stalls(
     assert job.state is JobState.WAITING
 
 
-def test_the_reason_is_that_of_the_failure_which_ended_the_job(
+def test_the_failure_reason_comes_from_the_final_failure(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = manager.push("q", attempts=2, backoff=0)

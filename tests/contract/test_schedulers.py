@@ -71,7 +71,7 @@ def got(queue: Queue, schedule_id: str = "s") -> Scheduler:
 # -- when ------------------------------------------------------------------------------------------
 
 
-def test_a_scheduler_with_every_runs_exactly_at_each_period(queue: Queue) -> None:
+def test_an_interval_scheduler_runs_exactly_once_per_period(queue: Queue) -> None:
     """Never before its slot, never twice."""
     queue.schedulers.upsert("s", every=10, job=JobSpec("tick", {"n": 1}, priority=7))
     step(queue, seconds=9.999)
@@ -147,7 +147,7 @@ def test_a_limit_does_not_count_skipped_runs(queue: Queue) -> None:
     assert (runs(queue), got(queue).next_run_at) == (4, None)
 
 
-def test_immediately_runs_at_once_and_then_a_period_later(queue: Queue) -> None:
+def test_the_immediately_option_runs_at_once_and_then_a_period_later(queue: Queue) -> None:
     queue.schedulers.upsert("s", every=10, immediately=True)
     step(queue)
     assert finish(queue) == 1
@@ -158,7 +158,7 @@ def test_immediately_runs_at_once_and_then_a_period_later(queue: Queue) -> None:
 
 
 @pytest.mark.parametrize(("ahead", "then"), [(0.5, 120), (29.9, 120), (30.1, 60), (59, 60)])
-def test_an_immediate_run_replaces_a_regular_one_that_is_near(
+def test_an_immediate_run_replaces_an_imminent_regular_run(
     queue: Queue, ahead: float, then: int
 ) -> None:
     """Half a second before its slot, there is one run for that slot."""
@@ -441,7 +441,7 @@ def test_schedulers_are_listed_by_queue_and_id(manager: QueueManager) -> None:
     assert manager.schedulers.remove("c", "z")
 
 
-def test_a_job_is_named_as_its_scheduler_unless_it_has_a_name(queue: Queue) -> None:
+def test_a_job_takes_the_name_of_its_scheduler_by_default(queue: Queue) -> None:
     queue.schedulers.upsert("nightly", every=10)
     step(queue, seconds=10)
     assert [(j.name, j.data) for j in queue.get_jobs()] == [("nightly", None)]
@@ -468,7 +468,7 @@ def test_a_wall_clock_ten_years_ahead_causes_at_most_one_run(
     assert runs(queue) == 1 + catch_up
 
 
-def test_a_scheduler_with_every_ignores_the_wall_clock(manager: QueueManager, queue: Queue) -> None:
+def test_an_interval_scheduler_ignores_the_wall_clock(manager: QueueManager, queue: Queue) -> None:
     """The timeline never jumps."""
     clock: Any = manager.backend.clock
     queue.schedulers.upsert("s", every=10)
@@ -509,7 +509,7 @@ def test_a_corrected_wall_clock_corrects_the_next_run(manager: QueueManager, que
 
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
-def test_a_run_skipped_by_a_small_wall_clock_change_is_made_up(queue: Queue) -> None:
+def test_a_run_skipped_by_a_small_wall_clock_change_is_caught_up(queue: Queue) -> None:
     clock: Any = queue.manager.backend.clock  # type: ignore[attr-defined]
     queue.schedulers.upsert("s", cron="0 * * * *")
     clock.set_wall_clock(at(hours=1, seconds=30))
@@ -559,7 +559,7 @@ def test_next_due_is_the_next_run_of_a_scheduler(manager: QueueManager, queue: Q
 # -- events, errors --------------------------------------------------------------------------------
 
 
-def test_the_event_of_a_run_comes_before_that_of_its_job(
+def test_the_scheduler_event_precedes_the_event_of_its_job(
     manager: QueueManager, queue: Queue
 ) -> None:
     received: list[JobEvent] = []
@@ -749,7 +749,7 @@ def test_health_counts_the_background_passes_of_the_harness() -> None:
     assert runs["clean-up"] > 0
 
 
-def test_in_the_harness_consequences_of_a_run_come_at_their_moment() -> None:
+def test_timers_created_by_scheduled_jobs_fire_on_time_in_the_harness() -> None:
     """Its passes look only at timers that were known when it looked ahead."""
     with Harness() as h:
         queue, other = h.queue("q"), h.queue("other")

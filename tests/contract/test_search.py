@@ -145,7 +145,7 @@ def test_jobs_and_dead_letters_are_found_by_name_error_cause_and_text(world):
         assert sum(cause.count for cause in queue.dlq.causes(**terms)) == len(expected), terms
 
 
-def test_a_search_is_bounded_and_says_how_much_it_has_looked_at(world):
+def test_a_search_is_bounded_and_reports_how_many_jobs_it_scanned(world):
     world.queue.add_bulk([("odd" if n % 2 else "even", n) for n in range(20)])
     queue = Queue("q", world.read())
     found = queue.find(name="odd", look_at=10, offset=1, limit=2)
@@ -171,7 +171,7 @@ def test_dead_letters_are_counted_by_name_and_cause(world):
     assert [(c.name, c.cause) for c in others] == [("mail", "KeyError"), ("pay", "discarded")]
 
 
-def test_what_a_filter_finds_is_retried_over_a_time_or_purged(world):
+def test_filtered_dead_letters_can_be_retried_with_a_spread_or_purged(world):
     jobs = [world.fail("pay", GatewayTimeout()) for _ in range(4)]
     kept, _ = world.fail("pay", "other"), world.fail("mail", "other")
     assert world.queue.dlq.retry_all(error="Timeout", spread=600) == 4
@@ -199,7 +199,7 @@ def test_a_wrong_filter_purges_nothing(world):
     assert len(world.queue.dlq) == 1
 
 
-def test_a_manager_cancels_a_job_that_runs(world):
+def test_a_manager_cancels_a_running_job(world):
     job = world.queue.add("a")
     with pytest.raises(JobStateError, match="discard"):
         world.manager.cancel(job)
@@ -237,7 +237,7 @@ def test_a_paused_scheduler_adds_nothing_until_it_is_resumed(world, timing):
     assert len(world.queue) == 1
 
 
-def test_run_now_adds_the_job_and_leaves_the_plan(world):
+def test_run_now_adds_the_job_without_changing_the_schedule(world):
     before = world.queue.schedulers.upsert("s", every=60, job=JobSpec("report", 7, priority=2))
     job = world.queue.schedulers.run_now("s")
     assert (job.name, job.data, job.priority) == ("report", 7, 2)
@@ -248,7 +248,7 @@ def test_run_now_adds_the_job_and_leaves_the_plan(world):
     assert len(world.queue) == 1, "the planned run would overlap"
 
 
-def test_a_scheduler_remembers_what_became_of_its_last_ten_jobs(world):
+def test_a_scheduler_remembers_the_outcomes_of_its_last_ten_jobs(world):
     world.queue.schedulers.upsert("s", every=60, job=JobSpec("a", remove_on_complete=True))
     assert world.read().schedulers.history("q", "s") == []
     for _ in range(9):

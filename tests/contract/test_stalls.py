@@ -93,7 +93,7 @@ def test_a_setting_out_of_bounds_is_refused_by_name_and_nothing_changes(
 # -- the two phases --------------------------------------------------------------------------------
 
 
-def test_a_silent_job_without_a_lock_is_suspected_then_lost_five_seconds_later(
+def test_a_silent_job_without_a_lock_is_suspected_and_lost_five_seconds_later(
     manager: QueueManager, queue: Queue, clock: VirtualClock, events: list[JobEvent]
 ) -> None:
     """A lost run charges an attempt and a stall, and says so once."""
@@ -110,7 +110,7 @@ def test_a_silent_job_without_a_lock_is_suspected_then_lost_five_seconds_later(
     assert manager.pull("q") is None, "delivered once more, and only once"
 
 
-def test_a_heartbeat_before_or_after_the_suspicion_keeps_the_run(
+def test_a_heartbeat_keeps_the_run_alive_even_after_it_is_suspected(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     job = unlocked(manager, queue)
@@ -146,7 +146,7 @@ def test_a_run_with_an_unexpired_lock_is_not_suspected(
     assert job.refresh().stall_count == 1
 
 
-def test_a_job_may_have_its_own_interval(
+def test_a_job_may_have_its_own_stall_interval(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     short = unlocked(manager, queue, stall_timeout=10)
@@ -159,7 +159,7 @@ def test_a_job_may_have_its_own_interval(
     assert long.refresh().stall_count == 1
 
 
-def test_the_grace_counts_from_the_start_of_the_run(
+def test_the_grace_period_counts_from_the_start_of_the_run(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.stalls.configure(interval=1, grace=20)
@@ -184,7 +184,7 @@ def test_a_suspicion_counts_from_the_pass_that_raised_it(
     assert job.refresh().stall_count == 1
 
 
-def test_a_run_that_takes_a_lock_later_is_lost_only_when_that_expires(
+def test_a_run_that_takes_a_lock_later_is_lost_only_when_the_lock_expires(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     for duration in (10, 30, 3600):
@@ -371,7 +371,7 @@ def test_late_acks_do_not_change_the_number_of_active_jobs(
     assert queue.counts().active == 0
 
 
-def test_a_lost_run_is_noticed_by_its_lock_not_by_its_timeout(
+def test_a_lost_run_is_detected_by_lock_expiry_not_by_its_timeout(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     """A limit of an hour, a lock of a second."""
@@ -399,7 +399,7 @@ class Stumbling(VirtualClock):
 
 
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
-def test_a_failing_heartbeat_does_not_affect_the_others_of_its_batch() -> None:
+def test_a_failing_heartbeat_does_not_affect_other_heartbeats_in_its_batch() -> None:
     """One of ten goes wrong; all go on, and the one is renewed at the next beat."""
     clock = Stumbling()
     with QueueManager(clock=clock, background=False) as manager:
@@ -557,7 +557,7 @@ def test_after_three_late_passes_the_next_one_ends_expired_runs(
     assert job.refresh().stall_count == 1
 
 
-def test_a_punctual_pass_resets_the_count_of_late_ones() -> None:
+def test_an_on_time_pass_resets_the_count_of_late_passes() -> None:
     late = LatePasses()
     for start in (0, 100_000, 200_000):
         assert [late.forgives(9_000, start + n * 10_000) for n in range(3)] == [True] * 3
@@ -703,7 +703,7 @@ def test_a_pass_that_is_late_by_half_a_heartbeat_interval_extends_locks(
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
 @pytest.mark.parametrize(("lock", "more"), [(0.5, 0.499), (9, 4.999)])
-def test_an_extended_lock_gets_its_duration_again_but_at_most_five_seconds(
+def test_a_lock_is_extended_by_its_duration_but_at_most_five_seconds(
     manager: QueueManager, queue: Queue, clock: VirtualClock, lock: float, more: float
 ) -> None:
     queue.add("n")
@@ -835,7 +835,7 @@ def test_a_manager_measures_how_late_its_heartbeats_are(clock: VirtualClock) -> 
 # -- an owner's jobs -------------------------------------------------------------------------------
 
 
-def test_release_owner_releases_the_jobs_of_all_queues_without_charging_an_attempt(
+def test_release_owner_requeues_the_jobs_of_all_queues_without_using_an_attempt(
     manager: QueueManager, queue: Queue, events: list[JobEvent]
 ) -> None:
     other = Queue("other", manager)

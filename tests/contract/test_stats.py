@@ -93,7 +93,7 @@ def test_an_unknown_queue_has_no_counts_and_an_unknown_kind_is_refused(
         manager.minute_counts("never", "done")
 
 
-def test_counts_survive_a_restart_and_go_on(tmp_path: Path, clock: VirtualClock) -> None:
+def test_counts_survive_a_restart_and_continue(tmp_path: Path, clock: VirtualClock) -> None:
     path = tmp_path / "jobs.db"
     for n in (2, 3):
         with QueueManager(path, clock=clock, background=False) as manager:
@@ -274,7 +274,9 @@ def test_stats_have_the_sizes_of_structures_that_belong_to_no_queue(clock: Virtu
         assert (memory["depended_on_jobs"], memory["schedulers"], memory["workers"]) == (1, 1, 0)
 
 
-def test_stats_count_each_queue_as_counts_does(manager: QueueManager, clock: VirtualClock) -> None:
+def test_stats_per_queue_match_the_counts_method(
+    manager: QueueManager, clock: VirtualClock
+) -> None:
     options: list[dict[str, Any]] = [
         {},
         {"priority": 3},

@@ -32,7 +32,7 @@ def tick():
     pass
 
 
-def test_a_task_is_still_its_function_and_makes_the_job_that_add_makes(h, tasks):
+def test_a_task_stays_callable_and_creates_the_same_job_as_add(h, tasks):
     task = tasks.task(greet)
     assert (task("ada"), task.__name__, task.__doc__) == ("Hello, ada", "greet", "Greets.")
     assert inspect.signature(task) == inspect.signature(greet)
@@ -46,7 +46,7 @@ def test_a_task_is_still_its_function_and_makes_the_job_that_add_makes(h, tasks)
         assert job.result() == by_hand.result() == "Hello, ada!"
 
 
-def test_options_of_a_call_come_before_those_of_the_task(h, tasks):
+def test_options_of_a_call_override_the_options_of_the_task(h, tasks):
     task = tasks.task(queue="r", name="hi", attempts=2, delay=5)(greet)
     moment = h.now + timedelta(seconds=9)
     jobs = [
@@ -75,7 +75,7 @@ def test_options_of_a_call_come_before_those_of_the_task(h, tasks):
     ("args", "kwargs"),
     [((), {}), (("a", "b", True), {}), (("a",), {"to": "b"}), (("a",), {"subjet": ""})],
 )
-def test_a_wrong_call_makes_no_job(h, tasks, args, kwargs):
+def test_a_call_with_wrong_arguments_creates_no_job(h, tasks, args, kwargs):
     task = tasks.task(greet)
     for call in (task.delay, task.spec, task.node, partial(task.after, 1)):
         with pytest.raises(TypeError, match="greet"):
@@ -100,7 +100,7 @@ def test_parameters_may_have_any_name_and_defaults_any_value(h, tasks):
 
 
 @pytest.mark.parametrize("data", [{"recipient": "ada"}, None, ["ada"]])
-def test_a_job_that_does_not_fit_its_function_fails_for_good(h, tasks, data):
+def test_a_job_that_does_not_match_its_function_signature_fails_permanently(h, tasks, data):
     tasks.task(greet)
     job = h.queue("q").add("greet", data)
     with tasks.workers():
@@ -135,7 +135,7 @@ def test_tasks_run_in_bulk_and_in_flows_and_know_their_job(h, tasks):
     assert (current_job(), h.manager.workers.list()) == (None, [])
 
 
-def test_schedulers_become_what_the_code_says(h):
+def test_stored_schedules_are_updated_to_match_the_decorators(h):
     def tasks_in(file, queue):
         module = {"__file__": file, "Tasks": Tasks, "manager": h.manager, "queue": queue}
         exec("tasks = Tasks(manager, queue=queue)", module)
@@ -194,12 +194,12 @@ def positional(a, /):
         ("emails", "not a Python function"),
     ],
 )
-def test_what_cannot_be_a_task_is_refused(tasks, fn, why):
+def test_invalid_task_functions_are_refused(tasks, fn, why):
     with pytest.raises(TypeError, match=why):
         tasks.task(fn)
 
 
-def test_definitions_that_cannot_work_are_refused_at_once(tasks):
+def test_invalid_task_definitions_are_refused_at_once(tasks):
     with pytest.raises(TypeError, match="'to'"):
         tasks.periodic(every=1)(greet)
     with pytest.raises(ValidationError, match="has no task"):

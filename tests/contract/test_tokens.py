@@ -459,7 +459,7 @@ def applied(manager: QueueManager, own: Held, call: str) -> None:
 # -- the same token, however it is given -----------------------------------------------------------
 
 
-def test_a_pulled_job_has_a_token_and_a_looked_up_one_has_none(
+def test_a_pulled_job_has_a_token_and_a_fetched_job_has_none(
     manager: QueueManager,
 ) -> None:
     job = held(manager)
@@ -525,7 +525,7 @@ def test_heartbeats_renew_an_extended_lock_for_its_new_duration(
     assert manager.get_state(job) is JobState.DELAYED
 
 
-def test_an_expired_lock_can_be_renewed_until_it_is_noticed(
+def test_an_expired_lock_can_be_renewed_until_the_expiry_is_detected(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = held(manager)
@@ -587,7 +587,7 @@ def test_extending_a_lock_repeatedly_takes_no_memory(
 # -- late acks -------------------------------------------------------------------------------------
 
 
-def test_a_late_ack_completes_the_pending_job_for_good(
+def test_a_late_ack_completes_the_pending_job_permanently(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     received: list[JobEvent] = []
@@ -603,7 +603,7 @@ def test_a_late_ack_completes_the_pending_job_for_good(
     assert [event.type for event in received].count("completed") == 1
 
 
-def test_a_late_ack_frees_the_custom_id_and_the_place_in_the_queue(
+def test_a_late_ack_frees_the_custom_id_and_the_position_in_the_queue(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = swept(manager, clock, custom_id="x", priority=3)
@@ -625,7 +625,7 @@ def test_an_ack_after_a_timeout_is_not_applied_and_the_job_runs_again(
     assert pulled(manager) == job
 
 
-def test_an_ack_just_before_the_lock_or_timeout_is_noticed_counts(
+def test_an_ack_counts_if_it_arrives_before_the_expiry_or_timeout_is_detected(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     job = held(manager, timeout=LEASE)
@@ -658,9 +658,7 @@ def test_a_worker_that_lost_its_lock_cannot_change_a_job_completed_by_another(
     assert [event.type for event in received].count("completed") == 1
 
 
-def test_a_late_ack_does_not_free_a_second_place(
-    manager: QueueManager, clock: VirtualClock
-) -> None:
+def test_a_late_ack_does_not_free_a_second_slot(manager: QueueManager, clock: VirtualClock) -> None:
     late = swept(manager, clock, backoff=0)
     other = pulled(manager)
     assert (late.id, manager.counts("q").active) == (other.id, 1)
@@ -789,7 +787,7 @@ def test_a_batch_of_acks_with_an_invalid_item_raises_and_changes_nothing(
 # -- results that cannot be kept -------------------------------------------------------------------
 
 
-def test_a_result_that_cannot_be_encoded_fails_the_job_for_good_with_its_path(
+def test_a_result_that_cannot_be_encoded_fails_the_job_permanently_with_its_path(
     manager: QueueManager,
 ) -> None:
     job = held(manager, attempts=5)

@@ -119,7 +119,7 @@ def test_spans_have_the_job_and_attempt(
     assert all(span.parent and span.parent.span_id == added.context.span_id for span in runs)
 
 
-def test_the_span_of_a_released_run_is_no_failure(
+def test_the_span_of_a_released_run_is_not_marked_as_failed(
     provider: TracerProvider, exporter: InMemorySpanExporter
 ) -> None:
     turns: list[Exception] = [DelayJob(0.001), RateLimited(0.001), ValueError("no luck")]
@@ -413,7 +413,7 @@ def test_jobs_added_by_a_coroutine_with_a_file_are_children_of_its_span(
 
 
 @pytest.mark.slow
-def test_a_run_in_a_process_has_a_span_that_its_jobs_belong_to(
+def test_a_run_in_a_process_has_a_span_that_is_the_parent_of_the_jobs_it_adds(
     provider: TracerProvider, exporter: InMemorySpanExporter
 ) -> None:
     routes = {"span": process_handlers.span_under_way, "raise": process_handlers.raise_it}

@@ -366,7 +366,9 @@ def test_awaiting_a_finished_job_returns_without_waiting(manager: QueueManager) 
     assert asyncio.run(asyncio.wait_for(program(), TIMEOUT)) == 1
 
 
-def test_awaiting_a_job_that_fails_is_removed_or_closed_raises(manager: QueueManager) -> None:
+def test_await_raises_if_the_job_fails_or_is_removed_or_the_manager_closes(
+    manager: QueueManager,
+) -> None:
     async def outcome(job: Job, end: Callable[[], Any]) -> None:
         task = asyncio.ensure_future(manager.wait_for_async(job))
         while not is_watched(manager, job):
@@ -593,7 +595,9 @@ WAKES: dict[str, tuple[Callable[[QueueManager], Any], Callable[[QueueManager, An
 
 
 @pytest.mark.parametrize("wake", WAKES)
-def test_a_blocked_pull_wakes_up_for(manager: QueueManager, wake: str) -> None:
+def test_a_blocked_pull_wakes_up_whenever_a_job_becomes_available(
+    manager: QueueManager, wake: str
+) -> None:
     prepare, act = WAKES[wake]
     prepared = prepare(manager)
     began = time.monotonic()
@@ -705,7 +709,7 @@ def test_a_pull_that_times_out_affects_no_other_waiting_pull(manager: QueueManag
 
 
 @pytest.mark.differs_on("postgres", "Claims", reason="waiting callers have no order")
-def test_the_first_waiting_pull_passes_its_timer_on_when_it_times_out(
+def test_the_first_waiting_pull_hands_over_its_timer_when_it_times_out(
     manager: QueueManager,
 ) -> None:
     """Only the head of the line holds the timer for the next due moment; it must be handed on."""
@@ -719,7 +723,7 @@ def test_the_first_waiting_pull_passes_its_timer_on_when_it_times_out(
     assert time.monotonic() - began < TIMEOUT / 2
 
 
-def test_a_closing_worker_passes_its_wake_up_to_the_next(manager: QueueManager) -> None:
+def test_a_closing_worker_passes_its_wake_up_to_the_next_worker(manager: QueueManager) -> None:
     """A closing worker's thread that was woken for a job leaves it to the next in line."""
     queue = Queue("q", manager)
     for n in range(10):
@@ -815,7 +819,7 @@ def waiting_for_the_queue(queue: Queue, job: Job) -> Any:
         (waiting_for_the_queue, "that waits for its own job"),
     ],
 )
-def test_a_handler_that_blocks_the_job_it_waits_for_gets_an_error_at_once(
+def test_a_handler_waiting_for_a_job_that_it_blocks_gets_an_error_at_once(
     manager: QueueManager,
     caplog: pytest.LogCaptureFixture,
     wait: Callable[[Queue, Job], Any],
@@ -837,7 +841,7 @@ def test_a_handler_that_blocks_the_job_it_waits_for_gets_an_error_at_once(
     assert text.startswith("a wait may never end, since the caller is a handler")
 
 
-def test_a_broken_handler_of_logging_does_not_end_a_wait(manager: QueueManager) -> None:
+def test_a_broken_logging_handler_does_not_end_a_wait(manager: QueueManager) -> None:
     def no_record(record: logging.LogRecord) -> bool:
         raise RuntimeError("no record")
 
@@ -854,7 +858,7 @@ def test_a_broken_handler_of_logging_does_not_end_a_wait(manager: QueueManager) 
         logger.removeFilter(no_record)
 
 
-def test_a_handler_with_a_free_slot_beside_it_may_wait(
+def test_a_handler_may_wait_if_its_worker_has_a_free_slot(
     manager: QueueManager, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue = Queue("q", manager)

@@ -170,7 +170,7 @@ def test_the_timeout_of_a_wait_for_a_job_names_the_reason(
     assert str(caught.value) == f"job {job.id} did not finish within the time given: {text}"
 
 
-def test_the_timeout_of_a_wait_for_a_gated_job_names_its_dependencies(h: Harness) -> None:
+def test_the_timeout_of_a_wait_for_a_blocked_job_names_its_dependencies(h: Harness) -> None:
     job = dependent(h, h.queue("q"))
     with pytest.raises(WaitTimeoutError) as caught:
         job.result(timeout=0)

@@ -169,7 +169,7 @@ def test_the_test_method_sends_one_request_and_returns_the_outcome(
     assert [json.loads(r.body)["event"] for r in server.requests] == ["webhook.test"] * 2
 
 
-def test_a_host_that_resolves_to_an_internal_address_later_is_not_connected_to(
+def test_a_host_that_later_resolves_to_an_internal_address_is_not_contacted(
     server: HookServer,
 ) -> None:
     """Rebinding. The address that is checked is the one that is connected to."""

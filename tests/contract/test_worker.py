@@ -66,9 +66,7 @@ def test_a_handler_without_a_return_value_gives_none(queue: Queue) -> None:
 
 
 @pytest.mark.parametrize("concurrency", [1, 2, 5])
-def test_as_many_handlers_run_at_once_as_the_concurrency_says(
-    queue: Queue, concurrency: int
-) -> None:
+def test_handlers_run_in_parallel_up_to_the_concurrency(queue: Queue, concurrency: int) -> None:
     gate = Gate()
     queue.add_bulk([("n", n) for n in range(2 * concurrency)])
     with Worker(queue, gate, concurrency=concurrency, prefetch=1):
@@ -351,7 +349,7 @@ def test_endless_recursion_fails_only_its_job(queue: Queue) -> None:
 
 
 @pytest.mark.parametrize("raised", [ValueError, SystemExit, KeyboardInterrupt])
-def test_an_exception_whose_text_raises_still_fails_the_job(
+def test_an_exception_whose_str_raises_still_fails_the_job(
     queue: Queue, raised: type[BaseException]
 ) -> None:
     class Mute(Exception):
@@ -552,7 +550,7 @@ def test_listeners_get_starts_completions_and_failures_in_order(queue: Queue) ->
     ]
 
 
-def test_listeners_can_tell_a_final_failure(queue: Queue) -> None:
+def test_listeners_can_distinguish_a_final_failure(queue: Queue) -> None:
     received: list[bool] = []
 
     def handler(job: Job) -> None:
@@ -655,7 +653,7 @@ def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(queue: Q
     assert in_time == [True], "in time, and every handler had returned"
 
 
-def test_a_listener_may_add_jobs_end_itself_and_close_the_worker(queue: Queue) -> None:
+def test_a_listener_may_add_jobs_unsubscribe_and_close_the_worker(queue: Queue) -> None:
     """No deadlock."""
     done = threading.Event()
     worker = Worker(queue, lambda job: job.data)

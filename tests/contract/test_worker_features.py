@@ -43,7 +43,7 @@ def queue(manager: QueueManager) -> Queue:
 # -- pause ---------------------------------------------------------------------------------------
 
 
-def test_a_paused_worker_takes_no_jobs_and_others_of_its_queue_continue(queue: Queue) -> None:
+def test_a_paused_worker_takes_no_jobs_while_other_workers_continue(queue: Queue) -> None:
     mine: list[Any] = []
     with Worker(queue, lambda job: mine.append(job.data), concurrency=3) as worker:
         queue.add("n", 1).result(timeout=TIMEOUT)
@@ -83,7 +83,7 @@ def test_a_worker_may_be_paused_before_it_starts(queue: Queue) -> None:
 # -- batches -------------------------------------------------------------------------------------
 
 
-def test_a_batch_is_one_call_and_its_members_fail_one_by_one(queue: Queue) -> None:
+def test_a_batch_is_one_call_and_its_jobs_fail_individually(queue: Queue) -> None:
     calls: list[list[int]] = []
 
     def handler(jobs: list[Job]) -> list[Any]:
@@ -100,7 +100,7 @@ def test_a_batch_is_one_call_and_its_members_fail_one_by_one(queue: Queue) -> No
     assert [job.refresh().attempts_made for job in jobs] == [0, 1, 0, 1, 0]
 
 
-def test_a_batch_waits_for_more_until_it_is_full(queue: Queue) -> None:
+def test_a_batch_waits_for_more_jobs_until_it_is_full(queue: Queue) -> None:
     calls: list[int] = []
 
     def handler(jobs: list[Job]) -> None:
@@ -128,7 +128,9 @@ def test_a_batch_that_raises_fails_all_of_its_jobs(queue: Queue) -> None:
 
 
 @pytest.mark.parametrize("returned", [5, [1], [1, 2, 3], {"a": 1}])
-def test_a_batch_that_returns_an_invalid_value_fails_for_good(queue: Queue, returned: Any) -> None:
+def test_a_batch_that_returns_an_invalid_value_fails_permanently(
+    queue: Queue, returned: Any
+) -> None:
     calls: list[int] = []
 
     def handler(jobs: list[Job]) -> Any:
@@ -142,7 +144,7 @@ def test_a_batch_that_returns_an_invalid_value_fails_for_good(queue: Queue, retu
     assert {e.reason for e in queue.dlq.entries()} == {"unrecoverable"}
 
 
-def test_close_releases_a_whole_batch_uncharged(queue: Queue) -> None:
+def test_close_requeues_a_whole_batch_without_using_an_attempt(queue: Queue) -> None:
     begun, gate = threading.Event(), threading.Event()
 
     def handler(jobs: list[Job]) -> None:

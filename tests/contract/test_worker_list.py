@@ -197,7 +197,7 @@ def test_the_times_until_stale_and_removed_can_be_configured(clock: VirtualClock
 
 
 @pytest.mark.not_on("shared", reason="it fakes the status of a worker in the owner")
-def test_closing_a_worker_does_not_release_jobs_of_another_with_its_name(
+def test_closing_a_worker_does_not_release_jobs_of_a_worker_with_the_same_name(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     """Both hold their jobs under that name, and one of them goes."""

@@ -13,7 +13,9 @@ from tests.crashes.share_rounds import play as play_shared
 
 
 @pytest.mark.parametrize("when", ["before", "during", "after"])
-def test_a_kill_at_a_commit_splits_and_loses_no_commit(tmp_path: Path, when: str) -> None:
+def test_a_kill_during_a_commit_neither_splits_nor_loses_a_commit(
+    tmp_path: Path, when: str
+) -> None:
     point = {"point": "statement", "when": when, "match": "COMMIT", "n": 2}
     play_one(tmp_path / "jobs.db", {**point, "threads": 1, "seed": 1}, Losses())
 
@@ -71,7 +73,7 @@ def test_a_kill_leaves_a_flow_of_10_000_complete_or_absent(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(5))
-def test_when_a_process_that_shares_the_file_ends_nothing_is_lost_or_runs_twice(
+def test_no_job_is_lost_or_run_twice_when_a_process_sharing_the_file_exits(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], part: int
 ) -> None:
     for seed in range(part, slow_rounds(10, 200), 5):

@@ -140,7 +140,7 @@ CREWS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("kind", list(CREWS))
-def test_workers_that_are_closed_at_any_moment_lose_no_job(
+def test_workers_that_are_closed_at_any_time_lose_no_job(
     tmp_path: Path, kind: str, slow_rounds: Callable[[int, int], int]
 ) -> None:
     dice = random.Random(kind)
@@ -174,7 +174,7 @@ def test_workers_that_are_closed_at_any_moment_lose_no_job(
 
 
 @pytest.mark.parametrize("kind", ["thread", "async", "mixed"])
-def test_a_manager_that_is_closed_at_any_moment_leaves_every_job_on_its_file(
+def test_a_manager_closed_at_any_time_leaves_every_job_in_its_file(
     tmp_path: Path, kind: str, slow_rounds: Callable[[int, int], int]
 ) -> None:
     dice = random.Random(kind)
@@ -202,7 +202,7 @@ def test_a_manager_that_is_closed_at_any_moment_leaves_every_job_on_its_file(
 @pytest.mark.posix
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize("kind", ["thread", "async", "mixed", "process"])
-def test_forks_at_any_moment_disturb_no_worker(
+def test_forks_at_any_time_disturb_no_worker(
     tmp_path: Path, kind: str, slow_rounds: Callable[[int, int], int]
 ) -> None:
     crew = dict(CREWS.get(kind, {"handler": handlers.slowly, "executor": "process"}))

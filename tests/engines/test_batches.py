@@ -196,7 +196,7 @@ def test_a_batch_changes_the_file_as_single_calls_do(seed: int, tmp_path: Path) 
 
 
 @pytest.mark.parametrize("on_a_file", [False, True])
-def test_other_calls_go_on_while_a_batch_is_encoded(on_a_file: bool, tmp_path: Path) -> None:
+def test_other_calls_continue_while_a_batch_is_encoded(on_a_file: bool, tmp_path: Path) -> None:
     class Pulling(JsonSerializer):
         def dumps(self, value: Any) -> bytes:
             if value == "last":

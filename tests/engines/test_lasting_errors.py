@@ -17,7 +17,7 @@ def broken(*_):
         ("ops.schedule.plan_firing", "'often'"),
     ],
 )
-def test_a_lasting_error_is_logged_once_and_ends_with_the_next_success(
+def test_a_persistent_error_is_logged_once_and_cleared_by_the_next_success(
     function, subject, monkeypatch, caplog
 ):
     def pass_minutes(minutes):

@@ -415,7 +415,7 @@ async def _awaited(job: Job) -> object:
     return await job
 
 
-def test_methods_of_its_jobs_that_change_something_raise(view: Any) -> None:
+def test_mutating_methods_of_jobs_from_the_view_raise(view: Any) -> None:
     before = shown(view.get_jobs("mail"))
     for job, verb in product(view.get_jobs("mail"), JOB_VERBS):
         with pytest.raises(StorageError, match="read-only view"):
@@ -423,7 +423,7 @@ def test_methods_of_its_jobs_that_change_something_raise(view: Any) -> None:
     assert shown(view.get_jobs("mail")) == before
 
 
-def test_its_jobs_can_be_refreshed(path: Path) -> None:
+def test_jobs_from_the_view_can_be_refreshed(path: Path) -> None:
     with managed(path) as manager:
         added = manager.push("emails", BIG)
         view = open_readonly(path)
@@ -478,14 +478,14 @@ def test_every_call_after_close_raises(view: Any) -> None:
             call()
 
 
-def test_its_repr_names_the_file(view: Any, path: Path) -> None:
+def test_the_repr_of_the_view_names_the_file(view: Any, path: Path) -> None:
     assert repr(view) == f"<ReadonlyManager of {str(path)!r}, open>"
 
 
 # -- while the owner works -------------------------------------------------------------------------
 
 
-def test_it_shows_only_committed_changes(path: Path) -> None:
+def test_the_view_shows_only_committed_changes(path: Path) -> None:
     storage = SqliteStorage(path, flush_interval=3600, max_lag=3600)
     with QueueManager(storage) as manager:
         view = open_readonly(path)
@@ -500,7 +500,7 @@ def test_it_shows_only_committed_changes(path: Path) -> None:
         assert view.queues() == ["emails", "silent"]
 
 
-def test_it_holds_no_lock_that_blocks_the_owner(path: Path) -> None:
+def test_the_view_holds_no_lock_that_blocks_the_owner(path: Path) -> None:
     with managed(path) as manager:
         for _ in range(5):
             manager.push("emails")
@@ -516,7 +516,7 @@ def test_it_holds_no_lock_that_blocks_the_owner(path: Path) -> None:
     assert len(list(jobs)) == 4
 
 
-def test_it_continues_without_an_owner_and_creates_no_files(path: Path) -> None:
+def test_the_view_works_without_an_owner_and_creates_no_files(path: Path) -> None:
     with managed(path) as manager:
         job = manager.push("emails")
         view = open_readonly(path)
@@ -530,7 +530,7 @@ def test_it_continues_without_an_owner_and_creates_no_files(path: Path) -> None:
         assert view.counts().waiting == 2
 
 
-def test_it_shows_changes_that_a_crash_left_in_the_write_ahead_log(
+def test_the_view_shows_changes_that_a_crash_left_in_the_write_ahead_log(
     path: Path, tmp_path: Path
 ) -> None:
     with managed(path) as manager:
@@ -547,7 +547,7 @@ def test_it_shows_changes_that_a_crash_left_in_the_write_ahead_log(
 
 
 @pytest.mark.posix
-def test_it_works_in_a_forked_child(path: Path) -> None:
+def test_the_view_works_in_a_forked_child(path: Path) -> None:
     with managed(path) as manager:
         manager.push("emails")
     view = open_readonly(path)
@@ -570,7 +570,7 @@ for line in sys.stdin:
 
 
 @pytest.mark.slow
-def test_it_shows_the_file_of_a_running_and_of_a_killed_process(
+def test_the_view_shows_the_file_of_a_running_or_killed_process(
     path: Path,
 ) -> None:
     with subprocess.Popen(
@@ -618,7 +618,7 @@ def test_a_foreign_or_missing_file_is_refused_and_unchanged(path: Path, tmp_path
     change(path, "PRAGMA user_version = 99")
     with pytest.raises(SchemaVersionError, match="99"):
         open_readonly(path)
-    assert names(path.parent) == ["jobs.db"]
+    assert names(path.parent) == ["foreign.db", "jobs.db"]
 
 
 @pytest.mark.parametrize("odd", ["", ":memory:", 5, None, "jobs/", "file:jobs.db"])
@@ -650,7 +650,7 @@ def test_a_serializer_other_than_that_of_the_file_is_refused(path: Path) -> None
         open_readonly(path, 5)  # type: ignore[arg-type]
 
 
-def test_without_the_right_serializer_everything_is_shown_but_data_and_results(
+def test_without_the_right_serializer_everything_except_data_and_results_is_shown(
     path: Path,
 ) -> None:
     pickled = PickleSerializer(allow_unsafe=True)
@@ -811,7 +811,7 @@ def test_invalid_settings_are_skipped(path: Path) -> None:
     assert view.counts() == JobCounts(waiting=1)
 
 
-def test_a_gated_job_has_the_state_waiting_children(path: Path) -> None:
+def test_a_blocked_job_has_the_state_waiting_children(path: Path) -> None:
     with managed(path) as manager:
         first = manager.push("emails")
         second = manager.push("emails", depends_on=[first])

@@ -129,7 +129,7 @@ def test_a_wake_up_before_the_wait_ends_the_wait() -> None:
     assert waiter.lock.acquire(timeout=10)
 
 
-def test_a_wait_that_timed_out_just_as_it_was_woken_does_not_end_the_next_wait() -> None:
+def test_a_wake_up_racing_with_a_timeout_does_not_end_the_next_wait() -> None:
     waiters, waiter = Waiters(), Waiter()
     waiters.join(waiter, first=False)
     waiters.wake()

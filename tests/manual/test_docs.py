@@ -52,7 +52,7 @@ def test_a_block_that_does_not_parse_fails(tmp_path: Path) -> None:
         run_page("docs/bad.md", "```python\nx = = 1\n```\n", tmp_path)
 
 
-def test_a_block_is_left_out_only_with_a_reason(tmp_path: Path) -> None:
+def test_skipping_a_code_block_requires_a_reason(tmp_path: Path) -> None:
     block = "\n```python\n1 / 0\n```\n"
     run_page("docs/good.md", f"<!-- no-run: divides -->\n{block}", tmp_path)
     for mark in ("<!-- no-run: -->", "<!-- no-run -->"):

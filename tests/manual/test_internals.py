@@ -50,7 +50,7 @@ def test_every_file_on_a_page_exists(page: str) -> None:
 
 
 @pytest.mark.parametrize("page", PROSE)
-def test_a_name_before_a_file_is_defined_there(page: str) -> None:
+def test_a_name_cited_with_a_file_is_defined_in_that_file(page: str) -> None:
     """As in: `Queue.add` (`client/queue.py`)."""
     for name, path in re.findall(r"`([\w.]+)`\s+\(`([\w/]+)\.py`", PROSE[page]):
         if path.startswith("engines/postgres/") and not has_driver():
@@ -82,7 +82,7 @@ def test_every_name_on_the_pages_is_in_the_code() -> None:
             assert calls <= known, page
 
 
-def test_the_ranks_of_locks_are_those_of_the_code() -> None:
+def test_the_documented_lock_ranks_match_the_code() -> None:
     ranks = re.findall(r"^\| (\d+)", PROSE["docs/internals/locking.md"], flags=re.M)
     assert [int(rank) for rank in ranks] == [
         sync.MANAGER,
@@ -103,7 +103,7 @@ def record_in(state: str) -> JobRecord:
     return record
 
 
-def test_the_table_of_transitions_is_what_a_record_allows() -> None:
+def test_the_documented_state_transitions_match_the_code() -> None:
     failure = Failure(FailureReason.UNKNOWN, "no")
     methods: dict[str, Callable[[JobRecord], Any]] = {
         "start": lambda record: record.start(

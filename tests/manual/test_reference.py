@@ -88,7 +88,7 @@ def anchors(page: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_the_links_of_a_page_lead_somewhere(page: Path) -> None:
+def test_no_page_has_a_broken_link(page: Path) -> None:
     for link in re.findall(r"\]\(([^)\s]+)\)", text_of(page)):
         if "://" in link:
             continue
@@ -196,7 +196,7 @@ def test_every_job_option_is_listed_with_its_default() -> None:
         queue.drain()
 
 
-def test_the_bounds_of_job_options_are_those_of_their_errors() -> None:
+def test_documented_job_option_bounds_match_the_error_messages() -> None:
     with QueueManager(clock=VirtualClock(), background=False) as manager:
         for name, row in listed("jobs.md", "option").items():
             bounds = re.fullmatch(r"(-?[\d,]+) to ([\d,]+)", row["bounds"])
@@ -250,7 +250,7 @@ def test_every_setting_is_listed_with_its_default(
         assert same(value_of(row["default"].partition(" (")[0]), defaults[name]), name
 
 
-def test_the_bounds_of_a_manager_are_those_of_its_errors() -> None:
+def test_documented_manager_bounds_match_the_error_messages() -> None:
     for name, row in settings_below("settings.md", "## Manager").items():
         bounds = re.fullmatch(r"([\d.,]+) to ([\d.,]+)", row["bounds"])
         if not bounds:
@@ -396,7 +396,7 @@ def job_in(queue: Queue, state: str) -> Job:
     return job.refresh()
 
 
-def test_a_call_does_in_each_state_what_the_table_says() -> None:
+def test_each_call_behaves_in_each_state_as_the_manual_says() -> None:
     calls: dict[str, Callable[[Queue, Job], Any]] = {
         "promote": lambda queue, job: queue.promote(job.id),
         "change_delay": lambda queue, job: queue.change_delay(job.id, 60),

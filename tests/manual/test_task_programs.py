@@ -65,7 +65,7 @@ def test_tasks_run_on_every_executor_and_are_called_from_processes_and_forks(sho
     subprocess.run([sys.executable, "shop.py"], timeout=TIMEOUT, check=True)
 
 
-def test_a_main_module_runs_tasks_of_modules_that_import_it_again(shop):
+def test_a_main_module_runs_tasks_from_modules_that_reimport_it(shop):
     with open("app.py", "a") as app:
         app.write(
             "if __name__ == '__main__':\n"

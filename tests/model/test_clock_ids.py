@@ -98,7 +98,7 @@ def test_a_suspension_is_noticed_within_ten_milliseconds_of_waking_up(
     assert clock.timeline_ms() == clock.wall_ms() == before + 10 + 8 * 3_600_000
 
 
-def test_a_suspension_is_noticed_in_time_within_a_millisecond_that_was_read_before(
+def test_the_cached_millisecond_does_not_delay_detecting_a_suspension(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A cached millisecond is not used any more when the suspension is due to be measured."""
@@ -175,7 +175,7 @@ def wait_in_a_thread(lock: RecordingLock, timeout_ms: int | None) -> bool:
 
 
 @pytest.mark.parametrize("timeout_ms", [None, MAX_WAIT_MS, MAX_WAIT_MS + 1, 36_500 * 86_400_000])
-def test_a_real_wait_is_cut_at_sixty_seconds(timeout_ms: int | None) -> None:
+def test_a_real_wait_is_capped_at_sixty_seconds(timeout_ms: int | None) -> None:
     lock = RecordingLock()
     assert wait_in_a_thread(lock, timeout_ms) is False
     assert lock.asked == [(True, 60.0)]
@@ -188,7 +188,7 @@ def test_a_short_real_wait_has_the_requested_length() -> None:
 
 
 @pytest.mark.parametrize("timeout_ms", [0, -5])
-def test_a_wait_of_no_time_only_tries_the_lock(timeout_ms: int) -> None:
+def test_a_zero_length_wait_only_tries_the_lock(timeout_ms: int) -> None:
     lock = RecordingLock()
     assert SystemClock().wait(lock, timeout_ms) is False
     assert lock.asked[0][0] is False
@@ -216,7 +216,7 @@ def test_a_real_wait_ends_when_the_lock_is_released() -> None:
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_waits_end_in_a_manager_that_was_opened_while_a_test_has_frozen_the_time(
+def test_waits_end_in_a_manager_opened_while_a_test_froze_the_time(
     monkeypatch: pytest.MonkeyPatch, is_async: bool
 ) -> None:
     for clock in ("time", "monotonic", "perf_counter"):
@@ -244,7 +244,7 @@ def test_waits_end_in_a_manager_that_was_opened_while_a_test_has_frozen_the_time
 # -- the virtual clock -------------------------------------------------------------------------
 
 
-def test_a_virtual_clock_stands_still_until_it_is_advanced() -> None:
+def test_a_virtual_clock_is_frozen_until_it_is_advanced() -> None:
     clock = VirtualClock()
     before = clock.timeline_ms()
     assert clock.now == START
@@ -269,7 +269,7 @@ def test_a_virtual_clock_refuses_to_go_back(parts: dict[str, float]) -> None:
     assert clock.now == START
 
 
-def test_the_virtual_wall_clock_jumps_alone() -> None:
+def test_setting_the_virtual_wall_clock_does_not_move_the_timeline() -> None:
     clock = VirtualClock()
     clock.set_wall_clock(START - timedelta(hours=12))
     assert clock.now == START
@@ -280,7 +280,7 @@ def test_the_virtual_wall_clock_jumps_alone() -> None:
         clock.set_wall_clock(datetime(2030, 1, 1))
 
 
-def test_a_virtual_wait_takes_a_free_lock_and_never_blocks_on_a_taken_one() -> None:
+def test_a_virtual_wait_takes_a_free_lock_and_never_blocks_on_a_held_lock() -> None:
     clock, lock = VirtualClock(), threading.Lock()
     assert clock.wait(lock, None) is True
     assert lock.locked()
@@ -289,7 +289,7 @@ def test_a_virtual_wait_takes_a_free_lock_and_never_blocks_on_a_taken_one() -> N
 
 
 @pytest.mark.parametrize("timeout_ms", [None, 1, 60_000])
-def test_a_virtual_wait_that_nothing_can_end_is_refused(timeout_ms: int | None) -> None:
+def test_a_virtual_wait_that_could_never_end_is_refused(timeout_ms: int | None) -> None:
     clock, lock = VirtualClock(), threading.Lock()
     lock.acquire()
     with pytest.raises(BunqueueError, match="advance"):
@@ -378,14 +378,14 @@ def test_tokens_are_unique_in_several_threads_and_across_managers() -> None:
     assert all(isinstance(token, str) and token for token in tokens)
 
 
-def test_a_token_of_one_manager_means_nothing_to_another() -> None:
+def test_a_token_of_one_manager_is_invalid_in_another_manager() -> None:
     with QueueManager(background=False) as one, QueueManager(background=False) as two:
         one.push("mail")
         two.push("mail")
         assert one.pull("mail").token != two.pull("mail").token
 
 
-def test_system_dice_are_between_zero_and_one_and_not_the_same_twice() -> None:
+def test_system_random_numbers_are_between_zero_and_one_and_do_not_repeat() -> None:
     drawn = [SystemIds().random() for _ in range(50)]
     assert all(0 <= value < 1 for value in drawn)
     assert len(set(drawn)) > 40

@@ -69,7 +69,7 @@ def test_the_table_agrees_with_a_list_of_all_times_of_each_day() -> None:
         assert following(row[0], row[1], start_of(row), 5, days) == wanted, row
 
 
-def test_croniter_agrees_where_no_clock_is_changed() -> None:
+def test_croniter_agrees_except_at_daylight_saving_changes() -> None:
     """croniter has other rules for gaps and overlaps, and so is asked where there are none."""
     compared = 0
     for row in ROWS:
@@ -224,7 +224,7 @@ def test_an_invisible_character_is_named_with_its_position(
         ),
     ],
 )
-def test_the_error_suggests_what_a_field_was_probably_meant_to_be(text: str, advice: str) -> None:
+def test_the_error_suggests_a_likely_correction_for_a_field(text: str, advice: str) -> None:
     message = refused(cron=text)
     assert advice in message
     meant = message.rpartition("as in '")[2].rstrip("'")
@@ -289,7 +289,7 @@ def test_extensions_of_the_standard_fields_behave_as_documented() -> None:
     assert moments("0 0 * 2 MON#5", "UTC", start, 1) == [datetime(2044, 2, 29, tzinfo=timezone.utc)]
 
 
-def test_an_expression_without_a_run_before_the_end_of_the_calendar_has_no_next() -> None:
+def test_an_expression_that_never_matches_again_has_no_next_run() -> None:
     last = int(datetime(9999, 12, 31, 23, 59, 30, tzinfo=timezone.utc).timestamp() * 1000)
     for tz in ("UTC", "Europe/Rome"):
         for expression in ("* * * * *", "0 0 * * *", "0 0 1 1 *"):
@@ -344,7 +344,7 @@ def test_the_cache_of_the_last_answer_never_changes_an_answer(expression: str, t
         ("*/20 * * * *", "Australia/Lord_Howe", datetime(2030, 10, 5, 15, 30, tzinfo=timezone.utc)),
     ],
 )
-def test_the_cache_of_the_last_answer_ends_where_clocks_are_changed(
+def test_the_cached_answer_expires_at_a_daylight_saving_change(
     expression: str, tz: str, change: datetime, hours: int
 ) -> None:
     asked_before = CronExpression(expression, tz)

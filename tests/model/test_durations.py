@@ -62,7 +62,7 @@ def test_a_part_of_a_millisecond_is_rounded_up(value: object, ms: int) -> None:
     assert to_ms(value, "delay") == ms
 
 
-def test_whole_milliseconds_given_as_a_float_are_not_rounded_up_by_their_last_bit() -> None:
+def test_whole_milliseconds_given_as_a_float_are_not_rounded_up_by_float_error() -> None:
     wrong = [ms for ms in range(0, 100_000, 7) if to_ms(ms / 1000, "delay") != ms]
     assert wrong == []
 
@@ -162,14 +162,14 @@ def test_a_datetime_is_rounded_up_to_a_millisecond() -> None:
     assert datetime_to_ms(moment + timedelta(microseconds=1001), "run_at") == base + 2
 
 
-def test_a_naive_datetime_is_refused_with_the_way_out() -> None:
+def test_a_naive_datetime_is_refused_with_a_hint() -> None:
     with pytest.raises(ValidationError, match=r"^run_at must carry a time zone") as caught:
         datetime_to_ms(datetime(2030, 1, 1), "run_at")
     assert "timezone.utc" in str(caught.value)
 
 
 @pytest.mark.parametrize("value", [None, 5, 5.0, "2030-01-01", date(2030, 1, 1), timedelta(1)])
-def test_anything_but_a_datetime_is_refused_as_a_moment(value: object) -> None:
+def test_anything_but_a_datetime_is_refused_as_a_timestamp(value: object) -> None:
     with pytest.raises(ValidationError, match=r"^run_at must be an aware datetime"):
         datetime_to_ms(value, "run_at")
 

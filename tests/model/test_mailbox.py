@@ -42,7 +42,7 @@ def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
         assert mine == sorted(mine)
 
 
-def test_an_event_added_while_the_reader_falls_asleep_is_delivered() -> None:
+def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
     got: list[str] = []
 
     class Late(events_module.Mailbox):
@@ -70,7 +70,7 @@ def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
     assert box.close(TIMEOUT)
 
 
-def test_a_reader_that_falls_asleep_while_a_call_adds_an_event_is_woken(
+def test_a_reader_that_goes_to_sleep_while_an_event_is_added_is_woken(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Verbs add to a listener's buffer in line: each looks at its reader after that."""

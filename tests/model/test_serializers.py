@@ -235,7 +235,7 @@ def test_plain_data_are_compact_json_and_tagged_data_begin_with_a_space() -> Non
     assert serializer.dumps({"a": (1, [2])}) == b' {"a":["tuple",1,["list",2]]}'
 
 
-def test_the_same_object_twice_is_not_taken_for_a_cycle() -> None:
+def test_the_same_object_twice_is_not_mistaken_for_a_cycle() -> None:
     shared = [1]
     for value in ({"a": shared, "b": shared}, {"a": shared, "b": (shared, [shared])}):
         assert JsonSerializer().loads(JsonSerializer().dumps(value)) == value
@@ -308,7 +308,7 @@ def test_a_lone_surrogate_is_refused_in_values_and_in_keys() -> None:
         ({10**5000: 1}, "$[<int>]"),
     ],
 )
-def test_a_key_that_is_no_str_is_refused(value: object, path: str) -> None:
+def test_a_non_string_key_is_refused(value: object, path: str) -> None:
     fault = refusal(value)
     assert fault.path == path
     assert "str(...)" in str(fault)
@@ -338,7 +338,7 @@ def test_a_key_that_is_no_str_is_refused(value: object, path: str) -> None:
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_an_unsupported_type_is_refused_by_name_with_a_way_out(
+def test_an_unsupported_type_is_refused_by_name_with_a_hint(
     value: object, named: str, way_out: str
 ) -> None:
     """A result that cannot be stored is named, at the door."""
@@ -599,7 +599,7 @@ def test_added_and_removed_fields_of_a_dataclass_are_named_unless_they_have_a_de
     assert "['c', 'd']" in str(unreadable(data, version("a", "b", "c", "d")))
 
 
-def test_a_combined_flag_that_is_no_enum_member_is_refused(serializer: JsonSerializer) -> None:
+def test_a_combined_flag_that_is_not_an_enum_member_is_refused(serializer: JsonSerializer) -> None:
     stray = object.__new__(Colour)
     stray._name_, stray._value_ = "STRAY", 1
     assert "member" in str(refusal(stray, serializer))

@@ -99,7 +99,7 @@ def test_the_order_is_checked_against_every_lock_held_not_only_the_newest() -> N
             low.release()
 
 
-def test_re_entry_is_an_error_and_not_a_hang() -> None:
+def test_reentering_a_lock_raises_instead_of_hanging() -> None:
     lock = make_lock("shard 0", SHARD)
     with lock:
         with pytest.raises(LockOrderError, match=r"shard 0.*twice by one thread"):
@@ -108,7 +108,7 @@ def test_re_entry_is_an_error_and_not_a_hang() -> None:
     assert not lock.locked()
 
 
-def test_re_entry_past_another_lock_is_an_error_too() -> None:
+def test_reentering_a_lock_while_holding_another_lock_raises_too() -> None:
     outer = make_lock("shard 0", SHARD)
     with outer, make_lock("results", LEAF), pytest.raises(LockOrderError, match="twice"):
         outer.acquire()
@@ -198,7 +198,7 @@ def test_the_repr_of_a_checking_lock_has_its_name() -> None:
 
 
 @pytest.mark.parametrize("value", [None, "", "0", "yes"])
-def test_a_lock_is_plain_unless_the_variable_says_1(
+def test_locks_are_unchecked_unless_the_environment_variable_is_1(
     monkeypatch: pytest.MonkeyPatch, value: str | None
 ) -> None:
     if value is None:
@@ -221,7 +221,7 @@ def test_spawn_names_the_thread_and_makes_it_a_daemon() -> None:
 
 
 @pytest.mark.parametrize("checking", ["0", "1"])
-def test_contention_reports_a_taken_lock_and_does_not_take_a_free_one(
+def test_contention_reports_a_held_lock_and_does_not_acquire_a_free_lock(
     monkeypatch: pytest.MonkeyPatch, checking: str
 ) -> None:
     monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", checking)

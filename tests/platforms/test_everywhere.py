@@ -142,7 +142,7 @@ def test_the_case_of_a_time_zone_is_ignored(name: str, spell: Callable[[str], st
         assert other.next_run_at == usual.next_run_at
 
 
-def test_a_datetime_from_a_system_that_ignores_the_case_of_zones_is_decoded() -> None:
+def test_a_datetime_from_a_system_with_case_insensitive_zone_names_is_decoded() -> None:
     serializer = JsonSerializer()
     data = serializer.dumps(datetime(2030, 7, 1, tzinfo=ZoneInfo("Europe/Rome")))
     assert b"Europe/Rome" in data
@@ -207,7 +207,7 @@ def command(tmp_path: Path) -> list[str]:
 
 
 @pytest.mark.slow
-def test_a_closed_pipe_is_no_error(command: list[str]) -> None:
+def test_a_closed_pipe_is_not_an_error(command: list[str]) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as pipe:
@@ -216,7 +216,7 @@ def test_a_closed_pipe_is_no_error(command: list[str]) -> None:
 
 
 @pytest.mark.slow
-def test_the_null_device_is_no_terminal_to_ask_on(command: list[str]) -> None:
+def test_the_null_device_is_not_treated_as_a_terminal_for_prompts(command: list[str]) -> None:
     remove = [*command, "remove", "--all", "q", "--state", "waiting"]
     done = subprocess.run(remove, stdin=subprocess.DEVNULL, capture_output=True, text=True)
     assert done.returncode == 2

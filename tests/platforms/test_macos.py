@@ -37,7 +37,9 @@ class Laptop:
         self._skipped_ns += SUSPENSION_CHECK_NS
 
 
-def test_time_in_sleep_counts_for_delays_and_timestamps(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_system_sleep_time_counts_for_delays_and_timestamps(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     laptop = Laptop(monkeypatch)
     with QueueManager() as manager:
         queue = Queue("q", manager)

@@ -87,7 +87,7 @@ print(bool(mode.value & 4))  # ENABLE_VIRTUAL_TERMINAL_PROCESSING
 
 
 @pytest.mark.slow
-def test_the_command_switches_colours_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_command_enables_colours(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("NO_COLOR", raising=False)
     monkeypatch.delenv("TERM", raising=False)
     assert run_program(tmp_path, COLOURS) == "True"

@@ -157,7 +157,7 @@ class OnTheHarness(TestCase):
         assert error.exception_class is ConnectionError
         assert "in flaky" in error.traceback
 
-    def test_retries_are_counted_beyond_those_that_a_job_keeps(self):
+    def test_retries_are_counted_beyond_the_stored_attempt_history(self):
         backoff = Backoff.fixed(1, jitter=0)
         h = self.start(job={"backoff": backoff}, tasks={flaky.module_path: {"attempts": 60}})
         few, many = flaky.enqueue(2), flaky.enqueue(55)
@@ -170,7 +170,7 @@ class OnTheHarness(TestCase):
         assert few.last_attempted_at - few.started_at == timedelta(seconds=2)
         assert flaky.get_result(many.id).return_value == 56
 
-    def test_a_failure_without_a_run(self):
+    def test_a_task_that_expires_before_it_runs_is_failed_with_zero_attempts(self):
         h = self.start(job={"ttl": 1})
         h.queue("default").pause()
         result = echo.enqueue()
@@ -179,7 +179,7 @@ class OnTheHarness(TestCase):
         assert (result.status, result.attempts) == ("FAILED", 0)
         assert [error.exception_class for error in result.errors] == [JobFailedError]
 
-    def test_a_value_that_is_no_json_does_not_repeat_the_work(self):
+    def test_a_non_json_return_value_does_not_rerun_the_task(self):
         h = self.start(job={"attempts": 3})
         result = no_json.enqueue()
         h.drain(raise_errors=False)
@@ -188,7 +188,7 @@ class OnTheHarness(TestCase):
         assert [error.exception_class for error in result.errors] == [TypeError]
         assert "TypeError: Unsupported type" in result.errors[0].traceback
 
-    def test_a_traceback_is_what_python_formats(self):
+    def test_tracebacks_use_the_standard_python_format(self):
         def note(task_result, **rest):
             seen.append(task_result.errors[0].traceback)
 
@@ -201,7 +201,7 @@ class OnTheHarness(TestCase):
         assert stored.partition("no funds")[0] == seen[1].partition("no funds")[0]
         assert "| order 17\n" in stored
 
-    def test_a_job_that_is_no_task_is_a_dead_letter_and_has_no_result(self):
+    def test_a_non_task_job_becomes_a_dead_letter_and_has_no_result(self):
         h = self.start()
         jobs = h.queue("default").add_bulk(
             [("django_cases.plain", None), ("gone.away", None), (echo.module_path, {"to": 1})]
@@ -214,7 +214,7 @@ class OnTheHarness(TestCase):
             with pytest.raises(TaskResultDoesNotExist):
                 backend.get_result(unknown)
 
-    def test_signals_also_for_jobs_that_are_deleted_at_once(self):
+    def test_signals_are_sent_for_jobs_that_are_deleted_when_they_finish(self):
         def note(task_result, **rest):
             seen.append((task_result.status, task_result.attempts, len(task_result.errors)))
             raised.append(sys.exc_info()[0])
@@ -295,7 +295,7 @@ class OnThreads(TransactionTestCase):
         with ThreadPoolExecutor() as pool:
             assert pool.submit(lambda: backend.manager).result() is backend.manager
 
-    def test_only_a_commit_adds_the_job(self):
+    def test_a_job_is_added_only_when_the_transaction_commits(self):
         for commits in (False, True):
             with transaction.atomic():
                 self.client.post("/sign-up/", {"name": "ada"})
@@ -303,12 +303,12 @@ class OnThreads(TransactionTestCase):
                 transaction.set_rollback(not commits)
         assert backend.manager.counts().total == 1
 
-    def test_a_result_is_known_right_after_a_joined_commit(self):
+    def test_get_result_finds_a_task_right_after_its_transaction_commits(self):
         with transaction.atomic(), backend.manager.joining(connection):
             result = echo.enqueue()
         assert echo.get_result(result.id).status == "READY"
 
-    def test_a_path_that_a_test_has_set_gets_no_warning(self):
+    def test_a_path_overridden_by_a_test_causes_no_warning(self):
         with warnings.catch_warnings(action="error"):
             echo.enqueue()
 

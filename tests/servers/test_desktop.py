@@ -46,7 +46,7 @@ main(app, window)
 
 
 @needs("PySide6", "platformdirs")
-def test_a_job_that_the_window_interrupts_finishes_at_the_next_start(tmp_path):
+def test_a_job_interrupted_by_closing_the_window_finishes_at_the_next_start(tmp_path):
     # the first run is so long that the window closes during it on any machine
     endless = PROGRAMS["work.py"].replace("wait(0.05)", "wait(600)")
     (tmp_path / "work.py").write_text(endless)

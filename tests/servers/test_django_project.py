@@ -33,7 +33,7 @@ def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
 
 
 @needs_django_6
-def test_the_cases_of_the_page_and_of_the_backend(project: Path) -> None:
+def test_the_django_cases_for_the_manual_and_the_backend_pass(project: Path) -> None:
     python(project, "manage.py", "test", "shop.tests", "django_cases")
     assert not (project / "jobs.db").exists()
 
@@ -94,12 +94,12 @@ count_users.enqueue()
 
 
 @needs_django_6
-def test_a_project_that_keeps_its_mail_in_memory_is_not_taken_for_a_test(project: Path) -> None:
+def test_a_project_with_in_memory_mail_is_not_mistaken_for_a_test(project: Path) -> None:
     settings = "import os; os.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'"
     python(project, "-W", "error::RuntimeWarning", "-c", settings + MAIL_IN_MEMORY)
 
 
-def test_without_django_6_the_import_says_what_it_needs() -> None:
+def test_importing_without_django_6_names_the_requirement() -> None:
     if find_spec("django") and find_spec("django.tasks"):
         pytest.skip("needs an older Django, or none")
     with pytest.raises(ImportError, match=r"needs Python 3\.12 and Django 6"):

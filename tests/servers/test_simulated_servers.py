@@ -74,7 +74,7 @@ def test_a_worker_runs_jobs_under_gevent_and_eventlet(
 @pytest.mark.posix
 @pytest.mark.slow
 @pytest.mark.parametrize("handler", ["plain", "later", "{'n': plain, 'other': later}"])
-def test_a_child_forked_by_a_handler_ends_and_the_worker_continues(
+def test_a_child_forked_by_a_handler_exits_and_the_worker_continues(
     tmp_path: Path, handler: str
 ) -> None:
     said = run(
@@ -261,7 +261,7 @@ else:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mark", ["WERKZEUG_RUN_MAIN", "RUN_MAIN"])
-def test_a_reloader_that_starts_the_program_anew_loses_no_job(tmp_path: Path, mark: str) -> None:
+def test_a_reloader_that_restarts_the_program_loses_no_job(tmp_path: Path, mark: str) -> None:
     """Flask's and Django's. The watcher runs the program with a mark in its environment; the
     app serves on a thread there, the main thread exits with 3 when a file has changed, and the
     watcher starts it again. The job that ran meanwhile goes back, uncharged, and runs once more."""
@@ -275,7 +275,7 @@ def test_a_reloader_that_starts_the_program_anew_loses_no_job(tmp_path: Path, ma
 @pytest.mark.slow
 @pytest.mark.parametrize("how", [pytest.param("fork", marks=pytest.mark.posix), "spawn"])
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_changes_of_another_process_are_in_the_file_but_send_no_events_here(
+def test_changes_by_another_process_reach_the_file_but_send_no_local_events(
     tmp_path: Path, how: str
 ) -> None:
     received: list[str] = []
@@ -295,7 +295,7 @@ def test_changes_of_another_process_are_in_the_file_but_send_no_events_here(
 
 
 @pytest.mark.slow
-def test_a_handler_defined_in_a_notebook_is_refused_for_processes_and_fails_no_job() -> None:
+def test_a_notebook_handler_is_refused_for_process_workers_and_fails_no_job() -> None:
     """Its main module has no file, as that of a program on the command line has none."""
     program = """
 from bunqueue_py import BunqueueError, Queue, QueueManager, Worker
@@ -322,7 +322,7 @@ with QueueManager() as manager:
 
 
 @pytest.mark.slow
-def test_of_four_processes_that_open_one_file_three_are_refused(
+def test_only_one_of_four_processes_can_open_an_unshared_file(
     tmp_path: Path,
 ) -> None:
     script = """
@@ -446,7 +446,7 @@ CHILD = """
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", [pytest.param("fork", marks=pytest.mark.posix), "spawn"])
-def test_changes_of_a_child_process_are_in_the_file_but_send_events_only_there(
+def test_changes_by_a_child_process_reach_the_file_but_send_events_only_in_the_child(
     tmp_path: Path, how: str
 ) -> None:
     """Listeners are of one process each; what the file tells is complete, whichever process

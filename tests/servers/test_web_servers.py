@@ -133,7 +133,7 @@ def test_gunicorn_answers_requests_during_a_reload(program: Path, listener: sock
 
 
 @pytest.mark.slow
-def test_a_command_of_django_runs_what_a_cron_script_has_added(program: Path) -> None:
+def test_a_django_command_runs_jobs_added_by_a_cron_script(program: Path) -> None:
     (program / "settings.py").write_text("SECRET_KEY = 'x'\nINSTALLED_APPS = ['myapp']\n")
     made = subprocess.run(
         [sys.executable, "-m", "myapp.nightly"],

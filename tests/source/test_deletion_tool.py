@@ -27,7 +27,7 @@ class Job:
 """
 
 
-def test_each_statement_that_changes_something_is_deleted_by_itself() -> None:
+def test_each_statement_with_an_effect_is_deleted_separately() -> None:
     found = list(deletions(SOURCE, "job.py"))
     assert [deletion.text for deletion in found] == [
         "(first, queue.last) = (queue.last, self)",
@@ -53,7 +53,7 @@ def test_every_accepted_deletion_still_exists_in_the_source() -> None:
 @pytest.mark.parametrize(
     ("tests", "missed"), [("contract/test_health_checks", True), ("client/test_errors", False)]
 )
-def test_a_line_whose_deletion_no_test_notices_is_named(tests: str, missed: bool) -> None:
+def test_a_deleted_line_that_no_test_detects_is_reported(tests: str, missed: bool) -> None:
     """All lines take much longer: `python -m tests.tools.mutation.deletions`."""
     module = [sys.executable, "-m", "tests.tools.mutation.deletions"]
     done = subprocess.run(

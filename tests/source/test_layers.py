@@ -376,7 +376,7 @@ def test_reading_a_clock_or_randomness_is_found(importer: str, text: str) -> Non
         ),
     ],
 )
-def test_other_calls_are_not_taken_for_clocks_or_randomness(importer: str, text: str) -> None:
+def test_other_calls_are_not_mistaken_for_clocks_or_randomness(importer: str, text: str) -> None:
     assert time_and_dice(Source(importer, text), banned_names()) == []
 
 

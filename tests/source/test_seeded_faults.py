@@ -11,7 +11,7 @@ from tests.tools.mutation.mutations import ROOT, mutated
 
 
 @pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.name)
-def test_each_seeded_fault_fits_exactly_one_place_and_is_valid_python(
+def test_each_seeded_fault_matches_exactly_one_place_and_is_valid_python(
     mutation: Mutation,
 ) -> None:
     path, text = mutated(ROOT / "bunqueue_py", mutation)
@@ -20,7 +20,7 @@ def test_each_seeded_fault_fits_exactly_one_place_and_is_valid_python(
 
 
 @pytest.mark.parametrize("times", [0, 2])
-def test_a_seeded_fault_that_fits_no_or_several_places_is_an_error(
+def test_a_seeded_fault_that_matches_zero_or_several_places_is_an_error(
     times: int, tmp_path: Path
 ) -> None:
     (tmp_path / "a.py").write_text("x = 1\n" * times)

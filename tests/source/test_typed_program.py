@@ -86,7 +86,7 @@ if job.state == "completed" or job.state is JobState.FAILED:
 
 
 @pytest.mark.slow
-def test_a_program_with_listeners_and_names_in_variables_is_typed(tmp_path: Path) -> None:
+def test_a_program_with_listeners_and_names_in_variables_passes_type_checks(tmp_path: Path) -> None:
     pytest.importorskip("mypy")
     program = tmp_path / "program.py"
     program.write_text(PROGRAM, encoding="utf-8")

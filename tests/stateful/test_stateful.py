@@ -26,57 +26,57 @@ def agree(machine: type[RuleBasedStateMachine], runs: int, steps: int) -> None:
     )
 
 
-def test_the_engine_in_memory_does_what_the_model_does() -> None:
+def test_the_memory_engine_matches_the_model() -> None:
     agree(MemoryMachine, 25, 40)
 
 
-def test_the_engine_on_sqlite_does_what_the_model_does() -> None:
+def test_the_sqlite_engine_matches_the_model() -> None:
     agree(SqliteMachine, 8, 30)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_the_engine_in_memory_does_what_the_model_does_at_length(part: int) -> None:
+def test_the_memory_engine_matches_the_model_in_long_runs(part: int) -> None:
     agree(MemoryMachine, 200 if SHORT else 100, 60)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_the_engine_on_sqlite_does_what_the_model_does_at_length(part: int) -> None:
+def test_the_sqlite_engine_matches_the_model_in_long_runs(part: int) -> None:
     agree(SqliteMachine, 80 if SHORT else 40, 50)
 
 
-def test_schedulers_in_memory_do_what_the_model_does() -> None:
+def test_schedulers_in_memory_match_the_model() -> None:
     agree(ScheduleMachine, 6, 25)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_schedulers_in_memory_do_what_the_model_does_at_length(part: int) -> None:
+def test_schedulers_in_memory_match_the_model_in_long_runs(part: int) -> None:
     agree(ScheduleMachine, 40 if SHORT else 100, 50)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_schedulers_on_sqlite_do_what_the_model_does_at_length(part: int) -> None:
+def test_schedulers_on_sqlite_match_the_model_in_long_runs(part: int) -> None:
     agree(SqliteScheduleMachine, 15 if SHORT else 40, 40)
 
 
-def test_flows_in_memory_do_what_the_model_does() -> None:
+def test_flows_in_memory_match_the_model() -> None:
     agree(FlowMachine, 25, 30)
 
 
-def test_flows_on_sqlite_do_what_the_model_does() -> None:
+def test_flows_on_sqlite_match_the_model() -> None:
     agree(SqliteFlowMachine, 8, 25)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_flows_in_memory_do_what_the_model_does_at_length(part: int) -> None:
+def test_flows_in_memory_match_the_model_in_long_runs(part: int) -> None:
     agree(FlowMachine, 150, 60)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_flows_on_sqlite_do_what_the_model_does_at_length(part: int) -> None:
+def test_flows_on_sqlite_match_the_model_in_long_runs(part: int) -> None:
     agree(SqliteFlowMachine, 60, 50)

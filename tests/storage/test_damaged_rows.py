@@ -146,7 +146,7 @@ def test_a_dead_letter_stored_without_a_reason_has_the_reason_unknown(tmp_path: 
         assert manager.retry(good)
 
 
-def test_a_dead_letter_with_an_impossible_entry_time_is_as_old_as_its_failure(
+def test_a_dead_letter_with_an_invalid_entry_time_uses_its_failure_time(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "jobs.db"

@@ -173,7 +173,7 @@ def test_a_batch_of_acks_over_several_queues_waits_for_one_commit(
     assert set(on_disk(path).values()) == {COMPLETED}
 
 
-def test_only_the_final_failure_of_a_durable_job_is_waited_for(
+def test_only_the_final_failure_of_a_durable_job_waits_for_the_commit(
     manager: QueueManager, path: Path
 ) -> None:
     manager.push("q", durable=True, attempts=2, backoff=0)
@@ -188,13 +188,13 @@ def test_only_the_final_failure_of_a_durable_job_is_waited_for(
     assert on_disk(path)[held.id] == FAILED
 
 
-def test_a_durable_job_is_discarded_on_disk(manager: QueueManager, path: Path) -> None:
+def test_discarding_a_durable_job_is_written_to_disk(manager: QueueManager, path: Path) -> None:
     job = manager.push("q", durable=True)
     manager.discard(job)
     assert on_disk(path)[job.id] == FAILED
 
 
-def test_a_job_is_as_durable_after_a_restart(disk: Disk, path: Path) -> None:
+def test_a_job_stays_durable_after_a_restart(disk: Disk, path: Path) -> None:
     with QueueManager(path) as manager:
         manager.push("q", durable=True)
     with QueueManager(SqliteStorage(path, **SLOW)) as manager:  # type: ignore[arg-type]
@@ -289,7 +289,7 @@ def test_an_ack_whose_commit_fails_is_accepted_and_raises(
     assert on_disk(path)[second.id] == FAILED
 
 
-def test_a_batch_of_acks_is_complete_before_it_raises_that_it_is_not_on_disk(
+def test_a_batch_of_acks_is_fully_applied_before_a_commit_error_is_raised(
     manager: QueueManager, disk: Disk
 ) -> None:
     for i in range(3):
@@ -582,7 +582,7 @@ def test_new_jobs_and_after_a_minute_all_jobs_start_without_waiting_for_the_disk
 
 
 @pytest.mark.slow
-def test_a_job_that_kills_its_process_is_charged_an_attempt_each_time(tmp_path: Path) -> None:
+def test_a_job_that_kills_its_process_uses_an_attempt_each_time(tmp_path: Path) -> None:
     import subprocess
     import sys
 

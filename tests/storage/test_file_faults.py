@@ -150,7 +150,7 @@ def test_no_job_is_lost_while_due_jobs_become_ready(tmp_path: Path, disk: Disk, 
     manager.close()
 
 
-def test_after_a_restart_state_result_counts_and_listings_agree_as_before(tmp_path: Path) -> None:
+def test_state_results_counts_and_listings_are_the_same_after_a_restart(tmp_path: Path) -> None:
     clock = VirtualClock()
     manager = stepped(tmp_path / "jobs.db", clock)
     jobs = [manager.push("q", i, attempts=1) for i in range(5)]
@@ -180,7 +180,7 @@ def test_after_a_restart_state_result_counts_and_listings_agree_as_before(tmp_pa
         assert visible(again) == before
 
 
-def test_jobs_of_a_killed_process_finish_with_one_worker_in_the_next(
+def test_jobs_of_a_killed_process_are_finished_by_one_worker_in_the_next_process(
     tmp_path: Path,
 ) -> None:
     with QueueManager(tmp_path / "a.db") as manager:
@@ -380,7 +380,7 @@ def test_a_payload_that_cannot_be_decoded_fails_only_its_own_job(
         assert manager.counts("q").failed == 0
 
 
-def test_a_decoding_error_is_charged_only_to_the_job_whose_payload_it_is(tmp_path: Path) -> None:
+def test_a_decoding_error_counts_only_against_the_job_with_the_bad_payload(tmp_path: Path) -> None:
     ids = with_bad_payload(tmp_path / "jobs.db", 1)
     with stepped(tmp_path / "jobs.db", VirtualClock()) as manager:
         queue = Queue("q", manager)
@@ -397,7 +397,7 @@ def test_a_decoding_error_is_charged_only_to_the_job_whose_payload_it_is(tmp_pat
         assert states[0] == states[2] != "failed"
 
 
-def test_one_file_under_several_names_is_one_file(
+def test_different_paths_to_one_file_are_treated_as_the_same_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # and there is no file called :memory:
@@ -419,7 +419,7 @@ def test_one_file_under_several_names_is_one_file(
 
 
 @pytest.mark.slow
-def test_large_jobs_that_come_and_go_keep_the_file_small(
+def test_adding_and_deleting_large_jobs_keeps_the_file_small(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     path = tmp_path / "jobs.db"

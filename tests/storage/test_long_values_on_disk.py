@@ -86,7 +86,7 @@ def test_a_long_payload_is_read_back(manager: QueueManager, path: Path, data: st
 
 @pytest.mark.parametrize("before", [LONG, SHORT])
 @pytest.mark.parametrize("after", [LONG + LONG, SHORT + SHORT])
-def test_a_changed_payload_is_stored_by_its_new_length(
+def test_a_changed_payload_is_stored_according_to_its_new_length(
     manager: QueueManager, path: Path, meanwhile: Callable[[], None], before: str, after: str
 ) -> None:
     job = manager.push("q", before)

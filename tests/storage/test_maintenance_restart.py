@@ -19,7 +19,7 @@ def crash(h: Harness, path: Path) -> None:
     check(h.manager)
 
 
-def test_expired_keys_are_free_after_a_crash_and_the_others_held(tmp_path: Path) -> None:
+def test_after_a_crash_expired_keys_are_free_and_other_keys_are_held(tmp_path: Path) -> None:
     path = tmp_path / "jobs.db"
     with Harness(path) as h:
         queue = h.queue("q")
@@ -120,7 +120,7 @@ def test_surplus_finished_jobs_are_deleted_from_the_file_and_their_dependents_ru
         assert manager.wait_for(dependent, timeout=0) is None
 
 
-def test_after_a_crash_jobs_released_before_are_not_charged_and_running_ones_are(
+def test_after_a_crash_running_jobs_use_an_attempt_and_released_jobs_do_not(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "jobs.db"

@@ -58,7 +58,7 @@ def test_the_file_can_be_given_as_text_as_path_or_as_storage(path: Path, made: A
         assert manager.pull("q").data == 1
 
 
-def test_two_managers_do_not_share_a_file_nor_a_storage(path: Path) -> None:
+def test_two_managers_cannot_use_the_same_file_or_storage(path: Path) -> None:
     storage = SqliteStorage(path)
     with opened(storage):
         for second in (storage, path):
@@ -128,7 +128,7 @@ def test_a_file_whose_lock_file_was_deleted_still_accepts_only_one_manager(path:
 
 
 @pytest.mark.posix
-def test_an_idle_manager_notices_that_another_one_took_its_file(
+def test_an_idle_manager_notices_that_another_manager_took_its_file(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     import fcntl
@@ -415,7 +415,7 @@ def test_the_default_manager_opens_the_file_of_the_environment_variable(tmp_path
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wrong", [":memory:", "nowhere/jobs.db", "folder", "letters.txt", "a/"])
-def test_an_error_of_that_file_names_the_variable_and_is_not_ignored(
+def test_an_error_opening_the_default_file_names_the_variable_and_is_raised(
     tmp_path: Path, wrong: str
 ) -> None:
     (tmp_path / "folder").mkdir()
@@ -538,7 +538,7 @@ def test_a_connection_string_or_unexpanded_variable_does_not_become_a_file(
     assert not os.listdir()
 
 
-def test_files_with_such_names_open_if_they_exist_or_are_clearly_paths(
+def test_files_with_suspicious_names_open_if_they_exist_or_are_clearly_paths(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

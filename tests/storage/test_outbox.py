@@ -71,7 +71,7 @@ def rows(shop):
 
 
 @pytest.mark.parametrize("journal", ["delete", "wal"])
-def test_a_job_comes_with_the_commit_and_its_row_goes(manager, shop, journal, clock):
+def test_a_commit_adds_the_job_and_its_outbox_row_is_deleted(manager, shop, journal, clock):
     shop.execute(f"PRAGMA journal_mode = {journal}").fetchall()
     with shop:
         shop.execute("INSERT INTO orders VALUES (17)")
@@ -87,7 +87,7 @@ def test_a_job_comes_with_the_commit_and_its_row_goes(manager, shop, journal, cl
     assert rows(shop) == 0
 
 
-def test_a_rollback_takes_jobs_back_also_to_a_savepoint(manager, shop):
+def test_a_rollback_discards_jobs_including_a_rollback_to_a_savepoint(manager, shop):
     with suppress(Undo), shop, manager.joining(shop):
         lost = manager.push("q", 1)
         raise Undo
@@ -157,7 +157,9 @@ def test_an_id_is_known_right_after_the_commit_in_a_shared_file(shop, tmp_path):
             assert lookup(joined, job_id)
 
 
-def test_a_lookup_does_not_fail_under_the_lock_of_its_own_transaction(manager, shop, monkeypatch):
+def test_a_lookup_does_not_fail_while_its_own_transaction_locks_the_database(
+    manager, shop, monkeypatch
+):
     monkeypatch.setattr("bunqueue_py.engines.memory.relay._BUSY_TIMEOUT_S", 0)
     shop.execute("BEGIN EXCLUSIVE")
     with shop, manager.joining(shop):
@@ -166,7 +168,7 @@ def test_a_lookup_does_not_fail_under_the_lock_of_its_own_transaction(manager, s
     assert manager.get_state(job_id) == "waiting"
 
 
-def test_options_mean_what_they_mean_outside(manager, shop):
+def test_job_options_work_the_same_inside_a_transaction(manager, shop):
     facts = "state priority run_at tags group custom_id max_attempts data".split()
     for n, options in enumerate(
         [
@@ -186,7 +188,7 @@ def test_options_mean_what_they_mean_outside(manager, shop):
         assert [getattr(inside, fact) for fact in facts] == expected
 
 
-def test_answers_of_the_queue_wait_for_the_commit(manager, shop):
+def test_calls_that_need_the_queue_are_unavailable_before_the_commit(manager, shop):
     first = manager.push("q", 1, custom_id="c")
     with shop, manager.joining(shop):
         second = manager.push("q", 2, custom_id="c")
@@ -230,7 +232,7 @@ def test_jobs_of_a_batch_depend_on_each_other(manager, shop):
 
 
 @pytest.mark.parametrize("width", [2, 300])
-def test_a_flow_comes_whole(manager, shop, width):
+def test_a_flow_added_in_a_transaction_arrives_complete(manager, shop, width):
     children = [FlowNode("parts", "part", n) for n in range(width)]
     with shop, manager.joining(shop):
         flow = FlowProducer(manager).add(FlowNode("q", "sum", children=children, custom_id="f"))
@@ -242,7 +244,7 @@ def test_a_flow_comes_whole(manager, shop, width):
     assert list(manager.pull("q").children_values().values()) == list(range(width))
 
 
-def test_a_refused_add_leaves_the_transaction_whole(manager, shop):
+def test_a_refused_add_leaves_the_transaction_intact(manager, shop):
     parent = manager.push("other")
     with shop, manager.joining(shop):
         manager.push("q", 1)
@@ -262,7 +264,7 @@ def test_a_refused_add_leaves_the_transaction_whole(manager, shop):
     assert arrived(manager) == [1, 6]
 
 
-def test_a_block_holds_for_its_manager_and_thread_and_the_innermost_counts(
+def test_joining_applies_to_one_manager_and_thread_and_the_innermost_block_wins(
     manager, shop, open_manager, tmp_path
 ):
     with (
@@ -315,7 +317,7 @@ def test_connections_without_a_transaction_to_join_are_refused(open_manager, sho
         join(shop)
 
 
-def test_health_tells_of_rows_that_are_refused_until_they_fit(manager, shop, clock):
+def test_health_reports_refused_outbox_rows_until_they_are_accepted(manager, shop, clock):
     with shop, manager.joining(shop):
         jobs = [manager.push("q", n, group="g", group_limit=1) for n in (1, 2)]
         damaged = manager.push("q", 3)
@@ -334,7 +336,7 @@ def test_health_tells_of_rows_that_are_refused_until_they_fit(manager, shop, clo
     assert manager.health().ok
 
 
-def test_health_tells_of_a_database_that_stays_locked(manager, shop, clock, monkeypatch):
+def test_health_reports_a_database_that_stays_locked(manager, shop, clock, monkeypatch):
     with shop, manager.joining(shop):
         manager.push("q", 1)
     shop.execute("BEGIN EXCLUSIVE")
@@ -353,7 +355,7 @@ def errors(caplog):
     return [record.getMessage() for record in caplog.records if record.levelno >= logging.ERROR]
 
 
-def test_a_refused_row_is_logged_once_whoever_meets_it_first(manager, shop, clock, caplog):
+def test_a_refused_outbox_row_is_logged_only_once(manager, shop, clock, caplog):
     with shop, manager.joining(shop):
         manager.push("q", depends_on=["unknown"])
     manager.flush()
@@ -365,9 +367,7 @@ def test_a_refused_row_is_logged_once_whoever_meets_it_first(manager, shop, cloc
 
 
 @pytest.mark.posix
-def test_health_tells_of_a_database_that_is_gone_with_its_jobs(
-    manager, shop, tmp_path, clock, caplog
-):
+def test_health_reports_a_deleted_database_that_held_jobs(manager, shop, tmp_path, clock, caplog):
     with shop, manager.joining(shop):
         manager.push("q", 1)
     os.rename(tmp_path / "shop.db", tmp_path / "away.db")
@@ -394,7 +394,7 @@ def test_an_unreachable_database_does_not_count_as_deleted(open_manager, shop, t
         assert not manager.health().ok
 
 
-def test_a_row_that_the_queue_cannot_be_told_of_is_logged(open_manager, shop, caplog):
+def test_a_failure_to_notify_the_queue_of_an_outbox_row_is_logged(open_manager, shop, caplog):
     with open_manager() as manager, shop, manager.joining(shop):
         shop.set_trace_callback(lambda statement: "INSERT" in statement and manager.close())
         manager.push("q", 1)
@@ -403,7 +403,7 @@ def test_a_row_that_the_queue_cannot_be_told_of_is_logged(open_manager, shop, ca
         assert arrived(manager) == [1]
 
 
-def test_health_tells_that_no_thread_could_be_started(shop, monkeypatch):
+def test_health_reports_that_no_thread_could_be_started(shop, monkeypatch):
     def refuse(thread):
         raise RuntimeError("can't start new thread")
 
@@ -461,7 +461,9 @@ def test_without_autocommit_no_restart_writes_or_repeats_a_job(open_manager, str
         strict.close()
 
 
-def test_without_autocommit_rows_go_once_nobody_can_be_reading(open_manager, strict, tmp_path):
+def test_without_autocommit_rows_are_deleted_once_no_reader_can_be_active(
+    open_manager, strict, tmp_path
+):
     with open_manager() as manager:
         with strict, manager.joining(strict):
             manager.push("q", 1)
@@ -470,7 +472,7 @@ def test_without_autocommit_rows_go_once_nobody_can_be_reading(open_manager, str
         assert rows(shop) == 0
 
 
-def test_the_next_start_takes_new_rows_and_none_twice(open_manager, shop):
+def test_the_next_start_imports_new_outbox_rows_exactly_once(open_manager, shop):
     with open_manager() as manager, manager.joining(shop):
         manager.push("q", 1, remove_on_complete=True)
         shop.commit()
@@ -496,7 +498,7 @@ def test_the_id_of_a_duplicate_is_known_after_a_restart(open_manager, shop):
         check(manager)
 
 
-def test_the_application_can_go_on_reading_and_keeps_its_last_rowid(manager, shop):
+def test_the_application_can_continue_reading_and_keeps_its_last_rowid(manager, shop):
     shop.execute("PRAGMA journal_mode = wal").fetchall()
     with shop:
         shop.executemany("INSERT INTO orders (rowid) VALUES (?)", zip(range(70, 75)))
@@ -515,7 +517,7 @@ def test_jobs_can_be_added_while_a_statement_returns_rows(manager, shop):
     assert sorted(arrived(manager)) == [1, 2, 3]
 
 
-def test_two_queues_use_one_table_that_a_migration_has_made(open_manager, shop):
+def test_two_queues_share_an_outbox_table_created_by_a_migration(open_manager, shop):
     page = (ROOT / "docs" / "transactions.md").read_text("utf-8")
     shop.execute(re.search(r"```sql\n(.*?)```", page, re.DOTALL)[1])
     with open_manager("a.db") as a, open_manager("b.db") as b:
@@ -526,7 +528,7 @@ def test_two_queues_use_one_table_that_a_migration_has_made(open_manager, shop):
     assert rows(shop) == 0
 
 
-def test_health_tells_of_rows_for_a_file_that_was_moved(open_manager, shop, tmp_path):
+def test_health_reports_outbox_rows_for_a_moved_file(open_manager, shop, tmp_path):
     with shop, open_manager() as manager, manager.joining(shop):
         manager.push("q", 1)
     os.rename(tmp_path / "jobs.db", tmp_path / "moved.db")
@@ -551,7 +553,7 @@ def test_the_testing_kit_runs_committed_jobs(shop):
         assert kit.manager.get_result(job_id) == 4
 
 
-def test_tasks_of_a_process_that_has_joined_and_no_thread_stays(shop, tmp_path):
+def test_a_connected_process_adds_tasks_in_a_transaction_and_leaks_no_thread(shop, tmp_path):
     with (
         QueueManager(tmp_path / "jobs.db", share=True) as owner,
         QueueManager(tmp_path / "jobs.db", share="join") as joined,
@@ -574,7 +576,7 @@ def test_tasks_of_a_process_that_has_joined_and_no_thread_stays(shop, tmp_path):
         assert rows(shop) == 0
 
 
-def test_handlers_of_a_worker_that_starts_in_the_block_do_not_join(shop):
+def test_handlers_of_a_worker_started_in_a_joining_block_do_not_join_the_transaction(shop):
     with QueueManager() as manager:
         job = manager.push("q")
         worker = Worker(Queue("q", manager), lambda job: manager.push("next").id)
@@ -582,7 +584,7 @@ def test_handlers_of_a_worker_that_starts_in_the_block_do_not_join(shop):
             assert manager.get_state(job.result(30)) == "waiting"
 
 
-def test_coroutines_join_too_and_a_task_that_outlives_the_block_does_not(shop, tmp_path):
+def test_coroutines_join_the_transaction_but_not_tasks_that_outlive_the_block(shop, tmp_path):
     async def main():
         with manager.joining(shop):
             await manager.aio.push("q", "inside")

@@ -80,7 +80,7 @@ def work_off(folder):
 
 
 @pytest.mark.slow
-def test_the_books_balance_after_a_kill_at_every_step(tmp_path):
+def test_no_job_is_lost_or_duplicated_after_a_kill_at_any_step(tmp_path):
     seen = set()
     for step in count():
         folder = tmp_path / str(step)

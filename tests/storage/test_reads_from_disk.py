@@ -154,7 +154,7 @@ ALL: dict[str, Any] = {"keep_completed": None, "max_completed_bytes": 0}
 
 
 @pytest.mark.parametrize("size", [10, 5_000])
-def test_with_all_kept_a_job_evicted_from_memory_is_found_in_the_file(path: str, size: int) -> None:
+def test_if_all_jobs_are_kept_an_evicted_job_is_found_in_the_file(path: str, size: int) -> None:
     data, result = "d" * size, "r" * size
     clock = VirtualClock()
     with opened(path, clock, **ALL) as manager:
@@ -227,7 +227,7 @@ def test_changes_made_while_the_disk_fails_take_precedence_over_the_file(
         assert on_disk(path) & {gone.id, again.id} == {again.id}
 
 
-def test_without_a_file_max_completed_bytes_applies_even_with_all_kept() -> None:
+def test_without_a_file_max_completed_bytes_applies_even_if_all_jobs_are_kept() -> None:
     with opened(None, **ALL) as manager:
         job = finish(manager, 1)
         assert manager.get_job(job.id) is None

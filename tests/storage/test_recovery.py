@@ -94,7 +94,7 @@ def pulled(manager: QueueManager, queue: str = "q") -> Any:
 # -- runs that were under way ----------------------------------------------------------------------
 
 
-def test_a_run_interrupted_by_a_kill_is_charged_an_attempt_and_waits_for_its_back_off(
+def test_a_run_interrupted_by_a_kill_counts_as_an_attempt_and_backs_off(
     bench: Bench,
 ) -> None:
     manager = bench.open()
@@ -109,7 +109,7 @@ def test_a_run_interrupted_by_a_kill_is_charged_an_attempt_and_waits_for_its_bac
     assert pulled(again).id == job.id
 
 
-def test_an_attempt_is_charged_once_even_if_the_recovery_is_killed(bench: Bench) -> None:
+def test_an_attempt_is_counted_once_even_if_the_recovery_is_killed(bench: Bench) -> None:
     manager = bench.open()
     manager.push("q", 1, attempts=3, backoff=Backoff.fixed(0))
     job = pulled(manager)
@@ -146,7 +146,7 @@ def claimed(manager: QueueManager, limit: int) -> list[Any]:
     return list(backend.claim("q", limit, 30_000, "worker", backend.wait_handle()))
 
 
-def test_a_kill_charges_only_those_prefetched_jobs_that_had_started(bench: Bench) -> None:
+def test_a_kill_uses_an_attempt_only_for_prefetched_jobs_that_had_started(bench: Bench) -> None:
     manager = bench.open()
     ids = [manager.push("q", n, backoff=Backoff.fixed(0)).id for n in range(5)]
     held = claimed(manager, 4)
@@ -169,7 +169,9 @@ def test_a_kill_charges_only_those_prefetched_jobs_that_had_started(bench: Bench
     assert sorted(order) == sorted(ids[:2] + ids[3:])
 
 
-def test_a_kill_charges_a_prefetched_job_whose_start_a_listener_was_told(bench: Bench) -> None:
+def test_a_kill_uses_an_attempt_of_a_prefetched_job_reported_to_a_listener_as_started(
+    bench: Bench,
+) -> None:
     manager = bench.open()
     manager.events.subscribe(lambda event: None, types="active")
     ids = [manager.push("q", n).id for n in range(3)]
@@ -181,7 +183,7 @@ def test_a_kill_charges_a_prefetched_job_whose_start_a_listener_was_told(bench: 
     assert [job and job.attempts_made for job in found] == [1, 1, 0]
 
 
-def test_a_kill_charges_exactly_the_running_jobs(
+def test_a_kill_uses_an_attempt_of_exactly_the_running_jobs(
     bench: Bench,
 ) -> None:
     manager = bench.open()
@@ -201,7 +203,7 @@ def test_a_kill_charges_exactly_the_running_jobs(
     assert [job and job.stall_count for job in found] == [0, 0, 0, 1, 1, 1, 1, 0]
 
 
-def test_a_prefetched_job_that_was_changed_or_returned_before_its_start_is_not_charged(
+def test_a_prefetched_job_changed_or_requeued_before_its_start_uses_no_attempt(
     bench: Bench,
 ) -> None:
     manager = bench.open()
@@ -250,7 +252,7 @@ def test_a_job_still_waits_for_its_many_children_after_a_kill(bench: Bench) -> N
     assert pulled(again).id == parent.id
 
 
-def test_a_regular_close_charges_no_attempt_and_keeps_the_order(bench: Bench) -> None:
+def test_a_regular_close_uses_no_attempt_and_keeps_the_order(bench: Bench) -> None:
     manager = bench.open()
     ids = [manager.push("q", n).id for n in range(5)]
     assert [pulled(manager).id, pulled(manager).id] == ids[:2]
@@ -315,7 +317,7 @@ def test_jobs_with_the_same_sequence_number_on_disk_are_renumbered(bench: Bench)
     ],
     ids=lambda special: next(iter(special)),
 )
-def test_a_job_with_special_options_keeps_its_place_after_a_kill(
+def test_a_job_with_special_options_keeps_its_position_after_a_kill(
     bench: Bench, special: dict[str, Any], plain_before: int
 ) -> None:
     with QueueManager(clock=bench.clock, background=False) as unharmed:
@@ -505,7 +507,7 @@ def test_a_clock_set_forward_during_a_restart_makes_delayed_jobs_due(bench: Benc
 
 
 @pytest.mark.parametrize("broken", ["meta = 'nonsense'", "state = 99", "meta = X'FF'"])
-def test_a_row_that_does_not_decode_is_a_dead_letter_with_its_bytes(
+def test_an_undecodable_row_becomes_a_dead_letter_with_its_raw_bytes(
     bench: Bench, broken: str
 ) -> None:
     manager = bench.open()
@@ -596,7 +598,7 @@ def test_the_error_of_a_second_manager_names_the_owner_of_the_file(bench: Bench)
 
 
 @pytest.mark.posix
-def test_the_error_names_an_owner_in_another_process_whose_death_frees_the_file(
+def test_the_error_names_the_owning_process_and_its_death_frees_the_file(
     bench: Bench,
 ) -> None:
     def begin() -> None:
@@ -794,7 +796,7 @@ def said_of(manager: QueueManager) -> dict[str, object]:
     }
 
 
-def test_everything_else_that_a_file_keeps_survives_a_kill(tmp_path: Path) -> None:
+def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
     path, clock = tmp_path / "jobs.db", VirtualClock()
     manager = opened(path, clock)
     mail, other = Queue("mail", manager), Queue("other", manager)

@@ -450,7 +450,7 @@ def test_expired_held_keys_are_deleted_from_the_file_as_newer_ones_are_taken(hou
     assert house.manager.stats().memory["deduplication_keys"] <= 10
 
 
-def test_a_held_key_of_a_deleted_job_leaves_the_file_when_another_job_takes_it(
+def test_a_held_key_of_a_deleted_job_is_removed_from_the_file_when_it_is_reused(
     house: House,
 ) -> None:
     hold(house, "k")
@@ -506,14 +506,14 @@ def many(manager: QueueManager, queue: str, **options: Any) -> list[Job]:
     return manager.push_batch(queue, [JobSpec("n", **options)] * 40)
 
 
-def test_the_edges_of_a_deleted_job_leave_the_file(house: House) -> None:
+def test_dependency_edges_of_a_deleted_job_are_removed_from_the_file(house: House) -> None:
     job = house.queue.add("job", depends_on=many(house.manager, "first"))
     assert rows_of(house, "edges")
     job.remove()
     assert not rows_of(house, "edges")
 
 
-def test_the_proof_of_a_deleted_dependency_leaves_the_file_with_its_last_dependent(
+def test_the_tombstone_of_a_dependency_is_removed_from_the_file_with_its_last_dependent(
     house: House,
 ) -> None:
     first = house.queue.add("first", remove_on_complete=True)
@@ -537,7 +537,7 @@ def test_a_completed_job_whose_many_dependencies_are_gone_can_run_again_after_a_
     assert house.pull().id == job.id
 
 
-def test_a_changed_edge_among_many_is_written_though_nothing_else_changed_in_its_shard(
+def test_a_changed_dependency_edge_is_written_even_if_its_shard_has_no_other_change(
     path: Path,
 ) -> None:
     def edges() -> list[Any]:
@@ -579,7 +579,7 @@ def test_retry_and_expiry_times_removed_by_new_settings_stay_removed_after_a_res
 # -- admission numbers -----------------------------------------------------------------------------
 
 
-def test_a_job_released_after_a_restart_keeps_its_place_after_the_next(
+def test_a_job_released_between_two_restarts_keeps_its_position(
     house: House,
 ) -> None:
     first, second = (house.queue.add("job", n) for n in (1, 2))

@@ -500,7 +500,7 @@ def test_a_repeating_job_continues_after_a_restart_and_a_kill(house: House) -> N
     assert house.queue.counts().completed == 1  # one holds the custom id
 
 
-def test_the_end_of_a_repeating_run_and_the_next_one_are_written_together(
+def test_finishing_a_repeating_job_and_adding_its_next_run_are_written_together(
     disk: Disk, house: House
 ) -> None:
     house.queue.add("x", repeat=Repeat(every=60), remove_on_complete=True)

@@ -44,7 +44,7 @@ def tell() -> None:
     """Never called in these tests."""
 
 
-def test_after_a_commit_for_one_durable_job_the_next_starts_at_once(
+def test_after_a_commit_for_one_durable_job_the_next_commit_starts_at_once(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.wait_for(1, tell, force=False)
@@ -55,7 +55,7 @@ def test_after_a_commit_for_one_durable_job_the_next_starts_at_once(
     assert coordinator.next_task(5.1) == (WRITE, 0.0)
 
 
-def test_after_a_commit_for_several_durable_jobs_the_next_waits_briefly_for_as_many(
+def test_after_a_group_commit_the_next_commit_waits_briefly_for_as_many_durable_jobs(
     coordinator: CommitCoordinator,
 ) -> None:
     for _ in range(3):
@@ -131,7 +131,7 @@ def test_a_single_durable_job_wakes_the_writer_long_after_a_shared_commit(
     assert clock.now == 1000
 
 
-def test_a_forced_commit_is_not_answered_by_one_that_started_before(
+def test_a_forced_commit_is_not_satisfied_by_an_earlier_commit(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.marked(5.0)
@@ -161,7 +161,7 @@ def test_the_first_retry_after_a_success_comes_soon(coordinator: CommitCoordinat
     assert coordinator.next_task(6.0) == (WRITE, pytest.approx(writer_module.FIRST_DISK_RETRY))
 
 
-def test_the_allowed_number_of_unwritten_rows_follows_the_speed_of_the_disk(
+def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
     coordinator: CommitCoordinator,
 ) -> None:
     assert coordinator.row_limit == 2 * writer_module.COMMIT_ROWS
@@ -179,7 +179,7 @@ def test_the_allowed_number_of_unwritten_rows_follows_the_speed_of_the_disk(
     assert coordinator.row_limit == room > writer_module.MIN_ROW_LIMIT
 
 
-def test_a_cut_larger_than_allowed_does_not_lower_the_allowed_number_to_zero(
+def test_an_oversized_cut_does_not_lower_the_unwritten_row_limit_to_zero(
     coordinator: CommitCoordinator,
 ) -> None:
     # 100,000 rows/s, in which 2,500 take a quarter of the lag
@@ -187,7 +187,7 @@ def test_a_cut_larger_than_allowed_does_not_lower_the_allowed_number_to_zero(
     assert coordinator.row_limit == pytest.approx(2500)
 
 
-def test_the_allowed_number_of_unwritten_rows_falls_quickly_and_grows_slowly(
+def test_the_unwritten_row_limit_falls_quickly_and_grows_slowly(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.row_limit = 8000.0
@@ -199,7 +199,7 @@ def test_the_allowed_number_of_unwritten_rows_falls_quickly_and_grows_slowly(
     assert coordinator.row_limit == pytest.approx(2500 * 1.25)
 
 
-def test_a_small_fast_commit_does_not_change_the_allowed_number_of_unwritten_rows(
+def test_a_small_fast_commit_does_not_change_the_unwritten_row_limit(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.row_limit = 8000.0
@@ -209,7 +209,7 @@ def test_a_small_fast_commit_does_not_change_the_allowed_number_of_unwritten_row
     assert coordinator.row_limit == pytest.approx(8000 * 25 / 30)
 
 
-def test_after_changes_had_to_wait_the_writer_collects_for_an_interval(
+def test_after_backpressure_the_writer_collects_changes_for_an_interval(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.marked(5.0)

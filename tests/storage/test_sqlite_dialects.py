@@ -69,7 +69,7 @@ def test_old_versions_of_sqlite_and_python_accept_every_statement(
 
 
 @pytest.mark.usefixtures("old")
-def test_a_file_killed_within_a_checkpoint_opens_where_the_schema_is_defended(
+def test_a_file_killed_during_a_checkpoint_opens_in_defensive_mode(
     path: Path, tmp_path: Path
 ) -> None:
     torn = tmp_path / "torn.db"
@@ -88,7 +88,7 @@ def test_a_file_killed_within_a_checkpoint_opens_where_the_schema_is_defended(
         assert queues.counts("q").waiting == 30
 
 
-def test_a_backup_replaces_one_whose_log_was_left_empty(path: Path, tmp_path: Path) -> None:
+def test_a_backup_replaces_an_older_backup_with_an_empty_log(path: Path, tmp_path: Path) -> None:
     copy = tmp_path / "copy.db"
     with manager(path) as queues:
         queues.backup(copy)

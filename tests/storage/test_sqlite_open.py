@@ -474,7 +474,7 @@ def test_a_foreign_database_is_recognized_by_its_first_page(path: Path, tmp_path
         b"\x7fELF" + bytes(range(256)) * 20,
     ],
 )
-def test_a_file_that_is_no_database_is_refused_untouched(path: Path, content: bytes) -> None:
+def test_a_non_database_file_is_refused_untouched(path: Path, content: bytes) -> None:
     path.write_bytes(content)
     refuses(path, StorageCorruptError, "not an SQLite database|damaged")
 
@@ -500,7 +500,7 @@ def test_a_newer_version_that_is_only_in_the_log_is_refused_too(path: Path, tmp_
     assert after == before
 
 
-def test_an_impossible_version_is_damage(path: Path) -> None:
+def test_an_impossible_version_is_reported_as_corruption(path: Path) -> None:
     make_file(path)
     damage(path, 60, bytes(4))
     refuses(path, StorageCorruptError, "never existed")
@@ -539,7 +539,7 @@ def test_after_a_crash_the_file_is_checked_and_its_log_read(
     close_database(owner.connection, str(cut))
 
 
-def test_a_file_counts_as_unclean_from_its_opening_on(path: Path, tmp_path: Path) -> None:
+def test_a_file_is_marked_unclean_as_soon_as_it_is_opened(path: Path, tmp_path: Path) -> None:
     make_file(path)
     with opened(path):
         cut = crash_copy(path, tmp_path / "cut.db")
@@ -571,7 +571,7 @@ def test_a_damaged_index_found_after_a_crash_refuses_the_file_untouched(path: Pa
 
 
 @pytest.mark.parametrize("make", [make_file, make_unclean])
-def test_a_schema_that_cannot_even_be_quoted_is_damage(
+def test_a_garbled_schema_is_reported_as_corruption(
     path: Path, make: Callable[[Path], Path]
 ) -> None:
     make(path)
@@ -595,7 +595,7 @@ def test_a_file_truncated_in_its_first_page_is_refused_untouched(path: Path) -> 
     refuses(path, StorageCorruptError, "damaged|not an SQLite database")
 
 
-def test_an_empty_file_with_a_filled_log_is_refused_untouched(path: Path, tmp_path: Path) -> None:
+def test_an_empty_file_with_a_nonempty_log_is_refused_untouched(path: Path, tmp_path: Path) -> None:
     with opened(tmp_path / "source.db") as connection:
         add_job(connection, 1)
         crash_copy(tmp_path / "source.db", path)
@@ -615,7 +615,7 @@ def test_the_log_of_a_deleted_file_does_not_damage_a_new_one(path: Path, tmp_pat
     assert names(path.parent) == ["jobs.db"]
 
 
-def test_a_missing_table_is_damage(path: Path) -> None:
+def test_a_missing_table_is_reported_as_corruption(path: Path) -> None:
     make_file(path)
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("DROP TABLE results")
@@ -829,7 +829,7 @@ def test_extended_error_codes_change_the_message_only_where_that_helps() -> None
     assert "another program" in str(busy)
 
 
-def test_an_io_error_on_a_disk_without_room_is_a_full_disk(
+def test_an_io_error_on_a_full_disk_is_reported_as_disk_full(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(module, "_is_disk_full", lambda path: True)

@@ -76,7 +76,7 @@ def test_another_process_is_named_in_the_refusal(path: str) -> None:
         assert "open_readonly" in str(caught.value)
 
 
-def test_a_holder_on_another_host_is_named_with_it(
+def test_a_lock_holder_on_another_host_is_named_with_its_host(
     path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
@@ -107,7 +107,7 @@ def test_the_lock_file_of_a_killed_process_does_not_block_the_next_owner(path: s
         owned.release()
 
 
-def test_a_longer_text_of_an_earlier_owner_is_overwritten_completely(path: str) -> None:
+def test_longer_lock_file_contents_from_an_earlier_owner_are_fully_overwritten(path: str) -> None:
     with open(path + ".lock", "w") as file:
         file.write("1234567890\nsome-host-with-a-long-name\nand more\n" * 5)
     owned = take(path)
@@ -118,7 +118,7 @@ def test_a_longer_text_of_an_earlier_owner_is_overwritten_completely(path: str) 
     owned.release()
 
 
-def test_the_lock_file_keeps_the_number_of_joined_processes(path: str) -> None:
+def test_the_lock_file_keeps_the_number_of_connected_processes(path: str) -> None:
     owned = Ownership.take(path, 0, SystemClock(), shared=True)
     owned.count_peers(12)
     owned.release()
@@ -208,7 +208,7 @@ def test_a_link_planted_in_place_of_the_lock_file_is_not_followed(
 
 
 @pytest.mark.posix
-def test_a_lock_on_a_lock_file_deleted_meanwhile_is_tried_again(
+def test_locking_is_retried_if_the_lock_file_was_deleted_meanwhile(
     path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = module._lock
@@ -237,7 +237,7 @@ def test_subprocesses_do_not_inherit_the_lock(path: str) -> None:
 
 
 @pytest.mark.posix
-def test_the_lock_files_mode_is_left_to_the_umask(path: str) -> None:
+def test_the_mode_of_the_lock_file_follows_the_umask(path: str) -> None:
     before = os.umask(0o027)
     try:
         owned = take(path)
@@ -271,7 +271,7 @@ def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: st
 
 
 @pytest.mark.posix
-def test_a_forked_child_that_collects_its_copy_does_not_release_the_ownership_of_its_parent(
+def test_garbage_collection_in_a_forked_child_does_not_release_the_lock_of_the_parent(
     path: str,
 ) -> None:
     # of a thread, say, that was opening a file at the fork, and is not there any more
@@ -291,7 +291,7 @@ def test_a_forked_child_that_collects_its_copy_does_not_release_the_ownership_of
 
 
 @pytest.mark.posix
-def test_a_forked_child_that_disowns_its_copy_does_not_release_the_ownership_of_its_parent(
+def test_disowning_in_a_forked_child_does_not_release_the_lock_of_the_parent(
     path: str,
 ) -> None:
     owned = take(path)
@@ -361,7 +361,7 @@ def test_a_replaced_database_is_noticed(owned: Ownership, tmp_path: Path) -> Non
     assert "replaced by another file" in str(owned.find_problem())
 
 
-def test_a_database_that_does_not_exist_yet_is_no_trouble(path: str) -> None:
+def test_a_database_that_does_not_exist_yet_is_not_a_problem(path: str) -> None:
     owned = take(path)
     assert owned.find_problem() is None
     owned.release()
@@ -509,7 +509,7 @@ def test_on_windows_a_lock_file_that_is_being_deleted_is_opened_again(
     take_there(windows, path).release()
 
 
-def test_on_windows_other_errors_of_the_lock_are_not_taken_for_another_owner(
+def test_on_windows_other_lock_errors_are_not_mistaken_for_another_owner(
     windows: Any, locks: Locks, path: str
 ) -> None:
     locks.fails = errno.EIO

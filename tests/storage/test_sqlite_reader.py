@@ -221,7 +221,7 @@ def test_a_read_of_a_file_that_changes_at_every_attempt_raises(
 
 @pytest.mark.posix
 @pytest.mark.slow
-def test_readers_see_every_commit_whole_while_owners_come_and_go(
+def test_readers_see_only_whole_commits_while_owners_change(
     path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     # Two jobs a commit. Readers ask for as long as the owner's process lives.
@@ -302,7 +302,7 @@ def test_the_error_for_an_older_version_says_how_to_migrate(path: Path) -> None:
 
 
 @as_root
-def test_a_reader_on_a_read_only_file_system_reads_what_was_closed(tmp_path: Path) -> None:
+def test_a_reader_on_a_read_only_file_system_reads_a_closed_file(tmp_path: Path) -> None:
     with mounted(tmp_path / "disk") as disk:
         filled(disk / "jobs.db")
         remount(disk, "ro")

@@ -258,7 +258,7 @@ def test_only_options_that_differ_from_the_default_are_stored() -> None:
     }
 
 
-def test_what_a_file_leaves_out_never_changes() -> None:
+def test_the_defaults_omitted_from_stored_rows_never_change() -> None:
     """If a default changes, `_LEFT_OUT` in model/codec.py keeps the old one."""
     found = read_options("", 20)
     assert (found.attempts, found.backoff, found.stack_trace_limit) == (
@@ -465,7 +465,7 @@ def test_a_restored_back_off_function_works_and_is_stored_again() -> None:
 
 
 @pytest.mark.parametrize("fn", [lambda attempt, error: 1, inside(), Rules().bound, ModuleType("x")])
-def test_a_back_off_function_without_a_path_is_refused_on_request(fn: Any) -> None:
+def test_the_import_check_refuses_a_back_off_function_without_an_import_path(fn: Any) -> None:
     with pytest.raises(ValidationError, match="backoff must be a function at the top of a module"):
         checked_importable(fn, "backoff")
 
@@ -595,7 +595,7 @@ def test_statements_have_few_sizes_with_little_padding() -> None:
     assert all(rows <= rounded_rows(rows) <= rows * 1.5 for rows in range(1, MAX_ROWS + 1))
 
 
-def test_missing_rows_of_a_statement_repeat_the_last_one() -> None:
+def test_a_statement_is_padded_by_repeating_its_last_row() -> None:
     put = Statement("INSERT INTO t VALUES", "(?,?)", "", 999)
     text, values = put.filled(list("aabbccddee"))
     assert text == "INSERT INTO t VALUES(?,?),(?,?),(?,?),(?,?),(?,?),(?,?)"
@@ -621,7 +621,7 @@ def test_too_few_variables_for_one_row_is_an_error() -> None:
 
 
 @pytest.mark.slow
-def test_sqlite_takes_as_many_variables_as_it_says() -> None:
+def test_sqlite_accepts_as_many_variables_as_it_reports() -> None:
     connection = sqlite3.connect(":memory:")
     limit = variable_limit(connection)
     assert limit >= 999

@@ -101,7 +101,9 @@ def test_durations_are_seconds_or_timedeltas(path: Path) -> None:
     assert look(path, "SELECT id FROM jobs") == [(job.id,)]
 
 
-def test_nothing_is_opened_until_a_manager_opens_it(path: Path, storage: SqliteStorage) -> None:
+def test_a_storage_opens_nothing_until_a_manager_opens_it(
+    path: Path, storage: SqliteStorage
+) -> None:
     assert storage.persistent
     assert repr(storage) == f"SqliteStorage({str(path)!r})"
     storage.close()
@@ -120,7 +122,7 @@ def test_a_relative_path_is_resolved_when_it_is_given(
 
 
 @pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy, pickle.dumps])
-def test_it_cannot_be_copied_or_pickled(
+def test_a_storage_cannot_be_copied_or_pickled(
     storage: SqliteStorage, duplicate: Callable[[object], object]
 ) -> None:
     with pytest.raises(TypeError, match=r"jobs\.db.*cannot be copied or pickled.*the path"):
@@ -377,7 +379,7 @@ def test_changes_to_a_deleted_file_are_saved_beside_it(path: Path) -> None:
 
 
 @pytest.mark.posix
-def test_the_log_of_a_file_that_replaced_it_is_unchanged(path: Path) -> None:
+def test_closing_does_not_touch_the_log_of_a_file_that_replaced_the_database(path: Path) -> None:
     manager = managed(path)
     job = manager.push("emails")
     for suffix in ("", "-wal", "-shm"):

@@ -185,7 +185,7 @@ def make_short(path: Path) -> None:
         (make_short, StorageError if os.name == "posix" else StorageCorruptError),
     ],
 )
-def test_a_file_that_is_not_ours_is_never_replaced(
+def test_a_backup_never_replaces_a_foreign_file(
     path: Path, target: Path, make: Callable[[Path], None], kind: type[StorageError]
 ) -> None:
     filled(path)
@@ -264,7 +264,7 @@ def test_damage_in_the_source_is_reported_with_the_path_of_the_source(
     assert names(target.parent) == []
 
 
-def test_a_schema_that_cannot_even_be_quoted_is_damage(path: Path, target: Path) -> None:
+def test_a_garbled_schema_is_reported_as_corruption(path: Path, target: Path) -> None:
     filled(path)
     backup(path, target)
     for garbled in (path, target):
@@ -386,9 +386,7 @@ ORPHANS = {
 
 
 @pytest.mark.parametrize(("problem", "statement"), ORPHANS.items())
-def test_verify_reports_rows_that_do_not_belong_together(
-    path: Path, problem: str, statement: str
-) -> None:
+def test_verify_reports_inconsistent_rows(path: Path, problem: str, statement: str) -> None:
     with managed(path) as manager:
         job = manager.push_batch("emails", [("welcome", 1)] * 3)[0]
         manager.ack(manager.pull("emails"), 1)
@@ -414,7 +412,7 @@ def test_verify_reports_only_the_first_of_many_problems(path: Path) -> None:
     assert len(verify(path).problems) == 100
 
 
-def test_verify_returns_damage_and_does_not_raise_it(path: Path) -> None:
+def test_verify_returns_corruption_instead_of_raising(path: Path) -> None:
     ids = filled(path, 300, 100)
     content = path.read_bytes()
     leaf = next(

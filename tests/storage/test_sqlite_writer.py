@@ -467,7 +467,7 @@ def test_a_file_taken_by_another_owner_is_not_written_to(make: Callable[..., Ben
     trouble.clear()
 
 
-def test_a_lasting_failure_is_logged_once_at_its_beginning_and_end(
+def test_a_persistent_failure_is_logged_once_at_its_start_and_once_at_its_end(
     bench: Bench, caplog: pytest.LogCaptureFixture
 ) -> None:
     bench.add("a")
@@ -484,7 +484,7 @@ def test_a_lasting_failure_is_logged_once_at_its_beginning_and_end(
     assert [problem is None for problem in bench.changes] == [False, True]
 
 
-def test_a_new_reason_of_a_lasting_failure_is_logged(
+def test_a_new_reason_for_a_persistent_failure_is_logged(
     bench: Bench, caplog: pytest.LogCaptureFixture
 ) -> None:
     bench.add("a")
@@ -588,7 +588,7 @@ def test_flush_raises_if_no_cut_can_be_made(make: Callable[..., Bench], with_thr
     assert bench.ids() == ["a"]
 
 
-def test_without_a_thread_admit_writes(bench: Bench) -> None:
+def test_without_a_writer_thread_admit_does_the_write(bench: Bench) -> None:
     bench.add("a")
     bench.writer.wait_for_writer()
     assert bench.ids() == ["a"]
@@ -597,7 +597,7 @@ def test_without_a_thread_admit_writes(bench: Bench) -> None:
     assert len(bench.connection.executed) == executed
 
 
-def test_without_a_thread_admit_tries_again_only_when_it_is_time(bench: Bench) -> None:
+def test_without_a_writer_thread_admit_retries_only_when_the_retry_is_due(bench: Bench) -> None:
     bench.connection.fault = BUSY
     bench.add("a")
     bench.writer.wait_for_writer()  # raises nothing: the job is accepted

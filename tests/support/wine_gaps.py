@@ -15,6 +15,6 @@ GAPS = {
     "test_a_link_to_a_missing_file_creates_that_file": NO_LINKS,
     "test_a_backup_to_a_link_replaces_the_file_behind_it": NO_LINKS,
     "test_a_backup_to_the_file_itself_is_refused_under_any_name": NO_LINKS,
-    "test_one_file_under_several_names_is_one_file": NO_LINKS,
+    "test_different_paths_to_one_file_are_treated_as_the_same_file": NO_LINKS,
 }
 """The reason for each name of a test, with or without its `[parameters]`."""

@@ -21,7 +21,7 @@ START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 # -- a handler by itself ---------------------------------------------------------------------------
 
 
-def test_a_handler_can_be_called_by_itself() -> None:
+def test_a_handler_can_be_called_directly() -> None:
     def greet(job: Job) -> str:
         job.update_progress(50, "half")
         return f"hello {job.data['name']}"
@@ -141,7 +141,7 @@ def test_a_fixture_fails_the_test_that_leaks_a_thread(
         foreign.join()
 
 
-def test_a_thread_that_is_about_to_end_is_no_leak() -> None:
+def test_a_thread_that_is_about_to_end_is_not_a_leak() -> None:
     around = played(pytest_plugin.bunqueue)
     next(around)
     manager = QueueManager()

@@ -18,7 +18,7 @@ PATIENCE = 60
 
 
 @pytest.mark.parametrize("on", ["memory", "sqlite"])
-def test_no_delayed_job_starts_early_nor_much_too_late(
+def test_a_delayed_job_starts_neither_early_nor_very_late(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], on: str
 ) -> None:
     """Random delays up to 2 s, an idle worker, the real clock. What was due at one moment

@@ -102,7 +102,7 @@ def test_concurrent_durable_acks_share_a_commit(disk: Disk, tmp_path: Path) -> N
         assert {states[job.id] for job in jobs} == {COMPLETED}
 
 
-def test_a_failed_commit_raises_in_all_waiting_threads_and_their_jobs_are_accepted(
+def test_a_failed_commit_raises_in_all_waiting_threads_but_their_jobs_are_accepted(
     disk: Disk, tmp_path: Path
 ) -> None:
     path = tmp_path / "jobs.db"
@@ -154,7 +154,7 @@ def test_every_durable_push_that_waits_during_close_returns_or_raises_correctly(
     assert on_disk(path).keys() == set(kept)
 
 
-def test_durable_jobs_that_workers_run_end_on_disk_in_any_mixture(
+def test_any_mix_of_durable_jobs_run_by_workers_is_saved_to_disk(
     disk: Disk, tmp_path: Path
 ) -> None:
     path = tmp_path / "jobs.db"

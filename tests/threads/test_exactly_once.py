@@ -427,7 +427,7 @@ def test_one_queue_object_serves_sixteen_threads_with_every_method() -> None:
 
 
 @pytest.mark.slow
-def test_one_queue_object_serves_sixteen_threads_with_every_method_for_long(
+def test_one_queue_object_serves_sixteen_threads_with_every_method_in_a_long_run(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
     """The long form."""

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
 
 @pytest.mark.parametrize("owns", [True, False])
-def test_a_child_forked_without_hooks_connects_by_itself(tmp_path: Path, owns: bool) -> None:
+def test_a_child_forked_without_hooks_connects_automatically(tmp_path: Path, owns: bool) -> None:
     code = f"""
     owner = QueueManager("jobs.db", share=True)
     manager = owner if {owns} else QueueManager("jobs.db", share=True)
@@ -145,7 +145,7 @@ def test_an_add_in_an_ordinary_child_does_not_wait_for_its_commit(tmp_path: Path
 
 
 @pytest.mark.parametrize("call", ["events.subscribe(print)", "len(webhooks)", "unsubscribe()"])
-def test_what_a_child_has_inherited_does_not_use_the_connections_of_its_parent(
+def test_inherited_objects_in_a_child_do_not_use_the_connections_of_the_parent(
     tmp_path: Path, call: str
 ) -> None:
     code = f"""
@@ -162,7 +162,7 @@ def test_what_a_child_has_inherited_does_not_use_the_connections_of_its_parent(
     assert heard == "True"
 
 
-def test_a_child_that_takes_over_issues_other_tokens_than_its_parent(tmp_path: Path) -> None:
+def test_a_child_that_takes_over_does_not_reuse_the_tokens_of_its_parent(tmp_path: Path) -> None:
     code = """
     import os
     from bunqueue_py import *

@@ -112,7 +112,7 @@ def test_the_longest_waiting_pull_that_accepts_a_job_gets_it(
     none.takes(4)
 
 
-def test_a_cancelled_pull_that_is_slow_to_wake_up_keeps_no_job_from_the_next() -> None:
+def test_a_slow_cancelled_pull_does_not_withhold_a_job_from_the_next_pull() -> None:
     """As that of a closing worker whose event loop is busy."""
     go = threading.Event()
 
@@ -161,7 +161,7 @@ def test_resuming_a_queue_wakes_pulls_for_grouped_jobs(manager: QueueManager, qu
     none.takes(2)
 
 
-def test_no_blocked_pull_is_served_while_the_queue_is_paused(
+def test_no_waiting_pull_gets_a_job_while_the_queue_is_paused(
     manager: QueueManager, queue: Queue
 ) -> None:
     """Four threads in pull, pause, four pushes: nothing before resume, all four after."""
@@ -176,7 +176,7 @@ def test_no_blocked_pull_is_served_while_the_queue_is_paused(
         one.takes()
 
 
-def test_a_delayed_grouped_job_wakes_its_pull_behind_other_waiting_ones(
+def test_a_delayed_grouped_job_wakes_its_pull_even_behind_other_waiting_pulls(
     manager: QueueManager,
 ) -> None:
     none, a = Waiting(manager, None), Waiting(manager, "a")
@@ -207,7 +207,7 @@ ENDS: dict[str, Callable[[QueueManager, Job], object]] = {
 
 @pytest.mark.parametrize("limited", ["queue", "group", "workers"])
 @pytest.mark.parametrize("end", ENDS)
-def test_every_end_of_a_run_wakes_a_pull_for_its_freed_place(
+def test_every_end_of_a_run_wakes_a_pull_for_the_freed_slot(
     manager: QueueManager, queue: Queue, end: str, limited: str
 ) -> None:
     if limited == "queue":
@@ -231,7 +231,7 @@ def test_every_end_of_a_run_wakes_a_pull_for_its_freed_place(
 
 
 @pytest.mark.parametrize("end", ["fail", "release", "wait for children"])
-def test_a_job_that_goes_on_waiting_wakes_a_pull_that_has_an_earlier_timer(
+def test_a_job_that_returns_to_waiting_wakes_a_pull_with_an_earlier_timer(
     manager: QueueManager, queue: Queue, end: str
 ) -> None:
     queue.limits.set_concurrency(1)
@@ -251,7 +251,7 @@ def test_a_job_that_goes_on_waiting_wakes_a_pull_that_has_an_earlier_timer(
     waiting.takes("second")
 
 
-def test_ending_a_batch_wakes_a_pull_for_each_freed_place(
+def test_ending_a_batch_wakes_a_pull_for_each_freed_slot(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.limits.set_concurrency(2)
@@ -651,7 +651,7 @@ def test_the_group_concurrency_of_a_worker_applies_until_it_closes(
     assert list(queue.groups) == ["own"]
 
 
-def test_a_closed_manager_does_not_break_the_close_of_its_workers() -> None:
+def test_closing_workers_succeeds_after_their_manager_is_closed() -> None:
     manager = QueueManager()
     worker = Worker(
         Queue("q", manager), lambda job: None, group_concurrency=1, rate_limit=RateLimit(1)

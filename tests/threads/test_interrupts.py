@@ -419,7 +419,7 @@ def conditional_loops(node: ast.AST) -> Iterator[ast.While]:
         yield from conditional_loops(child)
 
 
-def test_no_while_condition_loop_is_directly_in_a_locked_section() -> None:
+def test_no_conditional_while_loop_sits_directly_in_a_locked_section() -> None:
     """CPython 3.13 (3.13.0 was tried) does not guard the jump back of `while condition:` by the
     `with` or `try` around it: a Ctrl-C that lands there would keep the lock for ever. A `for`
     loop, `while True` and a loop in a called function are guarded."""
@@ -718,7 +718,7 @@ def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyboardInterrupt, MemoryError])
-def test_an_exception_during_close_charges_no_attempt_and_frees_the_file(
+def test_an_exception_during_close_uses_no_attempt_and_frees_the_file(
     error: type[BaseException],
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,

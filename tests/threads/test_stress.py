@@ -331,7 +331,7 @@ def test_a_listener_that_always_raises_loses_no_job(
 
 
 @pytest.mark.parametrize("name", ["deadlines", "clean-up", "workers", "checks"])
-def test_a_background_task_that_always_raises_stops_no_other(
+def test_a_maintenance_task_that_always_raises_stops_no_other_task(
     storage: Path | None, slow_rounds: Rounds, name: str
 ) -> None:
     config = ManagerConfig(

@@ -134,7 +134,7 @@ def clean(manager: QueueManager, held: list[Job]) -> None:
         (clean, 1),
     ],
 )
-def test_one_hold_of_a_lock_is_bounded_however_many_jobs_are_active(
+def test_lock_hold_time_is_bounded_regardless_of_the_number_of_active_jobs(
     slow_rounds: Rounds, act: Act, advance: float
 ) -> None:
     few, many = 3_000, slow_rounds(9_000, 100_000)

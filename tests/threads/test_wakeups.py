@@ -135,7 +135,7 @@ def test_a_thread_whose_start_was_interrupted_does_nothing(interrupted: None) ->
     assert ran == ["two"]
 
 
-def test_a_loop_whose_start_was_interrupted_has_one_thread_in_the_end(interrupted: None) -> None:
+def test_a_loop_whose_start_was_interrupted_ends_up_with_one_thread(interrupted: None) -> None:
     clock, alarm = SystemClock(), Alarm()
     loop = TaskLoop("loop", clock, alarm, threaded=True)
     ran = threading.Event()

@@ -33,7 +33,7 @@ def watched_page(browser, **options):
     return page, errors
 
 
-def test_every_page_fits_and_is_accessible(shop, slow_rounds):
+def test_every_page_fits_the_viewport_and_is_accessible(shop, slow_rounds):
     from axe_playwright_python.sync_playwright import Axe
 
     manager, browser, urls = shop

@@ -63,7 +63,7 @@ app = get_wsgi_application()
 
 
 @pytest.mark.parametrize("framework", PROGRAMS)
-def test_it_works_below_a_nested_path(framework, tmp_path):
+def test_the_dashboard_works_under_a_nested_path(framework, tmp_path):
     if find_spec(framework) is None:
         pytest.skip(f"{framework} comes with the extra dev")
     (tmp_path / "shop.py").write_text(COMMON + PROGRAMS[framework])

@@ -27,7 +27,7 @@ from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, 
 
 
 @pytest.mark.parametrize("joined", [False, True])
-def test_what_users_typed_stays_text(h, joined):
+def test_user_input_is_escaped(h, joined):
     manager, text = h.join() if joined else h.manager, NASTY + "\0\ud800"
     job = fail(
         manager, ValueError(text), {NASTY: text[:-1]}, NASTY, text, custom_id=NASTY, tags=[NASTY]
@@ -45,7 +45,7 @@ def test_what_users_typed_stays_text(h, joined):
     assert job.refresh().state == "waiting"
 
 
-def test_hidden_values_are_not_shown_and_not_found(h):
+def test_hidden_values_are_neither_shown_nor_searchable(h):
     data = {"to": "ada", "accounts": [{"IBAN": "SECRET-1"}], "my_token": {"a": ("SECRET-2",)}}
     job = fail(h.manager, KeyError("SECRET-1"), data, log="using SECRET-2", custom_id="SECRET-1")
     h.manager.push("q")
@@ -71,7 +71,7 @@ def test_hidden_values_are_not_shown_and_not_found(h):
     ],
     ids=["long", "very long", "repeated", "at the cut", "lines", "decoded bytes", "bytes"],
 )
-def test_cut_secrets_and_bytes_are_hidden(h, secret, quote):
+def test_truncated_secrets_and_bytes_are_hidden(h, secret, quote):
     error = ValueError(quote(secret))
     error.__cause__ = OSError(quote(secret))
     fail(h.manager, error, {"token": secret}, log=quote(secret))
@@ -135,7 +135,7 @@ def test_a_large_flow_has_pages_and_names_the_job_that_failed(h):
     assert re.findall("level 2.*?<bdi>(.*?)<", web.get(second).text) == ["fine", "bad"]
 
 
-def test_a_large_queue_gets_the_share_that_small_ones_leave(h):
+def test_a_search_gives_a_large_queue_the_budget_that_small_queues_do_not_use(h):
     oldest = h.manager.push("big", name="oldest")
     h.manager.push_batch("big", [JobSpec("n")] * 600)
     for n in range(30):
@@ -158,7 +158,7 @@ def test_long_values_are_cut(h, size):
         assert 1_000 < len(client(h.manager).get(address).text) < 250_000
 
 
-def test_a_view_shows_all_but_what_it_cannot_decode_and_changes_nothing(tmp_path):
+def test_a_read_only_dashboard_shows_everything_it_can_decode_and_changes_nothing(tmp_path):
     path = tmp_path / "jobs.db"
 
     class Other(JsonSerializer):
@@ -187,7 +187,7 @@ def test_jobs_of_all_queues_come_newest_first_in_pages(h):
     assert not addresses(second, "href", "Next")
 
 
-def test_buttons_of_schedules_and_jobs(h):
+def test_the_buttons_for_schedules_and_jobs_work(h):
     h.manager.schedulers.upsert("q", "s", every=60, job=JobSpec("a", delay=5))
     web = client(lambda: h.manager)
     for label, paused in (("Pause", True), ("Resume", False), ("Run now", False)):
@@ -202,7 +202,7 @@ def test_buttons_of_schedules_and_jobs(h):
     assert web.get(address).status_code == 404
 
 
-def test_a_button_does_only_what_its_page_showed(h):
+def test_a_button_affects_only_the_jobs_that_its_page_showed(h):
     job, other, web = fail(h.manager, KeyError()), fail(h.manager, "x"), client(h.manager)
     listing = web.get("?page=dead-letters").text
     (purge,) = addresses(web.get(addresses(listing, "href", "Remove")[0]).text, "formaction")
@@ -234,7 +234,7 @@ def test_a_button_does_only_what_its_page_showed(h):
         (True, OWN, 500),
     ],
 )
-def test_a_change_needs_the_right_and_the_same_site(h, right, headers, status):
+def test_a_change_needs_permission_and_a_same_site_request(h, right, headers, status):
     web = client(h.manager, right)
     web.get("?do=pause&queue=q", headers=headers)
     reply = web.post("?do=pause&queue=q&back=//other.example%0d%0ax:+1", headers=headers)
@@ -247,7 +247,7 @@ def test_a_change_needs_the_right_and_the_same_site(h, right, headers, status):
     assert reply.headers["content-security-policy"].startswith("default-src 'none'")
 
 
-def test_may_has_no_default_and_refuses_if_it_raises(h, caplog):
+def test_the_may_callback_is_required_and_denies_access_if_it_raises(h, caplog):
     with pytest.raises(TypeError, match="may"):
         Dashboard(h.manager)
     reply = Client(Dashboard(h.manager, may=lambda request: request["user"]).wsgi).get()

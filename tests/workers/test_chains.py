@@ -15,7 +15,7 @@ def a_chain(queue: Queue, length: int) -> list[Job]:
 
 
 @pytest.mark.parametrize("concurrency", [1, 3])
-def test_jobs_of_a_chain_run_in_turn_with_the_result_of_the_one_before(concurrency: int) -> None:
+def test_chained_jobs_run_in_order_and_get_the_previous_result(concurrency: int) -> None:
     with QueueManager() as manager:
         queue, seen, reported = Queue("q", manager), [], []
         links = a_chain(queue, 60)

@@ -58,7 +58,7 @@ SLOW = [pytest.param(kind, marks=pytest.mark.slow) for kind in KINDS if "process
 
 
 @pytest.mark.parametrize("kind", ["threads", "coroutines", "both", *SLOW])
-def test_a_handler_that_ends_badly_fails_only_its_own_job(kind: str) -> None:
+def test_a_misbehaving_handler_fails_only_its_own_job(kind: str) -> None:
     with QueueManager() as manager:
         queue = Queue("q", manager)
         with Worker(queue, **KINDS[kind]) as worker:
@@ -151,7 +151,7 @@ def test_a_process_that_dies_is_logged_once(caplog: pytest.LogCaptureFixture) ->
 
 @pytest.mark.skipif(sys.version_info < (3, 11), reason="needs notes and exception groups")
 @pytest.mark.parametrize("kind", ["threads", "coroutines", *SLOW])
-def test_causes_notes_and_members_of_groups_are_stored(kind: str) -> None:
+def test_causes_notes_and_exception_group_members_are_stored(kind: str) -> None:
     handler = raise_from_later if "coroutines" in kind else raise_from
     with QueueManager() as manager:
         queue = Queue("q", manager)

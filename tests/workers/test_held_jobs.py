@@ -43,7 +43,7 @@ def let_pass(seconds: float) -> None:
 
 
 @pytest.mark.slow
-def test_heartbeats_keep_the_lock_of_a_handler_that_outlasts_it(queue: Queue) -> None:
+def test_heartbeats_keep_the_lock_of_a_handler_that_runs_longer_than_the_lock(queue: Queue) -> None:
     """Six times the lock, and the job runs once."""
     runs: list[int] = []
 
@@ -60,7 +60,7 @@ def test_heartbeats_keep_the_lock_of_a_handler_that_outlasts_it(queue: Queue) ->
 
 
 @pytest.mark.slow
-def test_handlers_that_keep_the_processor_busy_are_never_taken_for_lost(queue: Queue) -> None:
+def test_cpu_bound_handlers_are_never_considered_lost(queue: Queue) -> None:
     """Four busy threads, for six times their lock, at a switch interval of 0.1 s."""
     before = sys.getswitchinterval()
     sys.setswitchinterval(0.1)
@@ -85,7 +85,7 @@ def test_handlers_that_keep_the_processor_busy_are_never_taken_for_lost(queue: Q
 
 @pytest.mark.slow
 @pytest.mark.parametrize("concurrency", [1, 10, 50])
-def test_heartbeats_come_before_half_of_the_lock_has_passed(
+def test_heartbeats_are_sent_before_half_of_the_lock_duration_has_passed(
     manager: QueueManager, queue: Queue, concurrency: int
 ) -> None:
     """What is left of a lock is never under half of it, so that one skipped beat loses
@@ -127,7 +127,7 @@ def test_prefetched_jobs_that_wait_behind_a_long_handler_keep_their_locks(queue:
 
 
 @pytest.mark.slow
-def test_a_handler_that_blocks_the_interpreter_for_longer_than_its_lock_is_not_taken_for_lost(
+def test_a_handler_that_holds_the_gil_beyond_its_lock_duration_is_not_considered_lost(
     queue: Queue,
 ) -> None:
     """A late background pass ends no run, because the
@@ -178,7 +178,7 @@ def test_blocking_the_interpreter_briefly_loses_no_short_lock(queue: Queue, seco
 
 
 @pytest.mark.parametrize("prefetch", [1, 3])
-def test_a_thread_termss_as_many_jobs_as_prefetch_says(queue: Queue, prefetch: int) -> None:
+def test_a_thread_claims_as_many_jobs_as_prefetch_specifies(queue: Queue, prefetch: int) -> None:
     gate = Gate()
     queue.add_bulk([("n", n) for n in range(10)])
     with Worker(queue, gate, prefetch=prefetch):
@@ -211,7 +211,7 @@ def test_jobs_with_a_timeout_are_never_prefetched(queue: Queue) -> None:
     assert queue.counts().completed == 5
 
 
-def test_prefetched_jobs_are_returned_when_a_handler_is_slow_and_another_worker_waits(
+def test_prefetched_jobs_are_requeued_when_a_handler_is_slow_and_another_worker_waits(
     queue: Queue,
 ) -> None:
     """No worker is idle while the thread of a slow handler holds unstarted jobs."""
@@ -305,7 +305,7 @@ def test_an_outcome_is_reported_at_once_if_a_caller_waits_for_it(queue: Queue) -
         assert second.result(timeout=TIMEOUT) == 2
 
 
-def test_an_outcome_without_a_waiting_caller_is_reported_after_a_moment(
+def test_an_outcome_without_a_waiting_caller_is_reported_after_a_short_delay(
     manager: QueueManager, queue: Queue
 ) -> None:
     gate = Gate()
@@ -319,7 +319,7 @@ def test_an_outcome_without_a_waiting_caller_is_reported_after_a_moment(
         gate.open.set()
 
 
-def test_an_outcome_is_not_lost_when_its_thread_goes_on_to_a_long_job(queue: Queue) -> None:
+def test_an_outcome_is_not_lost_when_its_thread_starts_a_long_job(queue: Queue) -> None:
     """Held outcomes are settled although their job's lock is shorter than the next handler."""
     gate = Gate()
     runs: list[str] = []
@@ -340,7 +340,7 @@ def test_an_outcome_is_not_lost_when_its_thread_goes_on_to_a_long_job(queue: Que
 # -- closing ---------------------------------------------------------------------------------
 
 
-def test_close_waits_for_the_handler_under_way_and_takes_no_more_jobs(queue: Queue) -> None:
+def test_close_waits_for_the_running_handler_and_takes_no_more_jobs(queue: Queue) -> None:
     gate = Gate()
     jobs = queue.add_bulk([("n", n) for n in range(3)])
     worker = Worker(queue, gate, prefetch=1).start()
@@ -356,7 +356,7 @@ def test_close_waits_for_the_handler_under_way_and_takes_no_more_jobs(queue: Que
     assert worker.unfinished == []
 
 
-def test_close_returns_prefetched_jobs_to_their_old_places_uncharged(queue: Queue) -> None:
+def test_close_requeues_prefetched_jobs_in_order_without_using_an_attempt(queue: Queue) -> None:
     gate = Gate()
     jobs = queue.add_bulk([("n", n) for n in range(5)])
     worker = Worker(queue, gate, prefetch=4).start()
@@ -372,7 +372,7 @@ def test_close_returns_prefetched_jobs_to_their_old_places_uncharged(queue: Queu
     assert all(job.refresh().attempts_made == 0 for job in jobs)
 
 
-def test_close_with_a_timeout_releases_unfinished_jobs_uncharged_and_logs_them(
+def test_close_with_a_timeout_requeues_and_logs_unfinished_jobs_and_uses_no_attempt(
     queue: Queue,
 ) -> None:
     """It returns in time, says what is unfinished, and that is redelivered;
@@ -452,7 +452,7 @@ def test_a_worker_closed_before_its_start_cannot_be_started(queue: Queue) -> Non
         worker.start()
 
 
-def test_close_twice_and_start_twice_do_nothing_more(queue: Queue) -> None:
+def test_repeated_close_and_start_calls_have_no_effect(queue: Queue) -> None:
     worker = Worker(queue, lambda job: job.data)
     assert not worker.is_running
     assert worker.start() is worker

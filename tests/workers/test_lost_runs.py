@@ -12,7 +12,7 @@ from tests.support.waiting import TIMEOUT, Gate
 pytestmark = pytest.mark.threads
 
 
-def test_a_worker_is_the_owner_of_its_jobs_by_its_name(manager: QueueManager) -> None:
+def test_jobs_record_the_name_of_their_worker_as_owner(manager: QueueManager) -> None:
     """A later result of the handler has no effect; the job runs again."""
     queue, gate = Queue("q", manager), Gate()
     job = queue.add("n", 7)

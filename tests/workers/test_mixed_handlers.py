@@ -134,7 +134,7 @@ def test_a_plain_function_may_close_its_own_worker_and_manager(whole: bool) -> N
     manager.close()
 
 
-def test_with_async_with_handlers_see_the_context_variables_of_the_caller(queue: Queue) -> None:
+def test_handlers_under_async_with_see_the_context_variables_of_the_caller(queue: Queue) -> None:
     mine = contextvars.ContextVar("mine", default="nothing")
     seen: list[str] = []
 

@@ -36,7 +36,7 @@ def warmed_up(queue: Queue, handler: Callable[[Job], Any], **options: Any) -> Wo
     return worker
 
 
-def test_a_worker_with_a_slow_handler_returns_its_prefetched_jobs() -> None:
+def test_a_worker_with_a_slow_handler_requeues_its_prefetched_jobs() -> None:
     """Even without another waiting worker, drain, pause and priorities reach unstarted jobs."""
     with QueueManager() as manager:
         queue = Queue("q", manager)
@@ -86,7 +86,7 @@ def test_prefetched_jobs_of_a_paused_queue_do_not_start() -> None:
         check(manager)
 
 
-def test_a_listener_is_told_once_when_a_prefetched_job_starts() -> None:
+def test_a_listener_is_notified_once_when_a_prefetched_job_starts() -> None:
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         started: list[str | None] = []
@@ -140,7 +140,7 @@ class StandingClock(SystemClock):
         self.timeline_ms = lambda: now
 
 
-def test_release_owner_distinguishes_a_started_job_in_the_millisecond_of_its_claim() -> None:
+def test_release_owner_distinguishes_started_from_prefetched_jobs_in_one_millisecond() -> None:
     with QueueManager(clock=StandingClock()) as manager:
         queue = Queue("q", manager)
         began, go = threading.Event(), threading.Event()
@@ -177,7 +177,7 @@ def test_prefetched_jobs_lost_in_the_millisecond_of_their_claim_do_not_start() -
 
 
 @pytest.mark.parametrize("how", ["given back", "released with its owner", "paused"])
-def test_a_job_returned_before_its_second_start_keeps_its_first_start_time(how: str) -> None:
+def test_a_job_requeued_before_its_second_start_keeps_its_first_start_time(how: str) -> None:
     """Neither does its ttl apply again, which ended with the first start."""
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
@@ -204,7 +204,7 @@ def test_a_job_returned_before_its_second_start_keeps_its_first_start_time(how: 
         check(manager)
 
 
-def test_due_jobs_left_by_one_worker_wake_the_next() -> None:
+def test_due_jobs_left_by_one_worker_wake_the_next_worker() -> None:
     with QueueManager() as manager:
         queue = Queue("q", manager)
         meet = threading.Barrier(2)
@@ -217,7 +217,7 @@ def test_due_jobs_left_by_one_worker_wake_the_next() -> None:
             job.result(timeout=TIMEOUT)
 
 
-def test_jobs_returned_together_keep_their_order() -> None:
+def test_jobs_requeued_together_keep_their_order() -> None:
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         manager.push_batch("q", [JobSpec("n", i, priority=i) for i in range(10)])
@@ -397,7 +397,7 @@ def test_discarding_a_job_starts_the_background_thread() -> None:
         assert "bunqueue-scheduler" in [thread.name for thread in threading.enumerate()]
 
 
-def test_a_queue_that_is_empty_after_the_death_of_a_process_starts_the_background_thread() -> None:
+def test_a_queue_emptied_by_the_death_of_a_process_starts_the_background_thread() -> None:
     """It has to delete the queue later."""
     with QueueManager() as manager:
         Queue("q", manager).stalls.configure(enabled=False)
@@ -451,7 +451,7 @@ def test_the_start_of_a_prefetched_job_is_written_while_it_runs(tmp_path: Path) 
         worker.close()
 
 
-def test_a_worker_waits_a_moment_instead_of_blocking_on_a_taken_lock() -> None:
+def test_a_worker_waits_briefly_instead_of_blocking_on_a_held_lock() -> None:
     """It waits a moment instead of blocking on the lock, and takes all that came meanwhile."""
     with QueueManager() as manager:
         queue = Queue("q", manager)

@@ -189,7 +189,7 @@ def test_a_process_that_lost_its_lock_is_killed(manager: QueueManager, queue: Qu
 
 
 @pytest.mark.slow
-def test_close_kills_processes_that_do_not_return_and_releases_their_jobs_uncharged(
+def test_close_kills_hanging_processes_and_requeues_jobs_without_using_an_attempt(
     queue: Queue, tmp_path: Path
 ) -> None:
     busy = worker(queue, concurrency=2).start()
@@ -271,7 +271,7 @@ def run_script(tmp_path: Path, end: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["manager.close()", "pass", "raise SystemExit(0)"])
-def test_a_process_that_imports_the_module_of_the_manager_opens_no_second_one(
+def test_a_process_that_imports_the_module_of_the_manager_opens_no_second_manager(
     tmp_path: Path, end: str
 ) -> None:
     """The module opens the file and starts the worker, in the child too; and nobody has to close
@@ -282,7 +282,7 @@ def test_a_process_that_imports_the_module_of_the_manager_opens_no_second_one(
 
 
 @pytest.mark.slow
-def test_a_process_that_uses_the_manager_at_import_raises_with_a_way_out(tmp_path: Path) -> None:
+def test_using_the_manager_at_import_in_a_worker_process_raises_with_a_hint(tmp_path: Path) -> None:
     script = tmp_path / "script.py"
     script.write_text(
         textwrap.dedent("""

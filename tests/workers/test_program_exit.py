@@ -188,7 +188,7 @@ ENDS["at once"] = ("os._exit(4)", 4)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("end", list(ENDS))
-def test_a_program_ends_with_its_own_code_and_its_file_is_whole(
+def test_a_program_exits_with_its_own_code_and_its_file_is_intact(
     tmp_path: Path, end: str, slow_rounds: Callable[[int, int], int]
 ) -> None:
     """500 runs of a short program whose handlers print and log to the very end."""

@@ -63,7 +63,7 @@ def test_throughput_is_never_negative_and_falls_to_zero(start: int, waits: list[
     assert tally.rates_at(Totals(done, done, 0), now + 3_600_000).completed < 0.01
 
 
-def test_an_hour_is_read_back_equal_and_damage_is_noticed() -> None:
+def test_an_hour_of_counters_round_trips_and_corruption_is_detected() -> None:
     hour = [*range(60), *[0] * 59, 4_000_000_000]
     assert unpacked(packed(hour)) == hour
     for damaged in ("", "x", "####", packed(hour)[:-8], "AAAA"):
@@ -71,7 +71,7 @@ def test_an_hour_is_read_back_equal_and_damage_is_noticed() -> None:
             unpacked(damaged)
 
 
-def test_hours_that_are_too_old_are_deleted() -> None:
+def test_counters_of_old_hours_are_deleted() -> None:
     tally = MinuteCounters(Totals(), 0)
     tally.update(Totals(1, 1, 0), HOUR_MS)
     tally.update(Totals(2, 2, 0), 2 * HOUR_MS)

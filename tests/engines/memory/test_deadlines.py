@@ -394,7 +394,7 @@ def test_runs_that_end_in_reverse_order_keep_the_deadlines_of_running_ones() -> 
         assert [manager.get_state(job) for job in jobs] == ["delayed"] * 5 + ["completed"] * 5
 
 
-def test_the_next_deadline_is_found_behind_many_stale_ones() -> None:
+def test_the_next_deadline_is_found_after_many_stale_deadlines() -> None:
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         start = manager.now

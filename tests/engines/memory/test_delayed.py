@@ -177,7 +177,7 @@ def test_entries_after_a_given_time_come_in_order(
 
 
 @pytest.mark.parametrize("n", [0, 1, 15, 16, 17, 255, 256, 257, 4095, 4096, 4097])
-def test_entries_are_found_for_every_number_of_them(n: int) -> None:
+def test_entries_are_found_at_every_index_size(n: int) -> None:
     entries, model = AdmissionOrder(), []
     for seq in range(1, n + 1):
         model.append((seq * 7919 % 99 + 1) << SEQ_BITS | seq)

@@ -70,7 +70,7 @@ def taken(dirty: Dirty) -> Marks:
 # -- a cut -----------------------------------------------------------------------------------------
 
 
-def test_a_cut_has_each_marked_job_as_it_is_then(dirty: Dirty) -> None:
+def test_a_cut_has_the_current_state_of_each_marked_job(dirty: Dirty) -> None:
     made = record()
     dirty.add(made)
     made.priority = 5
@@ -82,7 +82,7 @@ def test_a_cut_has_each_marked_job_as_it_is_then(dirty: Dirty) -> None:
     assert cut.jobs != {"a": row_of(made, 1)}
 
 
-def test_a_cut_has_nothing_of_the_cut_before(dirty: Dirty) -> None:
+def test_a_cut_contains_nothing_from_the_previous_cut(dirty: Dirty) -> None:
     dirty.mark(record())
     assert taken(dirty).size() == 1
     assert taken(dirty) == no_marks()
@@ -166,7 +166,7 @@ def test_an_exception_during_a_cut_loses_no_mark(dirty: Dirty) -> None:
     assert again[0].jobs == {"a": None, "b": row("b")}
 
 
-def test_its_length_is_the_number_of_rows(dirty: Dirty) -> None:
+def test_the_length_of_the_dirty_set_is_its_number_of_rows(dirty: Dirty) -> None:
     dirty.add(record(data=BIG))
     dirty.set_result("a", BIG, -1)
     dirty.mark_metadata("queue", "emails", {})
@@ -206,7 +206,7 @@ def test_a_changed_job_is_not_marked_as_new(dirty: Dirty) -> None:
     assert taken(dirty).jobs == {"a": None}
 
 
-def test_a_deleted_job_takes_its_separate_payload_and_result_along(dirty: Dirty) -> None:
+def test_deleting_a_job_also_deletes_its_separate_payload_and_result(dirty: Dirty) -> None:
     dirty.delete("small", INLINE_BYTES, INLINE_BYTES)
     dirty.delete("big", INLINE_BYTES + 1, INLINE_BYTES + 1)
     cut = taken(dirty)
@@ -283,7 +283,7 @@ def result_of(cut: Marks) -> tuple[bytes | None, int]:
 
 
 @pytest.mark.parametrize("rows_made", [False, True])
-def test_a_job_that_changes_after_its_end_keeps_the_result_that_was_marked(
+def test_a_job_changed_after_it_finished_keeps_its_marked_result(
     dirty: Dirty, rows_made: bool
 ) -> None:
     made = record()

@@ -91,7 +91,7 @@ def test_a_completed_job_is_found_among_many_of_the_same_millisecond() -> None:
     finished.check()
 
 
-def test_the_newest_proofs_are_kept() -> None:
+def test_the_newest_tombstones_are_kept() -> None:
     store = TombstoneStore()
     count = 2 * store.LIMIT
     for number in range(count):
@@ -108,7 +108,7 @@ def test_the_newest_proofs_are_kept() -> None:
     assert store.get("job0") is None
 
 
-def test_a_job_deleted_twice_has_its_later_proof() -> None:
+def test_a_job_deleted_twice_keeps_the_later_tombstone() -> None:
     store = TombstoneStore()
     store.put("job", Tombstone("q", 1, False, None))
     for n in range(store.CHUNK):

@@ -11,7 +11,7 @@ from tests.support.checks import steps, watch_lock
 
 
 @pytest.mark.parametrize("queue", ["q", "elsewhere"])
-def test_the_cost_of_a_completion_does_not_depend_on_the_number_of_gated_jobs(queue: str) -> None:
+def test_the_cost_of_a_completion_does_not_depend_on_the_number_of_blocked_jobs(queue: str) -> None:
     def completion(others: int) -> int:
         with two_shards() as manager:
             blocker = manager.push("blocked", delay=3600)
@@ -49,7 +49,7 @@ def test_children_completed_in_a_batch_take_the_lock_of_their_parent_only_a_few_
         assert parent.job.refresh().state == "waiting"
 
 
-def test_many_dependents_of_one_job_become_ready_in_several_holds_of_the_lock() -> None:
+def test_many_dependents_of_one_job_become_ready_in_several_lock_acquisitions() -> None:
     with two_shards() as manager:
         first = manager.push("q")
         FlowProducer(manager).add_bulk([FlowNode("q", "x", depends_on=[first]) for _ in range(200)])
@@ -73,7 +73,7 @@ def written(manager: QueueManager) -> StorageStats:
     return found
 
 
-def test_children_that_complete_write_no_row_of_their_parent(tmp_path: Path) -> None:
+def test_completing_children_does_not_write_the_row_of_their_parent(tmp_path: Path) -> None:
     clock = VirtualClock()
     with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:
         FlowProducer(manager).fan_in([FlowNode("q", "x") for _ in range(300)], FlowNode("p", "p"))

@@ -104,7 +104,7 @@ def stepped() -> Iterator[QueueManager]:
 
 @pytest.mark.parametrize("events", [False, True], ids=["without a listener", "with a listener"])
 @pytest.mark.parametrize("verb", [*PUSHES, *OTHERS])
-def test_a_call_that_rebuilds_an_interrupted_shard_makes_its_deferred_calls(
+def test_a_call_that_rebuilds_an_interrupted_shard_runs_the_deferred_calls(
     stepped: QueueManager, verb: str, events: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     manager = stepped

@@ -189,7 +189,7 @@ class TestReadyQueueAtLength(ReadyQueueMachine.TestCase):  # type: ignore[misc, 
         max_size=40,
     )
 )
-def test_jobs_come_out_by_priority_then_lifo_newest_first_then_fifo_by_time(
+def test_jobs_are_ordered_by_priority_then_lifo_then_fifo(
     jobs: list[tuple[int, bool, int]],
 ) -> None:
     queue, entries = ReadyQueue(), []
@@ -220,7 +220,7 @@ def test_ten_thousand_removals_leave_no_memory_behind() -> None:
     assert len([queue.pop() for _ in range(10)]) == 10
 
 
-def test_ten_thousand_jobs_that_go_and_come_back_leave_no_memory_behind() -> None:
+def test_ten_thousand_removed_and_requeued_jobs_leave_no_memory_behind() -> None:
     queue, record = ReadyQueue(), record_of(1, 0, False, 1)
     queue.append(record, 1)
     for seq in range(2, 10_002):
@@ -253,7 +253,7 @@ def test_ten_thousand_removals_from_priority_lanes_leave_no_memory_behind() -> N
     assert queue.pop() is kept
 
 
-def test_only_a_few_empty_lanes_are_kept_for_the_next_job_of_their_priority() -> None:
+def test_only_a_few_empty_priority_lanes_are_kept_for_reuse() -> None:
     queue, seq = ReadyQueue(), 0
     for _ in range(3):
         for priority in range(1, 501):
@@ -268,7 +268,7 @@ def test_only_a_few_empty_lanes_are_kept_for_the_next_job_of_their_priority() ->
     assert not queue.lanes.high.records
 
 
-def test_more_priorities_than_there_are_lanes_still_come_out_in_order() -> None:
+def test_order_is_kept_with_more_priorities_than_lanes() -> None:
     queue = ReadyQueue()
     records = [record_of(seq, seq * 7919 % 5003 - 2500, False, seq) for seq in range(1, 5_000)]
     for seq, record in enumerate(records, 1):

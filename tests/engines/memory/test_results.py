@@ -43,7 +43,7 @@ def watch(store: Any, look: Callable[[], None]) -> None:
     store._lock = Watched(look)
 
 
-def test_a_result_can_be_read_at_every_moment_while_it_is_pinned_and_unpinned() -> None:
+def test_a_result_can_be_read_at_any_time_while_it_is_pinned_and_unpinned() -> None:
     store = ResultStore(10, 1_000)
     store.put("a", b"one")
     seen: list[bytes | None] = []
@@ -55,7 +55,7 @@ def test_a_result_can_be_read_at_every_moment_while_it_is_pinned_and_unpinned() 
     assert (store.size, len(store), store.pinned) == (3, 1, {})
 
 
-def test_an_unpinned_result_replaces_one_of_its_name_and_evicts_the_oldest() -> None:
+def test_an_unpinned_result_replaces_one_with_the_same_name_and_evicts_the_oldest() -> None:
     store = ResultStore(2, 1_000)
     store.pin("a", b"pinned")
     for name in ("a", "b", "c"):
@@ -66,7 +66,7 @@ def test_an_unpinned_result_replaces_one_of_its_name_and_evicts_the_oldest() -> 
     assert (len(store), store.size) == (2, 9)
 
 
-def test_a_proof_can_be_read_at_every_moment_while_it_is_unpinned() -> None:
+def test_a_tombstone_can_be_read_at_any_time_while_it_is_unpinned() -> None:
     store = TombstoneStore()
     proof = Tombstone("q", 1, False, None)
     store.pin("a", proof)
@@ -90,7 +90,7 @@ def test_exactly_the_newest_results_within_the_bound_are_kept() -> None:
     assert results.get(str(5000 - 1600 - 1)) is None
 
 
-def test_the_result_of_a_job_that_is_retried_meanwhile_is_none_and_not_expired(
+def test_the_result_of_a_job_retried_meanwhile_is_none_rather_than_expired(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with QueueManager(background=False) as manager:

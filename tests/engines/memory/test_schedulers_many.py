@@ -56,14 +56,16 @@ CRON = {"cron": "* * * * *", "tz": "Europe/Rome"}
 
 
 @pytest.mark.parametrize("kept", [False, True], ids=["memory", "file"])
-def test_more_schedulers_than_one_pass_handles_run_once_each(kept: bool, tmp_path: Path) -> None:
+def test_schedulers_beyond_the_capacity_of_one_pass_run_once_each(
+    kept: bool, tmp_path: Path
+) -> None:
     fires_each_once(2 * BITE + 10, tmp_path / "jobs.db" if kept else None, {"every": 60})
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kept", [False, True], ids=["memory", "file"])
 @pytest.mark.parametrize("when", [{"every": 60}, CRON], ids=["every", "cron"])
-def test_ten_thousand_due_at_once_run_once_each_in_bounded_passes(
+def test_ten_thousand_schedulers_due_at_once_run_once_each_in_bounded_passes(
     kept: bool,
     when: dict[str, Any],
     tmp_path: Path,

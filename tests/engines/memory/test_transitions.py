@@ -160,7 +160,7 @@ def test_a_job_that_waits_for_a_child_no_longer_belongs_to_its_run(
     assert manager.ack(again).applied
 
 
-def test_listeners_are_told_that_a_job_which_waits_for_a_child_was_released(
+def test_listeners_are_notified_of_the_release_of_a_job_that_waits_for_a_child(
     manager: QueueManager,
 ) -> None:
     released: list[str | None] = []
@@ -230,7 +230,7 @@ def test_a_job_that_reads_as_completed_always_has_its_result(batch: bool) -> Non
         assert seen[0] == (JobState.COMPLETED, "done")
 
 
-def test_a_result_is_kept_for_a_dependent_that_comes_while_the_last_one_leaves() -> None:
+def test_a_result_is_kept_if_a_dependent_is_added_while_the_last_one_is_removed() -> None:
     config = ManagerConfig(shards=2, keep_results=1)  # "q" and "r" are in different shards
     with QueueManager(clock=VirtualClock(), background=False, config=config) as manager:
         first = running(manager)

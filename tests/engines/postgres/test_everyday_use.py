@@ -31,7 +31,7 @@ def held_up_by(holder, sql):
     return sql(query, [holder.info.backend_pid]).fetchone()[0]
 
 
-def test_adds_that_wait_for_a_transaction_leave_a_connection_for_heartbeats(manager, holder, sql):
+def test_adds_blocked_by_a_transaction_leave_a_connection_free_for_heartbeats(manager, holder, sql):
     manager.push("other")
     running = manager.pull("other")
     with ThreadPoolExecutor(7) as threads:
@@ -46,7 +46,7 @@ def test_adds_that_wait_for_a_transaction_leave_a_connection_for_heartbeats(mana
     assert [add.result().duplicate for add in adds].count(False) == 1
 
 
-def test_an_add_that_has_waited_in_vain_leaves_nothing_on_the_server(address, schema, holder, sql):
+def test_an_add_that_times_out_leaves_nothing_waiting_on_the_server(address, schema, holder, sql):
     with QueueManager(PostgresStorage(address, schema=schema, timeout=2)) as other:
         with pytest.raises(StorageError, match="another transaction") as raised:
             other.push("q", custom_id="taken")
@@ -55,7 +55,7 @@ def test_an_add_that_has_waited_in_vain_leaves_nothing_on_the_server(address, sc
         assert not other.health().problems
 
 
-def test_a_joined_add_waits_as_long_as_its_connection_says(address, manager, holder):
+def test_an_add_in_a_transaction_uses_the_timeout_of_its_connection(address, manager, holder):
     with psycopg.connect(address) as given, manager.joining(given):
         given.execute("set lock_timeout = 50; set statement_timeout = 3000")
         with pytest.raises(StorageError, match="lock timeout"):
@@ -70,21 +70,21 @@ def test_a_joined_connection_may_have_any_encoding(address, manager, encoding):
     assert manager.get_job(job.id).custom_id == "😀"
 
 
-def test_a_number_may_be_the_member_of_an_enum(manager):
+def test_enum_members_are_accepted_as_numbers(manager):
     two = enum.Enum("Size", {"TWO": 2}, type=int).TWO
     manager.push_batch("q", [("n", None)] * 3)
     assert len(manager.get_jobs("q", limit=two)) == len(manager.pull_batch("q", two)) == 2
 
 
 @pytest.mark.parametrize("group", ["", "a\0", "g" * 257], ids=["empty", "nul", "long"])
-def test_a_group_that_no_job_can_have_gets_no_limit(manager, group):
+def test_a_limit_for_an_invalid_group_name_is_refused(manager, group):
     with pytest.raises(ValidationError, match="group"):
         manager.set_concurrency("q", 1, group)
     assert manager.limit_status("q").concurrency is None
 
 
 @pytest.mark.parametrize("text", ["host=db dbname=app password=secret", "dbname=app user=ann"])
-def test_keywords_of_libpq_do_not_become_a_file(tmp_path, monkeypatch, text):
+def test_a_libpq_keyword_string_is_not_treated_as_a_file_name(tmp_path, monkeypatch, text):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ValidationError, match="postgresql://") as raised:
         QueueManager(text).close()
@@ -104,7 +104,7 @@ def test_the_tables_may_be_published_for_logical_replication(manager, schema, sq
         sql(f"drop publication {schema}")
 
 
-def test_clean_up_reads_one_job_for_each_group_whatever_the_statistics_say(address, schema, sql):
+def test_clean_up_reads_one_job_per_group_regardless_of_table_statistics(address, schema, sql):
     groups = 300
     with QueueManager(PostgresStorage(address, schema=schema), background=False) as manager:
         manager.push_batch("q", [("plain", None)] * 3000)

@@ -40,7 +40,7 @@ def has_problem(manager, text):
         ("completed", "23505", "jobs cannot be finished"),
     ],
 )
-def test_a_call_that_a_worker_retries_is_in_health_and_once_in_the_log(
+def test_a_call_retried_by_a_worker_shows_in_health_and_is_logged_once(
     address, schema, refuse, caplog, state, code, text
 ):
     errors = []
@@ -57,7 +57,7 @@ def test_a_call_that_a_worker_retries_is_in_health_and_once_in_the_log(
     assert sum(record.getMessage().startswith(text) for record in caplog.records) == 1
 
 
-def test_a_refused_add_is_a_fault_until_one_succeeds_or_a_minute_has_passed(storage, refuse):
+def test_a_refused_add_is_a_fault_until_an_add_succeeds_or_a_minute_passes(storage, refuse):
     clock = VirtualClock()
     with QueueManager(storage, clock=clock, background=False) as manager:
         for recover in (lambda: manager.push("q"), lambda: clock.advance(seconds=60)):
@@ -96,7 +96,7 @@ def test_an_ack_that_is_always_refused_does_not_stop_the_heartbeats(storage, ref
                 gate.open.set()
 
 
-def test_a_webhook_sender_that_fails_is_in_health(storage, sql, schema):
+def test_a_failing_webhook_sender_shows_in_health(storage, sql, schema):
     with QueueManager(storage, config=ManagerConfig(allow_private_webhooks=True)) as manager:
         sql(f"alter function {schema}.claim_delivery rename to hidden")
         with HookServer() as server:
@@ -134,7 +134,9 @@ class SkippingClock(SystemClock):
 
 
 @pytest.mark.parametrize("steps, fired", [([20] * 6, 1), ([120], 0)], ids=["running", "frozen"])
-def test_a_time_is_missed_only_if_no_process_was_running(storage, sql, schema, steps, fired):
+def test_a_scheduled_time_counts_as_missed_only_if_no_process_was_running(
+    storage, sql, schema, steps, fired
+):
     def pulses():
         return next(task.runs for task in manager.health().tasks if task.name == "pulse")
 

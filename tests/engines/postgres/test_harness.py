@@ -1,7 +1,4 @@
-"""What only a harness on PostgreSQL has: its schema, other processes, and transactions.
-
-`conftest.py` puts a `Harness()` without a storage on PostgreSQL, too.
-"""
+"""What only a harness on PostgreSQL has: its schema, other processes, and transactions."""
 
 from datetime import timedelta
 
@@ -20,6 +17,8 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, hang, pytest_plugin
 from tests.support.postgres_server import VARIABLE
+
+pytestmark = pytest.mark.slow
 
 ONCE = Backoff.fixed(10, jitter=0)
 bunqueue_postgres = pytest_plugin.bunqueue_postgres
@@ -50,7 +49,7 @@ def test_the_fixture_needs_an_address(monkeypatch, request):
         request.getfixturevalue("bunqueue_postgres")
 
 
-def test_a_schema_that_an_open_transaction_holds_is_named(address, sql, monkeypatch):
+def test_a_schema_locked_by_an_open_transaction_is_named(address, sql, monkeypatch):
     monkeypatch.setattr("bunqueue_py.testing.postgres.DROP_LOCK_MS", 1)
     h = Harness(address)
     schema = h.manager.storage.schema
@@ -83,15 +82,15 @@ def test_the_schema_of_an_application_is_refused(storage):
         Harness(storage)
 
 
-def test_what_cannot_be_simulated_is_refused(address, schema):
+def test_features_that_cannot_be_simulated_are_refused(address, schema):
     with pytest.raises(ValidationError, match="duties=True"):
         Harness(PostgresStorage(address, schema=schema, duties=False))
-    with Harness() as h, pytest.raises(ValidationError, match="one clock"):
+    with Harness(address) as h, pytest.raises(ValidationError, match="one clock"):
         h.set_wall_clock(h.now)
 
 
 def test_a_job_of_a_transaction_appears_with_the_commit(address):
-    with Harness() as h, psycopg.connect(address) as shop:
+    with Harness(address) as h, psycopg.connect(address) as shop:
         q, begin = h.queue("q"), h.now
         h.worker(q, lambda job: job.now)
         with h.manager.joining(shop):
@@ -106,8 +105,8 @@ def test_a_job_of_a_transaction_appears_with_the_commit(address):
         assert job.result() == begin + timedelta(seconds=60)
 
 
-def test_after_a_crash_a_job_comes_back_when_its_lock_expires():
-    with Harness() as h:
+def test_after_a_crash_a_job_comes_back_when_its_lock_expires(address):
+    with Harness(address) as h:
         h.worker("q", lambda job: hang() if job.attempt == 1 else job.now, lock_duration=20)
         begin, job = h.now, h.queue("q").add("a", backoff=ONCE)
         h.run_until_idle()
@@ -121,8 +120,8 @@ def test_after_a_crash_a_job_comes_back_when_its_lock_expires():
         assert job.refresh().stall_count == 1
 
 
-def test_a_joined_process_outlives_jumps_of_the_clock_and_a_crash():
-    with Harness() as h:
+def test_a_connected_process_survives_clock_jumps_and_a_crash(address):
+    with Harness(address) as h:
         other, heard = h.join(), []
         other.events.subscribe(lambda event: heard.append(event.type))
         worker = Worker(Queue("q", other), lambda job: hang()).start()
@@ -140,8 +139,8 @@ def test_a_joined_process_outlives_jumps_of_the_clock_and_a_crash():
         other.push("q")
 
 
-def test_a_handler_may_wait_for_the_work_of_a_joined_process():
-    with Harness() as h:
+def test_a_handler_may_wait_for_the_work_of_a_connected_process(address):
+    with Harness(address) as h:
         Worker(Queue("parts", h.join()), lambda job: job.data * 2).start()
         h.worker("q", lambda job: h.queue("parts").add("a", 21).result())
         job = h.queue("q").add("a", attempts=1)
@@ -149,8 +148,8 @@ def test_a_handler_may_wait_for_the_work_of_a_joined_process():
         assert job.result() == 42
 
 
-def test_health_is_checked_while_jobs_wait():
-    with Harness() as h:
+def test_health_is_checked_while_jobs_wait(address):
+    with Harness(address) as h:
         begin, heard = h.now, []
         h.manager.events.subscribe(heard.append)
         h.queue("q").add("a")

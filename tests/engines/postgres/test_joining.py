@@ -29,7 +29,9 @@ def connection(address, manager):
 
 
 @pytest.mark.parametrize("end, left", [("commit", 5), ("rollback", 0)])
-def test_jobs_of_every_kind_share_the_fate_of_the_transaction(manager, connection, end, left):
+def test_jobs_of_every_kind_commit_or_roll_back_with_the_transaction(
+    manager, connection, end, left
+):
     queue = Queue("q", manager)
     with manager.joining(connection):
         job = queue.add("one", "100% \0", delay=5)
@@ -59,7 +61,7 @@ def test_a_refused_job_leaves_the_transaction_and_its_settings_as_they_were(mana
 
 @pytest.mark.slow
 @pytest.mark.parametrize("succeeds, state", [(True, "waiting"), (False, "failed")])
-def test_an_open_transaction_holds_up_no_other_job(manager, connection, succeeds, state):
+def test_an_open_transaction_blocks_no_other_job(manager, connection, succeeds, state):
     before = manager.push("q", group="g", attempts=1)
     with manager.joining(connection):
         after = manager.push("q", group="g", depends_on=[before])
@@ -76,7 +78,9 @@ def test_an_open_transaction_holds_up_no_other_job(manager, connection, succeeds
 
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [{"custom_id": "a"}, {"deduplication": Deduplication("a")}])
-def test_two_transactions_that_add_the_same_job_get_one(address, sql, manager, connection, options):
+def test_two_transactions_that_add_the_same_job_create_only_one(
+    address, sql, manager, connection, options
+):
     def add(through):
         with manager.joining(through):
             return manager.push("q", **options)
@@ -90,7 +94,7 @@ def test_two_transactions_that_add_the_same_job_get_one(address, sql, manager, c
 
 
 @pytest.mark.slow
-def test_a_duplicate_that_the_snapshot_hides_is_a_serialization_failure(manager, connection):
+def test_a_duplicate_hidden_by_the_snapshot_causes_a_serialization_failure(manager, connection):
     Queue("q", manager)
     connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
     connection.execute("select")

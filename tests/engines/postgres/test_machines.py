@@ -30,7 +30,7 @@ def empty_storage(address, sql):
     [(PostgresMachine, 12), (PostgresFlowMachine, 8), (PostgresScheduleMachine, 6)],
     ids=["queues", "flows", "schedulers"],
 )
-def test_the_engine_does_what_the_model_does(machine, short, part, empty_storage, slow_rounds):
+def test_the_engine_matches_the_model(machine, short, part, empty_storage, slow_rounds):
     run_state_machine_as_test(
         lambda: machine(empty_storage()),
         settings=settings(

@@ -95,11 +95,11 @@ def move_and_compare(path, storage, now):
 
 
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
-def test_a_file_of_a_release(folder, name, tmp_path, storage):
+def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storage):
     move_and_compare(copied(folder, name, tmp_path), storage, RELEASE.LATER)
 
 
-def test_order_outcomes_windows_and_histories(path, storage):
+def test_a_move_preserves_order_outcomes_rate_windows_and_histories(path, storage):
     dice = random.Random(1)
     with Harness(path) as h:
         manager = h.manager
@@ -149,7 +149,7 @@ def test_order_outcomes_windows_and_histories(path, storage):
     move_and_compare(path, storage, now)
 
 
-def test_a_second_run_doubles_nothing_even_when_the_jobs_are_gone(run, path, job, url):
+def test_a_second_move_duplicates_nothing_even_after_the_jobs_are_deleted(run, path, job, url):
     with QueueManager(url) as manager:
         manager.push("other")
         with Worker(Queue("q", manager), lambda job: job.data * 2):
@@ -162,7 +162,7 @@ def test_a_second_run_doubles_nothing_even_when_the_jobs_are_gone(run, path, job
         assert (code, "from a file before" in err, manager.counts().total) == (1, True, 1)
 
 
-def test_a_target_that_uses_the_queue_is_refused(run, path, job, url):
+def test_a_target_that_already_uses_the_queue_is_refused(run, path, job, url):
     with QueueManager(url) as manager:
         plans = Queue("q", manager).schedulers
         for use, undo in (
@@ -177,7 +177,7 @@ def test_a_target_that_uses_the_queue_is_refused(run, path, job, url):
         assert run("move", path, url)[0] == 0
 
 
-def test_a_file_that_cannot_be_had_is_refused(run, path, job, url, sql, schema):
+def test_an_unavailable_file_is_refused(run, path, job, url, sql, schema):
     for share in (False, True):
         with QueueManager(path, share=share):
             code, _, err = run("move", path, url)
@@ -191,7 +191,7 @@ def test_a_file_that_cannot_be_had_is_refused(run, path, job, url, sql, schema):
     assert not tools.has_schema(sql, schema)
 
 
-def test_no_job_is_left_behind_unnoticed(run, path, job, url):
+def test_a_job_that_cannot_be_moved_is_reported(run, path, job, url):
     with closing(sqlite3.connect(path)) as connection, connection:
         connection.execute("UPDATE jobs SET queue = 'no name'")
     code, _, err = run("move", path, url)
@@ -217,7 +217,7 @@ def held_move(path, url, address, schema, sql, monkeypatch):
                 other.rollback()
 
 
-def test_a_move_that_is_killed_or_finds_other_counts_leaves_nothing(
+def test_a_move_is_rolled_back_if_it_is_killed_or_the_counts_differ(
     run, path, job, url, address, schema, sql, monkeypatch
 ):
     with QueueManager(url, background=False) as manager:
@@ -233,7 +233,7 @@ def test_a_move_that_is_killed_or_finds_other_counts_leaves_nothing(
         assert (run("move", path, url)[0], manager.counts().total) == (0, 2)
 
 
-def test_jobs_that_wait_in_an_outbox_come_along(run, path, url):
+def test_jobs_waiting_in_an_outbox_are_moved_too(run, path, url):
     with closing(sqlite3.connect(path.with_name("shop.db"))) as connection:
         with QueueManager(path) as manager, manager.joining(connection):
             job = manager.push("q", 1)
@@ -244,7 +244,7 @@ def test_jobs_that_wait_in_an_outbox_come_along(run, path, url):
         assert manager.pull("q").id == job.id
 
 
-def test_many_jobs_of_an_unknown_serializer_and_those_that_only_the_file_keeps(
+def test_a_large_move_handles_an_unknown_serializer_and_jobs_that_are_only_on_disk(
     run, path, url, slow_rounds
 ):
     class Backwards(JsonSerializer):

@@ -71,7 +71,7 @@ def objects_of(sql, schema):
     ).fetchall()
 
 
-def test_a_wrong_address_or_password_is_one_error(server, refused):
+def test_a_wrong_address_or_password_raises_a_single_error(server, refused):
     refused(as_ann(server) + "/nowhere", "No such file")
     refused(as_ann(server).replace("/postgres?", "/shop?"), '"shop" does not exist')
     refused(as_ann(server, PASSWORD + "s"), "password authentication failed")
@@ -98,7 +98,7 @@ def test_the_real_mistake_in_an_address_is_named(server, refused):
 
 
 @pytest.mark.parametrize("how", ["option", "environment", "hosts"])
-def test_opening_waits_as_long_as_libpq_is_told_to(server, monkeypatch, how):
+def test_opening_respects_the_libpq_connect_timeout(server, monkeypatch, how):
     monkeypatch.setattr(connection, "RESOLVE_S", 0.9)
     monkeypatch.setitem(connection._DEFAULTS, "connect_timeout", 2)
     address = server.address
@@ -117,13 +117,13 @@ def test_opening_waits_as_long_as_libpq_is_told_to(server, monkeypatch, how):
             QueueManager(PostgresStorage(address, schema="information_schema"))
 
 
-def test_a_server_that_never_answers_is_an_error(server, refused):
+def test_an_unresponsive_server_raises_an_error(server, refused):
     with Proxy(server) as proxy:
         proxy.cut()
         refused(as_ann(proxy), "timeout|no answer")
 
 
-def test_a_role_needs_the_rights_that_the_error_names_and_no_others(server, refused):
+def test_a_role_needs_exactly_the_privileges_that_the_error_names(server, refused):
     refused(as_ann(server), "permission denied for database")
     QueueManager(server.address).close()
     server.sql("revoke execute on all functions in schema bunqueue from public")
@@ -145,7 +145,7 @@ def test_a_role_needs_the_rights_that_the_error_names_and_no_others(server, refu
         assert manager.verify().ok
 
 
-def test_the_owner_of_an_empty_schema_needs_no_right_on_the_database(server):
+def test_the_owner_of_an_empty_schema_needs_no_database_privilege(server):
     server.sql("create schema anns authorization ann")
     with QueueManager(PostgresStorage(as_ann(server), schema="anns")) as manager:
         assert manager.push("q").id == manager.pull("q").id
@@ -158,7 +158,7 @@ def grant_all_but_ownership(server, schema):
     )
 
 
-def test_a_role_needs_no_right_on_functions_that_others_have_added(server):
+def test_a_role_needs_no_privilege_on_functions_added_by_others(server):
     QueueManager(PostgresStorage(server.address, schema="extended")).close()
     grant_all_but_ownership(server, "extended")
     server.sql(
@@ -188,7 +188,7 @@ def test_a_renamed_schema_uses_its_own_tables_once_its_owner_has_opened_it(serve
 
 
 @pytest.mark.parametrize("is_open", [False, True])
-def test_sequences_that_are_behind_their_tables_are_advanced(server, refused, is_open):
+def test_sequences_that_lag_behind_their_tables_are_advanced(server, refused, is_open):
     schema = f"moved_{is_open:d}"
     storage = PostgresStorage(server.address, schema=schema)
 
@@ -216,14 +216,16 @@ def test_sequences_that_are_behind_their_tables_are_advanced(server, refused, is
 
 
 @pytest.mark.parametrize("table", ["bunqueue_schema", "leader"])
-def test_tables_without_their_rows_are_named(sql, schema, storage, refused, table):
+def test_a_schema_with_truncated_tables_is_refused_with_an_explanation(
+    sql, schema, storage, refused, table
+):
     QueueManager(storage).close()
     sql(f"truncate {schema}.{table}")
     refused(storage, "not their rows.*drop the schema")
 
 
 @pytest.mark.parametrize("limit", ["lock_timeout", "statement_timeout"])
-def test_a_first_start_waits_for_another_whatever_the_limits_of_the_role(server, limit):
+def test_a_first_start_waits_for_a_concurrent_one_despite_the_timeouts_of_the_role(server, limit):
     schema = f"short_{limit}"
     storage = PostgresStorage(f"{server.address}&options=-c{limit}%3D1000", schema=schema)
     waited = (
@@ -290,7 +292,7 @@ def test_after_an_upgrade_by_another_process_a_manager_can_only_close(sql, schem
 
 
 @pytest.mark.parametrize("isolation", ["read committed", "serializable"])
-def test_managers_open_an_empty_database_at_once_and_keep_a_limit(server, isolation):
+def test_managers_open_an_empty_database_concurrently_and_share_a_limit(server, isolation):
     name = isolation.split()[-1]
     server.sql(f"create database {name}")
     server.sql(f"alter database {name} set default_transaction_isolation = '{isolation}'")

@@ -114,7 +114,7 @@ def program(server, text):
 
 
 @pytest.mark.parametrize("times", [1, 2])
-def test_a_call_whose_reply_is_lost_is_done_once_and_answered_as_usual(proxy, times):
+def test_a_call_with_a_lost_reply_is_applied_once_and_returns_normally(proxy, times):
     def unanswered(call, *values, **options):
         proxy.replies_to_lose = times
         answer = call(*values, **options)
@@ -140,7 +140,7 @@ def test_a_call_whose_reply_is_lost_is_done_once_and_answered_as_usual(proxy, ti
         assert manager.verify().ok
 
 
-def test_a_call_that_is_never_answered_says_that_it_may_be_done(server, proxy):
+def test_an_unanswered_call_reports_that_it_may_have_taken_effect(server, proxy):
     with opened(server) as direct, opened(proxy, background=False, timeout=1) as manager:
         manager.push("other")
         proxy.replies_to_lose = 1_000_000
@@ -184,7 +184,9 @@ def test_waits_and_closes_do_not_wait_for_a_silent_server(proxy, pool):
         assert add.exception(TIMEOUT)
 
 
-def test_one_silent_connection_has_all_idle_ones_replaced(server, proxy, pool):
+def test_one_unresponsive_connection_causes_all_idle_connections_to_be_replaced(
+    server, proxy, pool
+):
     with opened(proxy, background=False, timeout=4) as manager:
         with psycopg.connect(server.address) as blocker:
             blocker.execute("lock bunqueue.job")
@@ -198,7 +200,7 @@ def test_one_silent_connection_has_all_idle_ones_replaced(server, proxy, pool):
         assert manager.counts("q").waiting == 5
 
 
-def test_after_a_cut_jobs_are_not_charged_and_listening_goes_on(server, proxy):
+def test_after_a_disconnect_jobs_use_no_attempt_and_listening_continues(server, proxy):
     def listeners():
         return sessions(server, "query like 'listen%' or query = 'select'")
 
@@ -230,7 +232,7 @@ def test_after_a_cut_jobs_are_not_charged_and_listening_goes_on(server, proxy):
 # -- the server ------------------------------------------------------------------------------------
 
 
-def test_the_victim_of_a_deadlock_is_repeated(server, pool):
+def test_a_call_aborted_by_a_deadlock_is_retried(server, pool):
     with opened(server) as manager:
         manager.push_batch("q", [("n", 1), ("n", 2)])
         jobs = sorted(manager.pull_batch("q", 2), key=lambda job: job.id)
@@ -257,7 +259,7 @@ def test_batches_with_the_same_custom_ids_in_another_order_do_not_deadlock(serve
     assert "deadlock" not in server.log.read_text()
 
 
-def test_no_add_is_lost_or_doubled_when_the_server_stops(server, pool):
+def test_no_add_is_lost_or_duplicated_when_the_server_stops(server, pool):
     added, stop = [], threading.Event()
 
     def add(**options):
@@ -279,7 +281,7 @@ def test_no_add_is_lost_or_doubled_when_the_server_stops(server, pool):
         assert sorted(job.id for job in manager.iter_jobs("q")) == sorted(added)
 
 
-def test_jobs_that_end_in_an_outage_longer_than_timeout_and_lease_complete_after_it(server):
+def test_jobs_finished_in_an_outage_longer_than_timeout_and_lease_still_complete(server):
     gate, errors = Gate(), set()
     with opened(server, timeout=2) as manager:
         workers, jobs = start_workers(manager, gate, lock_duration=2)
@@ -355,7 +357,7 @@ def test_every_outcome_of_every_executor_is_kept_through_an_outage(server, proxy
 
 @pytest.mark.parametrize("handler", [end_when_told, end_on_loop])
 @pytest.mark.parametrize("is_back", [True, False])
-def test_a_worker_that_closes_sends_kept_outcomes_or_reports_their_loss(
+def test_a_closing_worker_sends_buffered_outcomes_or_reports_their_loss(
     server, proxy, tmp_path, handler, is_back
 ):
     errors = []
@@ -417,7 +419,7 @@ def test_prefetched_jobs_are_requeued_after_a_pause_in_an_outage(server, proxy):
             gate.open.set()
 
 
-def test_a_failing_listen_is_in_health_and_once_in_the_log(server, proxy, caplog):
+def test_a_failing_listen_shows_in_health_and_is_logged_once(server, proxy, caplog):
     proxy.is_down = True
     with opened(server, listen_address=proxy.address) as manager:
         manager.pull("q", timeout=0.01)
@@ -428,7 +430,7 @@ def test_a_failing_listen_is_in_health_and_once_in_the_log(server, proxy, caplog
     assert caplog.text.count("LISTEN fails") == 1
 
 
-def test_listening_goes_on_after_an_unexpected_exception(server, monkeypatch):
+def test_listening_continues_after_an_unexpected_exception(server, monkeypatch):
     def poll(real=select.poll):
         if threading.current_thread().name.endswith("postgres-listen"):
             raise RuntimeError("out of order")
@@ -442,7 +444,7 @@ def test_listening_goes_on_after_an_unexpected_exception(server, monkeypatch):
         until(lambda: time.sleep(0.02) or manager.health().ok, "it listens")
 
 
-def test_a_listener_goes_on_after_a_failover_to_a_standby_that_lagged(server):
+def test_a_listener_continues_after_a_failover_to_a_lagging_standby(server):
     heard = []
     with Server(server) as standby, QueueManager(f"{standby.address},{server.folder}") as manager:
         manager.events.subscribe(lambda event: heard.append(event.job_id), types="pushed")
@@ -466,7 +468,7 @@ def test_a_listener_goes_on_after_a_failover_to_a_standby_that_lagged(server):
             server.start()
 
 
-def test_joining_tells_a_copy_of_the_server_from_the_server_after_a_restart(server):
+def test_joining_refuses_a_copy_of_the_server_but_accepts_the_restarted_server(server):
     with opened(server, background=False) as manager:
         with Server(server) as copy:
             copy.run("pg_ctl", "promote")
@@ -513,7 +515,7 @@ def test_an_address_with_two_hosts_follows_a_failover(server, pool):
 
 
 @pytest.mark.parametrize("hours", [-1, 1])
-def test_the_clock_of_a_process_changes_nothing(server, monkeypatch, hours):
+def test_the_local_clock_of_a_process_has_no_effect(server, monkeypatch, hours):
     def is_in(seconds, moment):
         return began <= moment - timedelta(seconds=seconds) <= datetime.now(timezone.utc)
 
@@ -551,7 +553,7 @@ def test_forked_children_use_the_manager_beside_their_parent(server):
         assert process.wait(TIMEOUT) == 0
 
 
-def test_a_child_forked_without_hooks_uses_connections_of_its_own(server, tmp_path):
+def test_a_child_forked_without_hooks_uses_its_own_connections(server, tmp_path):
     code = f"""
     import psycopg
     manager = QueueManager(PostgresStorage("{server.address}", connections=1))
@@ -631,7 +633,7 @@ def test_ctrl_c_ends_a_call_that_waits_for_the_server(server):
         assert process.wait(TIMEOUT) == 0
 
 
-def test_a_process_that_stands_still_in_a_claim_blocks_no_other(server):
+def test_a_process_frozen_during_a_claim_blocks_no_other_process(server):
     with opened(server, timeout=10, duties=False) as manager:
         manager.set_concurrency("q", 2000)
         manager.push_batch("q", [("n" * 200, "x" * 1000)] * 1001)

@@ -83,7 +83,7 @@ def test_jobs_results_and_events_pass_between_managers(server, pooler, direct):
     assert "statement: prepare" not in server.log.read_text()
 
 
-def test_calls_outlast_a_restart_behind_the_pooler(server, pooler):
+def test_calls_survive_a_server_restart_behind_the_pooler(server, pooler):
     with QueueManager(pooler) as manager, Worker("q", lambda job: 7, manager=manager):
         server.stop()
         server.start()
@@ -98,7 +98,7 @@ def test_a_wrong_listen_address_shows_in_health_and_jobs_still_run(server, poole
         assert adder.push("q").result(TIMEOUT) == 7
 
 
-def test_the_clock_of_a_harness_reaches_no_other_client(pooler):
+def test_the_clock_of_a_harness_does_not_affect_other_clients(pooler):
     with QueueManager(pooler) as application, Harness(pooler) as h:
         application.push("q", delay=86_400)
         h.worker("q", lambda job: 7)

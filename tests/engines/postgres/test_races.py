@@ -61,7 +61,7 @@ def behind(sql, other):
 
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 @pytest.mark.parametrize("mode, seconds", [("replace", 0), ("extend", 0), ("skip", 6)])
-def test_a_job_ends_while_an_application_uses_its_key(
+def test_a_job_can_finish_while_an_open_transaction_uses_its_key(
     manager, clock, other, add_uncommitted, mode, seconds, end
 ):
     key = Deduplication("k", ttl=5, mode=mode)
@@ -78,7 +78,7 @@ def test_a_job_ends_while_an_application_uses_its_key(
 
 
 @pytest.mark.parametrize("retried", [False, True])
-def test_clean_up_deletes_a_key_that_its_job_had_to_leave(
+def test_clean_up_deletes_a_key_that_was_locked_when_its_job_finished(
     manager, clock, sql, schema, other, add_uncommitted, retried
 ):
     job = manager.push("q", deduplication=REPLACE)
@@ -95,7 +95,7 @@ def test_clean_up_deletes_a_key_that_its_job_had_to_leave(
     assert sql(f"table {schema}.left_key").rowcount == 0
 
 
-def test_a_job_that_starts_while_it_is_being_replaced_is_not_kept_locked(
+def test_a_job_that_starts_during_its_replacement_does_not_stay_locked(
     manager, address, schema, other, behind
 ):
     job = manager.push("q", deduplication=REPLACE)
@@ -110,7 +110,7 @@ def test_a_job_that_starts_while_it_is_being_replaced_is_not_kept_locked(
         manager.ack(job.id, token="t1")
 
 
-def test_a_group_whose_job_is_locked_holds_up_no_other_group(manager, other, add_uncommitted):
+def test_a_group_with_a_locked_job_blocks_no_other_group(manager, other, add_uncommitted):
     locked = manager.push("q", group="a", deduplication=REPLACE)
     free = manager.push("q", group="b")
     add_uncommitted(group="a", deduplication=REPLACE)
@@ -119,7 +119,7 @@ def test_a_group_whose_job_is_locked_holds_up_no_other_group(manager, other, add
     assert manager.pull("q") == locked
 
 
-def test_a_joined_job_that_fails_at_once_holds_up_no_ack(manager, add_uncommitted):
+def test_an_uncommitted_job_that_fails_immediately_blocks_no_ack(manager, add_uncommitted):
     manager.events.subscribe(lambda event: None)
     dead = manager.push("q", attempts=1)
     manager.fail(manager.pull("q"), "text")
@@ -128,7 +128,7 @@ def test_a_joined_job_that_fails_at_once_holds_up_no_ack(manager, add_uncommitte
     manager.ack(manager.pull("q"))
 
 
-def test_an_automatic_retry_whose_key_is_being_taken_holds_up_no_deadline(
+def test_an_automatic_retry_with_a_contended_key_blocks_no_deadline(
     manager, clock, other, add_uncommitted
 ):
     Queue("q", manager).dlq.configure(auto_retry=True, retry_interval=2)
@@ -145,7 +145,7 @@ def test_an_automatic_retry_whose_key_is_being_taken_holds_up_no_deadline(
     assert dead.refresh().state == "waiting"
 
 
-def test_a_scheduler_whose_group_is_being_added_to_holds_up_no_other(
+def test_a_scheduler_blocked_by_an_add_to_its_group_blocks_no_other_scheduler(
     manager, clock, other, add_uncommitted
 ):
     limited = {"group": "g", "group_limit": 5}
@@ -160,7 +160,7 @@ def test_a_scheduler_whose_group_is_being_added_to_holds_up_no_other(
     assert manager.counts("q").total == 1
 
 
-def test_settings_for_dead_letters_outlast_the_clean_up_of_their_queue(
+def test_dead_letter_settings_survive_a_concurrent_clean_up_of_their_queue(
     manager, sql, schema, other, behind
 ):
     queue = Queue("q", manager)
@@ -169,7 +169,7 @@ def test_settings_for_dead_letters_outlast_the_clean_up_of_their_queue(
     assert sql(f"select dlq->'max_entries' from {schema}.queue").fetchall() == [(7,)]
 
 
-def test_a_refused_replacement_holds_up_no_dependency(manager, add_uncommitted):
+def test_a_refused_replacement_blocks_no_dependency(manager, add_uncommitted):
     waiting = manager.push("q", depends_on=[manager.push("q")], deduplication=REPLACE)
     with pytest.raises(DuplicateJobError):
         add_uncommitted(deduplication=REPLACE)
@@ -177,14 +177,18 @@ def test_a_refused_replacement_holds_up_no_dependency(manager, add_uncommitted):
     assert manager.pull("q") == waiting
 
 
-def test_waiting_for_a_result_does_not_cost_a_job_its_place(manager, schema, other, behind):
+def test_waiting_for_a_result_does_not_change_the_position_of_the_job(
+    manager, schema, other, behind
+):
     first = manager.push("q")
     manager.push("q")
     other.execute(f"select {schema}.await_outcome(%s)", [first.id])
     assert behind(lambda: manager.pull("q")).id == first.id
 
 
-def test_a_run_under_a_limit_starts_after_the_one_that_made_room(address, schema, sql):
+def test_under_a_concurrency_limit_a_run_starts_after_the_previous_run_finished(
+    address, schema, sql
+):
     with (
         QueueManager(PostgresStorage(address, schema=schema), background=False) as manager,
         psycopg.connect(address) as other,

@@ -10,7 +10,7 @@ from tests.released.releases import HERE, assert_same, program_of
 
 @pytest.mark.slow
 @pytest.mark.parametrize("dump", sorted(HERE.glob("*/postgres.sql")), ids=lambda p: p.parent.name)
-def test_a_dump_of_a_release_holds_what_it_held_and_its_jobs_run(dump, address, sql, schema):
+def test_a_dump_from_a_release_keeps_its_contents_and_its_jobs_run(dump, address, sql, schema):
     own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
     sql(f"create database {schema} template template0")
     try:

@@ -9,7 +9,7 @@ DIGESTS = {1: "19cc66316243c844"}
 """By version, of all SQL without comments and layout."""
 
 
-def test_changed_sql_has_a_new_version():
+def test_changed_sql_requires_a_new_version():
     text = re.sub(r"--.*|\s", "", "".join(scripts("migrations") + scripts("functions")))
     assert len(scripts("migrations")) == VERSION
     assert sha256(text.encode()).hexdigest()[:16] == DIGESTS[VERSION], (

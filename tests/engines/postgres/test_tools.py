@@ -40,7 +40,7 @@ def manager(url, monkeypatch):
         yield opened
 
 
-def test_the_commands(run, manager):
+def test_the_commands_work_on_postgres(run, manager):
     dead = [fail(manager, kind("x"), {"n": 7}) for kind in (OSError, OSError, KeyError, EOFError)]
     code, out, err = run("status", "--json", "--max-failed", "4")
     assert (code, json.loads(out)[0]["dead"], err) == (0, 4, "")
@@ -65,7 +65,7 @@ def test_the_commands(run, manager):
     assert manager.queues() == ["q"]
 
 
-def test_a_command_does_no_duties(run, manager):
+def test_a_command_runs_no_maintenance_tasks(run, manager):
     job = manager.push("q", ttl=0.001)
     manager.schedulers.upsert("q", "s", every=600, immediately=True)
     assert run("add", "other", "a", "--wait", "--timeout", "0.5")[0] == 1
@@ -87,7 +87,7 @@ def test_another_serializer_is_used_only_on_request(run, storage, url):
 
 
 @pytest.mark.parametrize("form", ["ann:SECRET@/db?", "ann@/db?password=SECRET&"])
-def test_no_message_has_the_password(run, tmp_path, form):
+def test_no_message_contains_the_password(run, tmp_path, form):
     nowhere, path = f"postgresql://{form}host={tmp_path}", tmp_path / "jobs.db"
     QueueManager(path).close()
     for expected, *arguments in (
@@ -110,7 +110,7 @@ def test_without_psycopg_a_command_names_the_extra(run, url, monkeypatch):
         assert (code, "[postgres]" in err) == (2, True)
 
 
-def test_what_is_about_files_names_the_way_out(manager, url, storage, tmp_path):
+def test_file_only_features_are_refused_with_an_alternative(manager, url, storage, tmp_path):
     with pytest.raises(ValidationError, match=f"pg_dump --schema={storage.schema}"):
         manager.backup(tmp_path / "copy")
     for where in (url, storage):
@@ -120,7 +120,7 @@ def test_what_is_about_files_names_the_way_out(manager, url, storage, tmp_path):
         PostgresStorage(url, schema="other")
 
 
-def test_every_page(manager):
+def test_every_dashboard_page_works(manager):
     data = {"iban": "SECRET", "city": "Köln", "long": "x" * 5_000}
     job = fail(manager, ValueError("SECRET\0"), data, NASTY, custom_id=NASTY)
     manager.schedulers.upsert("q", NASTY, every=600)
@@ -139,7 +139,7 @@ def test_every_page(manager):
     assert web.get("?page=job&id=%00").status_code == 404
 
 
-def test_every_action(storage):
+def test_every_dashboard_action_works(storage):
     clock, left = VirtualClock(), set(ACTIONS)
     with QueueManager(storage, clock=clock, background=False) as manager:
         web = client(manager)
@@ -172,7 +172,7 @@ def test_every_action(storage):
         assert "Removed 1 job." in press(web, "?page=dead-letters", "Remove", "Remove[^<]*")
 
 
-def test_the_served_dashboard_does_not_bring_a_dropped_schema_back(manager, tmp_path, sql, schema):
+def test_the_served_dashboard_does_not_recreate_a_dropped_schema(manager, tmp_path, sql, schema):
     def status_of(method, query):
         with closing(HTTPConnection(link.netloc, timeout=60)) as connection:
             connection.request(method, link.path + query, headers=OWN)
@@ -210,7 +210,7 @@ async def sweep():
 """
 
 
-def test_tasks_run_and_those_in_processes_add_jobs(manager, tmp_path):
+def test_tasks_run_and_tasks_in_worker_processes_can_add_jobs(manager, tmp_path):
     (tmp_path / "shop.py").write_text(SHOP)
     with serve(tmp_path, "bunqueue_py", "run", "shop:tasks") as command:
         assert manager.push("heavy", {"n": 21}, name="split", attempts=1).result(50) == [42, 42]
@@ -263,7 +263,7 @@ assert results[1].return_value == 4
 
 
 @needs("django", "django.tasks")
-def test_tasks_of_django_commit_with_its_transactions(manager, address, tmp_path, monkeypatch):
+def test_django_tasks_commit_with_django_transactions(manager, address, tmp_path, monkeypatch):
     monkeypatch.setenv("SHOP_DATABASE", address)
     (tmp_path / "settings.py").write_text(SETTINGS)
     (tmp_path / "shop.py").write_text(TASKS)

@@ -48,7 +48,7 @@ def clean_up(manager, clock, seconds=10):
     manager.run_pending()
 
 
-def test_a_job_from_elsewhere_takes_its_place_before_those_in_line(machine):
+def test_jobs_released_or_added_on_another_machine_are_pulled_in_the_right_order(machine):
     a, b = machine(), machine()
     a.push_batch("q", [("n", n) for n in range(4)])
     first = b.pull("q")
@@ -58,7 +58,7 @@ def test_a_job_from_elsewhere_takes_its_place_before_those_in_line(machine):
     assert [job.data for job in a.pull_batch("q", 9)] == ["urgent", 0, 2, 3]
 
 
-def test_a_run_can_be_ended_on_another_machine_and_repeats(machine, clock):
+def test_a_repeating_job_acked_on_another_machine_schedules_its_next_run(machine, clock):
     a, b = machine(), machine()
     a.push("q", "x" * 200_000, repeat=Repeat(every=60))
     job = a.pull("q")
@@ -78,7 +78,7 @@ def test_limits_count_the_starts_of_all_machines(machine, clock):
     assert len(b.pull_batch("q", 9)) == 2
 
 
-def test_each_planned_time_gives_one_job(machine, clock):
+def test_each_scheduled_time_creates_one_job(machine, clock):
     managers = machine(), machine()
     for manager in managers:
         Queue("q", manager).schedulers.upsert("s", every=5, prevent_overlap=False)
@@ -89,7 +89,7 @@ def test_each_planned_time_gives_one_job(machine, clock):
     assert managers[0].counts("q").waiting == 4
 
 
-def test_a_time_at_which_nothing_ran_is_made_up_only_with_catch_up(machine, clock):
+def test_a_missed_scheduled_time_runs_only_with_catch_up(machine, clock):
     first = machine()
     Queue("plain", first).schedulers.upsert("s", every=3600)
     Queue("eager", first).schedulers.upsert("s", every=3600, catch_up=True)
@@ -125,7 +125,7 @@ def test_a_webhook_gets_each_event_from_one_machine(machine):
         )
 
 
-def test_a_handler_hears_of_a_cancel_on_another_machine(machine):
+def test_a_handler_is_notified_of_a_cancel_on_another_machine(machine):
     a, b = machine(real=True), machine(real=True)
     reasons = []
     with Worker(
@@ -139,7 +139,7 @@ def test_a_handler_hears_of_a_cancel_on_another_machine(machine):
     assert b.workers.list() == []
 
 
-def test_a_worker_gives_back_no_job_of_its_namesake_elsewhere(machine):
+def test_a_worker_requeues_no_job_of_a_same_named_worker_on_another_machine(machine):
     a, b, gate = machine(real=True), machine(real=True), Gate()
     with Worker(Queue("q", a), gate, name="mailer"):
         job = b.push("q")
@@ -161,7 +161,7 @@ def test_slots_without_prefetch_claim_no_more_jobs_than_they_run(machine):
 
 
 @pytest.mark.parametrize("prefetch", [1, "auto"])
-def test_a_quick_job_is_acked_while_those_that_were_claimed_with_it_run(machine, prefetch):
+def test_a_quick_job_is_acked_while_jobs_claimed_with_it_still_run(machine, prefetch):
     queue, gate = Queue("q", machine(real=True)), Gate()
     handlers = {"quick": lambda job: None, "slow": gate}
     with Worker(queue, handlers, concurrency=8, prefetch=prefetch, lock_duration=3600):
@@ -172,7 +172,7 @@ def test_a_quick_job_is_acked_while_those_that_were_claimed_with_it_run(machine,
         gate.open.set()
 
 
-def test_short_jobs_that_wait_for_their_ack_keep_their_locks_and_their_slots(machine, monkeypatch):
+def test_short_jobs_awaiting_their_ack_keep_their_locks_and_slots(machine, monkeypatch):
     manager, ran, answered = machine(real=True), [], threading.Event()
     queue, runs = Queue("q", manager), manager.backend.runs
     renewed = []
@@ -197,7 +197,7 @@ def test_short_jobs_that_wait_for_their_ack_keep_their_locks_and_their_slots(mac
             answered.set()
 
 
-def test_a_link_of_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
+def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     manager, callers = machine(real=True), []
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(50)])
     db, send = manager.backend.db, manager.backend.db._send
@@ -212,7 +212,7 @@ def test_a_link_of_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     assert 2 * 50 <= callers.count("bunqueue-links-0") <= 3 * 50 + 5
 
 
-def test_a_failure_runs_through_a_long_chain(machine):
+def test_a_failure_propagates_through_a_long_chain(machine):
     manager = machine()
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(1_000)])
     manager.fail(manager.pull("q"), "the cause", unrecoverable=True)
@@ -220,7 +220,7 @@ def test_a_failure_runs_through_a_long_chain(machine):
         jobs[-1].result(0)
 
 
-def test_text_that_the_server_cannot_hold_is_replaced(machine):
+def test_text_that_the_server_cannot_store_is_replaced(machine):
     manager = machine()
     manager.push("q", attempts=1)
     job = manager.pull("q")
@@ -257,7 +257,7 @@ def test_clean_up_keeps_the_logs_that_were_written_last(machine, clock):
     assert [job.logs().total for job in jobs] == [1, 0]
 
 
-def test_nothing_is_left_of_jobs_that_came_and_went(machine, clock, sql, schema):
+def test_deleted_jobs_leave_no_rows_behind(machine, clock, sql, schema):
     manager = machine(keep_completed=0, keep_results=0)
     stop = manager.events.subscribe(lambda event: None)
     Queue("q", manager).limits.set_rate_limit(99, 1, ttl=5)

@@ -73,7 +73,9 @@ def joined(owner: QueueManager, path: Path) -> Iterator[QueueManager]:
 
 @on_linux
 @pytest.mark.parametrize("share", [False, True])
-def test_a_second_owner_by_another_path_is_refused(other: Program, path: Path, share: bool) -> None:
+def test_a_second_owner_that_uses_another_path_is_refused(
+    other: Program, path: Path, share: bool
+) -> None:
     twin = path.with_name("twin.db")
     path.rename(twin)  # like a second mount, but needs no rights
     with pytest.raises(StorageLockedError, match="Mount the whole folder"):
@@ -154,7 +156,7 @@ def test_a_takeover_is_tried_again_after_an_unexpected_error(
 
 
 @pytest.mark.posix
-def test_a_lock_file_that_is_created_again_still_counts_the_joined_processes(
+def test_a_recreated_lock_file_still_counts_the_connected_processes(
     owner: QueueManager, joined: QueueManager, path: Path
 ) -> None:
     lock = Path(f"{path}.lock")
@@ -169,7 +171,7 @@ def test_a_lock_file_that_is_created_again_still_counts_the_joined_processes(
     assert lock.read_text() == before
 
 
-def test_health_is_not_ok_without_an_owner_that_answers(
+def test_health_is_not_ok_without_a_responsive_owner(
     other: Program, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with QueueManager(path, share="join") as manager:
@@ -194,7 +196,7 @@ def test_a_call_that_is_refused_after_its_caller_gave_up_is_logged(
 
 
 @pytest.mark.posix
-def test_a_join_gives_up_if_the_backlog_of_a_frozen_owner_is_full(path: Path) -> None:
+def test_connecting_gives_up_if_the_backlog_of_a_frozen_owner_is_full(path: Path) -> None:
     with program(path, f"import socket; socket.SOMAXCONN = 1; {OWNER}") as other:
         assert other.read() == "open"
         with other.frozen(), ExitStack() as waiting:
@@ -345,7 +347,7 @@ def growth(call: Callable[[], Any]) -> int:
         tracemalloc.stop()
 
 
-def test_the_owner_forgets_an_iteration_that_was_left_early(joined: QueueManager) -> None:
+def test_the_owner_discards_an_abandoned_iteration(joined: QueueManager) -> None:
     queue = Queue("q", joined)
     queue.add_bulk([("job", None)] * 500)
     joined.flush()
@@ -377,7 +379,7 @@ def test_the_owner_forgets_an_await_that_has_timed_out(
     until(lambda: first.id not in owner.backend.watched("q"), "the owner has forgotten it")
 
 
-def test_the_owner_forgets_a_listener_that_ended_while_it_was_frozen(
+def test_the_owner_drops_a_listener_that_ended_while_the_owner_was_frozen(
     other: Program, path: Path
 ) -> None:
     with QueueManager(path, share="join") as manager:
@@ -391,7 +393,7 @@ def test_the_owner_forgets_a_listener_that_ended_while_it_was_frozen(
         until(lambda: manager.stats().listeners == before, "the owner has heard of it")
 
 
-def test_a_joined_manager_forgets_a_closed_worker(joined: QueueManager) -> None:
+def test_a_connected_manager_forgets_a_closed_worker(joined: QueueManager) -> None:
     handler = Gate()
     handler.open.set()
     with Worker(Queue("q", joined), handler):

@@ -91,7 +91,7 @@ def test_jobs_of_one_process_run_in_another(path: Path) -> None:
 
 
 @pytest.mark.parametrize("executor", ["thread", "process"])
-def test_every_executor_works_in_a_joined_process(manager: QueueManager, executor: Any) -> None:
+def test_every_executor_works_in_a_connected_process(manager: QueueManager, executor: Any) -> None:
     jobs = Queue("q", manager)
     with Worker(jobs, double, concurrency=2, executor=executor):
         added = jobs.add_bulk([("job", n) for n in range(50)])
@@ -99,7 +99,7 @@ def test_every_executor_works_in_a_joined_process(manager: QueueManager, executo
     assert jobs.counts().completed == 50
 
 
-def test_coroutines_work_in_a_joined_process(manager: QueueManager) -> None:
+def test_coroutines_work_in_a_connected_process(manager: QueueManager) -> None:
     async def handler(job: Any) -> int:
         await asyncio.sleep(0)
         return int(job.data) + 1
@@ -132,7 +132,7 @@ def test_a_coroutine_that_is_cancelled_while_it_pulls_takes_no_job(manager: Queu
     assert manager.pull("q", timeout=TIMEOUT) == job
 
 
-def test_flows_events_and_schedules_work_in_a_joined_process(manager: QueueManager) -> None:
+def test_flows_events_and_schedules_work_in_a_connected_process(manager: QueueManager) -> None:
     jobs, seen = Queue("q", manager), []
     with QueueEvents(jobs) as events, Worker(jobs, lambda job: job.name):
         events.on("completed", lambda event: seen.append(event.result))
@@ -146,7 +146,7 @@ def test_flows_events_and_schedules_work_in_a_joined_process(manager: QueueManag
     assert manager.stats().queues["q"].counts.completed == 4
 
 
-def test_a_process_that_is_killed_loses_its_runs_at_once(path: Path) -> None:
+def test_runs_of_a_killed_process_are_lost_immediately(path: Path) -> None:
     with QueueManager(path, share=True) as manager:
         code = """
         manager = QueueManager(path, share=True)
@@ -198,7 +198,7 @@ def test_outcomes_are_kept_while_the_owner_is_frozen(
     assert jobs[0].refresh().state == "completed"
 
 
-def test_a_process_that_stands_still_loses_its_locks(path: Path) -> None:
+def test_a_frozen_process_loses_its_locks(path: Path) -> None:
     with QueueManager(path, share=True) as manager:
         code = """
         manager = QueueManager(path, share=True)
@@ -215,7 +215,7 @@ def test_a_process_that_stands_still_loses_its_locks(path: Path) -> None:
 
 @pytest.mark.posix
 @pytest.mark.parametrize("owns", [True, False])
-def test_a_forked_child_joins_by_itself(path: Path, owns: bool) -> None:
+def test_a_forked_child_connects_to_the_owner_automatically(path: Path, owns: bool) -> None:
     code = f"""
     first = QueueManager(path, share=True) if {not owns} else None
     if first is None or os.fork() == 0:
@@ -264,7 +264,7 @@ def test_when_the_owner_dies_another_process_owns_the_file(owner: Program, path:
         assert jobs.counts().completed == 2
 
 
-def test_a_handler_goes_on_when_the_owner_closes(owner: Program, path: Path) -> None:
+def test_a_handler_continues_when_the_owner_closes(owner: Program, path: Path) -> None:
     runs, begun, may_end = [], threading.Event(), threading.Event()
 
     def handler(job: Any) -> str:
@@ -301,9 +301,7 @@ def test_a_manager_that_closes_while_it_takes_over_frees_the_file(
         assert alone.counts("q").waiting == 2
 
 
-def test_calls_of_a_process_that_may_not_own_wait_for_the_next_owner(
-    owner: Program, path: Path
-) -> None:
+def test_calls_from_a_join_only_process_wait_for_the_next_owner(owner: Program, path: Path) -> None:
     with QueueManager(path, share="join") as manager:
         jobs = Queue("q", manager)
         jobs.add("first", durable=True)
@@ -339,12 +337,14 @@ def test_a_frozen_owner_is_not_replaced_and_gets_the_calls_later(
     until(lambda: jobs.counts().waiting == 4, "each job has come in once")
 
 
-def test_joining_a_frozen_owner_ends_after_the_answer_timeout(owner: Program, path: Path) -> None:
+def test_connecting_to_a_frozen_owner_fails_after_the_answer_timeout(
+    owner: Program, path: Path
+) -> None:
     with owner.frozen(), pytest.raises(StorageLockedError, match=r"not answered for 0\.1 s"):
         QueueManager(SqliteStorage(path, answer_timeout=0.1), share=True)
 
 
-def test_join_never_owns_the_file_and_waits_for_an_owner(path: Path) -> None:
+def test_a_join_only_process_never_owns_the_file_and_waits_for_an_owner(path: Path) -> None:
     storage = SqliteStorage(path, lock_timeout=0.1)
     with pytest.raises(StorageLockedError, match=r'no process has opened .* share="join"'):
         QueueManager(storage, share="join")
@@ -363,7 +363,7 @@ def test_join_never_owns_the_file_and_waits_for_an_owner(path: Path) -> None:
     assert found in ([0], [1])
 
 
-def test_what_cannot_be_shared_is_refused_with_the_way_out(path: Path) -> None:
+def test_features_that_cannot_be_shared_are_refused_with_an_alternative(path: Path) -> None:
     with pytest.raises(ValidationError, match="share requires a file"):
         QueueManager(share=True)
     with pytest.raises(ValidationError, match="leave background=True"):
@@ -390,7 +390,7 @@ def test_another_serializer_or_version_is_refused(
         QueueManager(SqliteStorage(path, lock_timeout=0.05), share=True)
 
 
-def test_a_warning_names_settings_that_differ_from_the_owners(
+def test_a_warning_names_settings_that_differ_from_those_of_the_owner(
     owner: Program, path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     with QueueManager(path, share=True, config=ManagerConfig(keep_results=5)):
@@ -436,7 +436,7 @@ def test_a_bad_value_in_the_environment_is_named(path: Path) -> None:
 
 
 @pytest.mark.posix
-def test_a_socket_that_a_dead_process_has_left_is_replaced(owner: Program, path: Path) -> None:
+def test_a_socket_left_by_a_dead_process_is_replaced(owner: Program, path: Path) -> None:
     owner.process.kill()
     owner.process.wait()
     left = Path(sockets.socket_path(str(path)))
@@ -448,7 +448,7 @@ def test_a_socket_that_a_dead_process_has_left_is_replaced(owner: Program, path:
 
 
 @pytest.mark.posix
-def test_a_folder_that_takes_no_sockets_is_named(
+def test_a_folder_that_does_not_support_sockets_is_named(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: Any) -> None:
@@ -476,7 +476,7 @@ def test_a_folder_that_takes_no_sockets_is_named(
     ],
 )
 @pytest.mark.posix
-def test_what_is_no_message_of_ours_harms_nobody(
+def test_invalid_messages_close_the_connection_and_do_not_affect_the_owner(
     manager: QueueManager, path: Path, sent: bytes
 ) -> None:
     with socket.socket(socket.AF_UNIX) as stranger:
@@ -489,7 +489,9 @@ def test_what_is_no_message_of_ours_harms_nobody(
 
 
 @pytest.mark.parametrize("odd", ["", "a b", "two\nlines", "\n", "Köln"])
-def test_lists_of_texts_cross_unchanged(manager: QueueManager, path: Path, odd: str) -> None:
+def test_lists_of_strings_are_transferred_unchanged(
+    manager: QueueManager, path: Path, odd: str
+) -> None:
     with QueueManager(path, share="join") as joined:
         joined.push_batch("q", [("job", n) for n in range(6)])
         acks = [Ack(job.id, token=job.token) for job in joined.pull_batch("q", 6)]
@@ -512,7 +514,7 @@ def test_a_path_may_be_longer_than_the_address_of_a_socket(tmp_path: Path) -> No
     assert not list(folder.glob("*.sock"))
 
 
-def test_a_message_that_is_too_long_is_refused_and_forgotten(
+def test_an_oversized_message_is_refused_and_has_no_effect(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(channel, "MAX_BYTES", 10_000)
@@ -529,7 +531,7 @@ def test_a_message_that_is_too_long_is_refused_and_forgotten(
 @pytest.mark.posix
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs root")
 @pytest.mark.parametrize(("user", "mode"), [(0, 0o644), (0, 0o666), (65534, 0o600)])
-def test_another_user_shares_the_file_who_may_write_to_it(user: int, mode: int) -> None:
+def test_another_user_can_share_the_file_only_with_write_permission(user: int, mode: int) -> None:
     may = (user, mode) != (0, 0o644)
     code = f"""
     # imports what the other user may not read
@@ -559,7 +561,7 @@ def test_another_user_shares_the_file_who_may_write_to_it(user: int, mode: int) 
             assert other.read() == str(other.pid)
 
 
-def test_a_default_timeout_for_sockets_ends_no_connection(path: Path) -> None:
+def test_a_default_socket_timeout_closes_no_connection(path: Path) -> None:
     code = """
     import socket; socket.setdefaulttimeout(0.01)
     manager = QueueManager(path, share=True); time.sleep(0.1); say("open"); input()
@@ -573,7 +575,7 @@ def test_a_default_timeout_for_sockets_ends_no_connection(path: Path) -> None:
 # -- two versions ----------------------------------------------------------------------------------
 
 
-def test_a_new_version_waits_for_the_old_owner_to_end_and_says_so(
+def test_a_new_version_waits_for_the_old_owner_to_exit_and_logs_it(
     owner: Program, path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(sharing, "PROTOCOL", 999)
@@ -595,7 +597,7 @@ def test_lock_timeout_waits_for_an_owner_that_does_not_share(path: Path, timeout
         opens.result().close()
 
 
-def test_a_call_outlasts_an_owner_of_another_version(
+def test_a_call_survives_an_owner_of_another_version(
     path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(takeover, "REPORT_TIMEOUT_S", 0)
@@ -637,7 +639,7 @@ def test_a_coroutine_gets_its_result_in_the_process_that_takes_over(
     asyncio.run(main())
 
 
-def test_a_coroutine_that_waits_ends_when_its_manager_closes(manager: QueueManager) -> None:
+def test_a_waiting_coroutine_ends_when_its_manager_closes(manager: QueueManager) -> None:
     async def main() -> None:
         waits = await begin_to_await_a_job(manager)
         manager.close()
@@ -663,7 +665,7 @@ def test_a_handler_can_be_cancelled_after_a_takeover(owner: Program, manager: Qu
     assert seen[1]
 
 
-def test_the_group_concurrency_of_a_worker_holds_with_the_next_owner(path: Path) -> None:
+def test_the_group_concurrency_of_a_worker_still_applies_after_a_takeover(path: Path) -> None:
     gate = Gate()
     with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:
         Worker(Queue("q", joined), gate, group_concurrency=1).start()
@@ -694,7 +696,7 @@ def test_a_handler_delivers_its_result_when_all_processes_close_at_once(path: Pa
         assert alone.get_result(job.id) == 7
 
 
-def test_a_claim_that_waits_tells_the_next_owner_no_old_figures(path: Path) -> None:
+def test_a_waiting_claim_sends_no_stale_worker_metrics_to_the_next_owner(path: Path) -> None:
     gate = Gate()
     with (
         QueueManager(path, share=True) as first,
@@ -726,7 +728,7 @@ def test_a_worker_closes_without_an_owner(path: Path) -> None:
         assert joined.close(TIMEOUT)
 
 
-def test_a_handler_hears_of_the_close_while_there_is_no_owner(path: Path) -> None:
+def test_a_handler_is_notified_of_the_close_while_there_is_no_owner(path: Path) -> None:
     began, go_on, reasons = threading.Event(), threading.Event(), []
 
     def handler(job: Any) -> None:
@@ -749,7 +751,7 @@ def test_a_handler_hears_of_the_close_while_there_is_no_owner(path: Path) -> Non
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_a_worker_outlasts_a_long_time_without_an_owner(path: Path, is_async: bool) -> None:
+def test_a_worker_survives_a_long_time_without_an_owner(path: Path, is_async: bool) -> None:
     async def handler(job: Any) -> int:
         return double(job)
 
@@ -763,7 +765,7 @@ def test_a_worker_outlasts_a_long_time_without_an_owner(path: Path, is_async: bo
             joined.close()
 
 
-def test_close_names_calls_that_no_owner_has_written(path: Path) -> None:
+def test_close_reports_calls_that_no_owner_has_saved(path: Path) -> None:
     with program(path, OWNER_THAT_WRITES_LATE) as owner:
         owner.read()
         manager = QueueManager(path, share="join")
@@ -773,7 +775,7 @@ def test_close_names_calls_that_no_owner_has_written(path: Path) -> None:
         manager.close()
 
 
-def test_a_job_that_is_done_and_gone_stays_so_when_the_owner_closes(path: Path) -> None:
+def test_a_completed_and_deleted_job_does_not_return_when_the_owner_closes(path: Path) -> None:
     storage = SqliteStorage(path, flush_interval=600, max_lag=3600)
     with QueueManager(storage, share=True) as first, QueueManager(path, share=True) as second:
         first.push("first"), first.flush()
@@ -783,7 +785,7 @@ def test_a_job_that_is_done_and_gone_stays_so_when_the_owner_closes(path: Path) 
         assert second.pull("q") is None
 
 
-def test_a_drain_and_a_webhook_outlive_the_owner(path: Path) -> None:
+def test_a_drain_and_a_webhook_survive_the_death_of_the_owner(path: Path) -> None:
     with program(path, OWNER_THAT_WRITES_LATE) as owner:
         owner.read()
         with QueueManager(path, share=True) as manager:
@@ -797,7 +799,7 @@ def test_a_drain_and_a_webhook_outlive_the_owner(path: Path) -> None:
             assert manager.drain("q") == 0
 
 
-def test_a_parent_goes_on_whose_child_the_dead_owner_had_run(path: Path) -> None:
+def test_a_parent_continues_if_the_dead_owner_had_run_its_child(path: Path) -> None:
     code = OWNER_THAT_WRITES_LATE + "manager.ack(manager.pull('children')); input()"
     with program(path, code) as owner:
         owner.read()
@@ -811,7 +813,7 @@ def test_a_parent_goes_on_whose_child_the_dead_owner_had_run(path: Path) -> None
 
 
 @pytest.mark.posix
-def test_the_death_of_an_owner_is_noticed_though_its_forked_child_lives(path: Path) -> None:
+def test_the_death_of_an_owner_is_detected_even_if_its_forked_child_is_alive(path: Path) -> None:
     code = """
     manager = QueueManager(path, share=True); say("open"); input()
     if os.fork() == 0: say("forked")

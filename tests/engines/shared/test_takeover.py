@@ -113,7 +113,7 @@ def sharers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sharers
     made.owner.close()
 
 
-def test_a_job_that_was_accepted_and_not_yet_written_is_there_again(sharers: Sharers) -> None:
+def test_an_accepted_but_unwritten_job_survives_a_takeover(sharers: Sharers) -> None:
     written = sharers.joined.push("q", "written")
     sharers.commit()
     added = sharers.joined.push("q", "late")
@@ -124,7 +124,7 @@ def test_a_job_that_was_accepted_and_not_yet_written_is_there_again(sharers: Sha
 
 
 @pytest.mark.parametrize("written", ["nothing", "the job", "the run"])
-def test_a_run_goes_on_and_delivers_its_result(sharers: Sharers, written: str) -> None:
+def test_a_run_continues_and_delivers_its_result(sharers: Sharers, written: str) -> None:
     manager = sharers.joined
     job = manager.push("q", 1)
     if written == "the job":
@@ -156,7 +156,7 @@ def test_a_job_that_has_ended_does_not_run_again(sharers: Sharers, written: str)
     assert manager.get_result(job) == "done"
 
 
-def test_a_run_that_has_ended_under_the_old_owner_is_told_so(sharers: Sharers) -> None:
+def test_a_run_finished_under_the_old_owner_sees_lock_lost(sharers: Sharers) -> None:
     manager = sharers.joined
     manager.push("q", 1)
     run = manager.pull("q")
@@ -183,7 +183,7 @@ def test_a_failure_counts_once(sharers: Sharers, written: str) -> None:
     manager.ack(again)
 
 
-def test_a_run_of_a_process_that_has_died_too_is_lost(sharers: Sharers) -> None:
+def test_a_run_is_lost_if_its_process_died_with_the_owner(sharers: Sharers) -> None:
     job = sharers.owner.push("q", 1)
     sharers.owner.pull("q")
     sharers.commit()
@@ -192,7 +192,7 @@ def test_a_run_of_a_process_that_has_died_too_is_lost(sharers: Sharers) -> None:
     assert sharers.joined.get_job(job.id).attempts_made == 1
 
 
-def test_a_call_that_counts_what_there_is_is_not_repeated(sharers: Sharers) -> None:
+def test_a_non_idempotent_call_is_not_replayed(sharers: Sharers) -> None:
     manager = sharers.joined
     manager.push_batch("q", [("job", 1), ("job", 2)])
     link = manager._engine.calls.link
@@ -209,7 +209,7 @@ def test_a_call_that_counts_what_there_is_is_not_repeated(sharers: Sharers) -> N
         manager.drain("q")
 
 
-def test_a_flow_and_a_schedule_are_there_again(sharers: Sharers) -> None:
+def test_a_flow_and_a_schedule_survive_a_takeover(sharers: Sharers) -> None:
     manager = sharers.joined
     flow = FlowProducer(manager).add(FlowNode("q", "parent", children=[FlowNode("q", "child")]))
     Queue("ticks", manager).schedulers.upsert("tick", every=10)
@@ -228,7 +228,7 @@ def test_a_flow_and_a_schedule_are_there_again(sharers: Sharers) -> None:
 
 
 @pytest.mark.parametrize("ended", [False, True])
-def test_a_parent_goes_on_though_the_end_of_its_child_was_not_written(
+def test_a_parent_continues_even_if_the_completion_of_its_child_was_not_written(
     sharers: Sharers, ended: bool
 ) -> None:
     manager = sharers.joined
@@ -254,7 +254,7 @@ def test_an_owner_that_dies_during_the_takeover_loses_nothing(sharers: Sharers) 
 
 
 @pytest.mark.parametrize("written", [True, False])
-def test_events_go_on_after_a_gap_in_their_sequence(sharers: Sharers, written: bool) -> None:
+def test_events_continue_after_a_gap_in_their_sequence(sharers: Sharers, written: bool) -> None:
     manager, seen = sharers.joined, []
     manager.events.subscribe(lambda event: seen.append(event.sequence), types="pushed")
     manager.push("q", 1)
@@ -268,7 +268,7 @@ def test_events_go_on_after_a_gap_in_their_sequence(sharers: Sharers, written: b
     assert seen[0] + 1 < seen[1]
 
 
-def test_an_owner_that_ends_while_it_hears_of_listeners_is_given_up(sharers: Sharers) -> None:
+def test_an_owner_that_dies_while_listeners_are_registered_is_abandoned(sharers: Sharers) -> None:
     """The thread that looks for the next owner must not wait for what it has to find itself."""
     calls = sharers.joined._engine.calls
     sharers.joined.events.subscribe(lambda event: None)
@@ -286,14 +286,14 @@ def test_an_owner_that_ends_while_it_hears_of_listeners_is_given_up(sharers: Sha
     assert calls.link is not link
 
 
-def test_a_repeated_batch_names_the_runs_that_were_handed_on(sharers: Sharers) -> None:
+def test_a_replayed_ack_batch_reports_unknown_tokens_as_not_issued(sharers: Sharers) -> None:
     job, calls = sharers.joined.push("q", 1), sharers.joined._engine.calls
     batch = ["ack_batch", [[(job.id, "of an earlier run", None)]], {}]
     outcomes, _ = calls.ask(calls.link, "replay_unanswered", "", "operation", *batch)
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
 
 
-def test_a_repeated_add_has_the_data_that_was_given(sharers: Sharers) -> None:
+def test_a_replayed_add_has_the_original_data(sharers: Sharers) -> None:
     data = {"to": "ann"}
     job = sharers.joined.push("q", data)
     data["to"] = "bob"
@@ -301,7 +301,7 @@ def test_a_repeated_add_has_the_data_that_was_given(sharers: Sharers) -> None:
     assert sharers.owner.get_job(job.id).data == {"to": "ann"}
 
 
-def test_a_repeated_add_may_depend_on_one_that_is_reported_later(sharers: Sharers) -> None:
+def test_a_replayed_add_may_depend_on_a_job_that_is_replayed_later(sharers: Sharers) -> None:
     first = sharers.second.push("q", 1)
     job = sharers.joined.push("q", 2, depends_on=[first.id], priority=9)
     sharers.change_owner()
@@ -311,7 +311,7 @@ def test_a_repeated_add_may_depend_on_one_that_is_reported_later(sharers: Sharer
     assert sharers.owner.pull("q").id == job.id
 
 
-def test_the_accepted_part_of_a_refused_batch_is_there_again(sharers: Sharers) -> None:
+def test_the_accepted_part_of_a_refused_batch_survives_a_takeover(sharers: Sharers) -> None:
     with pytest.raises(BulkAddError):
         sharers.joined.push_batch("q", [JobSpec("a"), JobSpec("b", depends_on=["unknown"])])
     sharers.change_owner()
@@ -320,7 +320,7 @@ def test_the_accepted_part_of_a_refused_batch_is_there_again(sharers: Sharers) -
 
 @pytest.mark.parametrize("first", ["joined", "second", "owner"])
 @pytest.mark.parametrize("end", ["fail", "release"])
-def test_a_second_run_goes_on_though_the_end_of_the_first_was_not_written(
+def test_a_second_run_continues_even_if_the_end_of_the_first_was_not_written(
     sharers: Sharers, first: str, end: str
 ) -> None:
     manager, other = sharers.joined, getattr(sharers, first)
@@ -334,14 +334,14 @@ def test_a_second_run_goes_on_though_the_end_of_the_first_was_not_written(
     assert manager.get_result(job) == "done"
 
 
-def test_a_job_that_was_given_back_waits_though_its_add_is_reported_later(sharers: Sharers) -> None:
+def test_a_requeued_job_is_waiting_even_if_its_add_is_replayed_later(sharers: Sharers) -> None:
     job = sharers.second.push("q", 1)
     sharers.joined.release(sharers.joined.pull("q"))
     sharers.change_owner()
     assert sharers.owner.get_state(job.id) == JobState.WAITING
 
 
-def test_a_call_is_not_repeated_whose_commit_was_told_before_its_reply(sharers: Sharers) -> None:
+def test_no_replay_if_the_commit_notice_precedes_the_reply(sharers: Sharers) -> None:
     link = sharers.joined._engine.calls.link
     call = link.call
 
@@ -358,7 +358,7 @@ def test_a_call_is_not_repeated_whose_commit_was_told_before_its_reply(sharers: 
     assert sharers.owner.counts("q").waiting == 0
 
 
-def test_iter_jobs_goes_on(sharers: Sharers) -> None:
+def test_iter_jobs_continues_after_a_takeover(sharers: Sharers) -> None:
     jobs = sharers.joined.push_batch("q", [("job", n) for n in range(150)])
     walk = Queue("q", sharers.joined).iter_jobs()
     first = next(walk)
@@ -366,7 +366,7 @@ def test_iter_jobs_goes_on(sharers: Sharers) -> None:
     assert [first, *walk] == jobs
 
 
-def test_a_newcomer_is_not_counted_as_a_process_that_has_reported(sharers: Sharers) -> None:
+def test_a_newly_connected_process_does_not_count_as_having_reported(sharers: Sharers) -> None:
     owner = sharers.owner._local
     takeover = Takeover(owner.state, [], 1)
     new = SharedEngine(None, owner.context.config, owner.clock, lambda _: None, threaded=False)
@@ -374,7 +374,7 @@ def test_a_newcomer_is_not_counted_as_a_process_that_has_reported(sharers: Share
     assert not takeover._all_reported.is_set()
 
 
-def test_a_call_waits_until_all_have_reported(sharers: Sharers) -> None:
+def test_a_call_waits_until_all_processes_have_reported(sharers: Sharers) -> None:
     owner, joined = sharers.owner._local, sharers.joined._engine
     takeover, found = Takeover(owner.state, [], 2), []
     joined.calls.use(MemoryLink(owner, joined.take_notice, takeover))
@@ -387,7 +387,7 @@ def test_a_call_waits_until_all_have_reported(sharers: Sharers) -> None:
     assert found == [1]
 
 
-def test_a_schedule_fires_that_fell_due_after_the_owner_had_closed(sharers: Sharers) -> None:
+def test_a_schedule_that_fell_due_after_the_owner_closed_still_fires(sharers: Sharers) -> None:
     Queue("ticks", sharers.owner).schedulers.upsert("tick", every=10)
     sharers.owner.close()
     sharers.clock.advance(seconds=11)
@@ -396,7 +396,9 @@ def test_a_schedule_fires_that_fell_due_after_the_owner_had_closed(sharers: Shar
     assert sharers.joined.counts("ticks").waiting == 1
 
 
-def test_a_parent_goes_back_uncharged_if_the_owner_dies_before_it_begins(sharers: Sharers) -> None:
+def test_a_parent_is_requeued_using_no_attempt_if_the_owner_dies_before_it_starts(
+    sharers: Sharers,
+) -> None:
     owner, link = sharers.owner, sharers.joined._engine.calls.link
     FlowProducer(owner).add(FlowNode("q", "parent", children=[FlowNode("q", "child")]))
     owner.ack(owner.pull("q"))
@@ -424,7 +426,7 @@ def begin_second_of_two(sharers: Sharers) -> Any:
     return job
 
 
-def test_a_job_that_was_claimed_ahead_has_its_event(sharers: Sharers) -> None:
+def test_a_prefetched_job_sends_its_active_event(sharers: Sharers) -> None:
     seen: list[Any] = []
     sharers.owner.events.subscribe(seen.append, types="active")
     begin_second_of_two(sharers)
@@ -432,14 +434,14 @@ def test_a_job_that_was_claimed_ahead_has_its_event(sharers: Sharers) -> None:
     assert len(seen) == 2
 
 
-def test_a_job_that_was_claimed_ahead_is_lost_with_its_process(sharers: Sharers) -> None:
+def test_a_prefetched_job_is_lost_with_its_process(sharers: Sharers) -> None:
     job = begin_second_of_two(sharers)
     sharers.joined.backend.mark_begun([(job.id, job.token)])
     sharers.joined._engine.calls.link.disown()
     assert sharers.owner.get_job(job.id).attempts_made == 1
 
 
-def test_a_job_that_was_claimed_ahead_and_has_not_begun_is_not_charged(sharers: Sharers) -> None:
+def test_a_prefetched_job_that_has_not_started_uses_no_attempt(sharers: Sharers) -> None:
     engine = sharers.joined.backend
     sharers.owner.push_batch("q", [("job", 1), ("job", 2)])
     _, job = engine.claim("q", 2, 30_000, "w", engine.wait_handle(), timeout_ms=0)
@@ -449,7 +451,9 @@ def test_a_job_that_was_claimed_ahead_and_has_not_begun_is_not_charged(sharers: 
     assert sharers.owner.pull("q").attempts_made == 0
 
 
-def test_a_deleted_job_does_not_come_back_if_its_commit_was_never_told(sharers: Sharers) -> None:
+def test_a_deleted_job_does_not_return_if_its_commit_notice_was_never_sent(
+    sharers: Sharers,
+) -> None:
     sharers.joined.push("q", remove_on_complete=True)
     sharers.owner.ack(sharers.owner.pull("q"))
     sharers.commit()

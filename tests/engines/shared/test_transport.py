@@ -108,7 +108,7 @@ def test_status_does_not_name_an_owner_that_was_killed(path: Path) -> None:
     assert "no process has it open" in done.stderr
 
 
-def test_a_message_larger_than_the_buffers_crosses_in_both_directions(
+def test_a_message_larger_than_the_buffers_is_transferred_in_both_directions(
     owner: QueueManager, path: Path
 ) -> None:
     data = " ".join(map(str, range(100_000)))
@@ -124,7 +124,7 @@ def test_many_threads_connect_at_once(owner: QueueManager, path: Path) -> None:
         assert sorted(pull.result().data for pull in pulls) == list(range(20))
 
 
-def test_a_peer_that_left_before_it_was_accepted_is_no_error(path: Path) -> None:
+def test_a_peer_that_left_before_it_was_accepted_is_not_an_error(path: Path) -> None:
     path.touch()
     with closing(channel.listen(str(path))) as listener:
         with stranger(path):
@@ -190,7 +190,7 @@ def test_a_damaged_key_is_replaced_while_a_process_retries(
 
 
 @on_windows
-def test_a_process_that_may_not_read_the_key_is_told_why(
+def test_a_process_that_may_not_read_the_key_gets_an_explanation(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = open
@@ -257,7 +257,7 @@ def test_a_new_owner_waits_for_a_reader_of_the_old_key(
 
 @pytest.mark.posix
 @pytest.mark.parametrize("length", [10, 80, 200])
-def test_a_long_path_is_shared_without_proc(
+def test_a_file_with_a_long_path_can_be_shared_without_procfs(
     tmp_path: Path, length: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = tmp_path / ("f" * 100)
@@ -274,7 +274,7 @@ def test_a_long_path_is_shared_without_proc(
 
 
 @pytest.mark.posix
-def test_an_owner_without_descriptors_reports_it_and_recovers(
+def test_an_owner_out_of_file_descriptors_reports_it_and_recovers(
     owner: QueueManager, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def accept(_: socket.socket) -> None:
@@ -311,7 +311,7 @@ def test_an_owner_with_a_full_backlog_is_not_reported_as_missing(
 
 
 @pytest.mark.posix
-def test_calls_and_runs_outlast_a_full_backlog(owner: QueueManager, path: Path) -> None:
+def test_calls_and_runs_survive_a_full_backlog(owner: QueueManager, path: Path) -> None:
     job = owner.push("q", attempts=1)
     with QueueManager(path, share=True) as joined, ThreadPoolExecutor() as pool:
         held = joined.pull("q")

@@ -179,7 +179,8 @@ SCHEDULE_MUTATIONS = (
 
 SQLITE = ("SqliteMachine 60 40",)
 UNLIKE = (
-    "tests/storage/test_recovery.py::test_a_job_with_special_options_keeps_its_place_after_a_kill"
+    "tests/storage/test_recovery.py"
+    "::test_a_job_with_special_options_keeps_its_position_after_a_kill"
 )
 FLOWS = "tests/contract/test_flows.py"
 
@@ -372,7 +373,9 @@ MUTATIONS = (
         "engines/memory/shard/queue_state.py",
         r"            waiters\.wake\(n\)\n            return",
         "            waiters.wake(n - 1)\n            return",
-        ("tests/contract/test_wait.py::test_a_blocked_pull_wakes_up_for",),
+        (
+            "tests/contract/test_wait.py::test_a_blocked_pull_wakes_up_whenever_a_job_becomes_available",
+        ),
     ),
     Mutation(
         "result stored after the completion shows",
@@ -593,7 +596,7 @@ MUTATIONS = (
         r"\1",
         (
             "tests/engines/memory/test_flow_costs.py"
-            "::test_many_dependents_of_one_job_become_ready_in_several_holds_of_the_lock",
+            "::test_many_dependents_of_one_job_become_ready_in_several_lock_acquisitions",
         ),
     ),
     Mutation(
