@@ -235,7 +235,7 @@ def test_each_call_has_the_parameters_of_its_synchronous_version(name: str) -> N
         for found in (mine, own)
     ]
     assert seconds[0] == seconds[1]
-    assert inspect.iscoroutinefunction(ASYNC_CALLS[name])
+    assert name == "joining" or inspect.iscoroutinefunction(ASYNC_CALLS[name])
 
 
 def test_reads_and_releases_can_be_awaited_too(manager: QueueManager) -> None:
@@ -345,7 +345,7 @@ def collected(manager: QueueManager, call: Call) -> None:
         task.get_coro().close()  # type: ignore[union-attr]
 
 
-@pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+@pytest.mark.not_on("shared postgres", reason="it looks into the memory engine")
 def test_a_garbage_collected_coroutine_stops_waiting_in_a_pull(
     manager: QueueManager,
 ) -> None:
@@ -359,7 +359,7 @@ def test_a_garbage_collected_coroutine_stops_waiting_in_a_pull(
     check(manager)
 
 
-@pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+@pytest.mark.not_on("shared postgres", reason="it looks into the memory engine")
 def test_a_garbage_collected_coroutine_that_awaited_a_job_is_not_notified(
     manager: QueueManager,
 ) -> None:

@@ -15,6 +15,7 @@ from bunqueue_py import (
     KeepJobs,
     Queue,
     QueueManager,
+    ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
@@ -682,3 +683,12 @@ def test_a_batch_of_acks_reports_each_deleted_job(manager: QueueManager) -> None
     nobody = Ack("nobody", token="t")
     outcomes = manager.ack_batch([nobody, Ack(job), nobody])
     assert [outcome.reason for outcome in outcomes] == ["gone", None, "gone"]
+
+
+def test_an_option_of_a_foreign_class_is_refused_with_its_text(manager: QueueManager) -> None:
+    class High:
+        def __repr__(self) -> str:
+            return "<high>"
+
+    with pytest.raises(ValidationError, match=r"priority.*<high>"):
+        manager.push("q", priority=High())
