@@ -11,6 +11,7 @@ import json
 import json.encoder
 import pickle
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from enum import Enum
 from functools import partial
 from types import BuiltinFunctionType
@@ -18,6 +19,7 @@ from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.json_tags import MAX_DEPTH, Tags, brief, type_text
+from bunqueue_py._util.models import is_model
 from bunqueue_py.errors import SerializationError, ValidationError
 
 __all__ = ["MAX_DEPTH", "JsonSerializer", "PickleSerializer", "Serializer"]
@@ -64,30 +66,47 @@ class JsonSerializer:
     {'size': (3, 4), 'seen': {b'x'}}
     """
 
-    __slots__ = ("_encode", "_tags")
+    __slots__ = ("__weakref__", "_encode", "_registered", "_tags")
 
     name: Final = "json"
 
     def __init__(self) -> None:
         self._encode = _make_encode()
         self._tags = Tags()
+        self._registered: dict[type, None] = {}
 
     def register(self, cls: _Class) -> _Class:
-        """Allows values of an `Enum` class or dataclass. Returns the class, so it can be a
-        decorator.
+        """Allows values of an `Enum` class, a dataclass or a pydantic model. Returns the class, so
+        it can be a decorator. The classes in the type hints of tasks need no call of this.
 
         Values are stored with the module and name of the class. Enum members are stored by name,
         dataclass instances by their fields. Decoding does not call `__init__`, and fields that are
-        not stored get their defaults. Raises `ValidationError` for another kind of class, or if the
-        name is taken.
+        not stored get their defaults. A model is stored as its own JSON and validated when it is
+        decoded; one that would not be decoded as an equal model is refused. Raises
+        `ValidationError` for another kind of class, or if the name is taken.
         """
         _check_registrable(cls)
         self._tags.declare(cls)
+        self._registered[cls] = None
         return cls
+
+    def _allow(self, classes: Iterable[type]) -> None:
+        """`register` for classes from type hints. Skips those that cannot be registered, since
+        their values may never be stored."""
+        for cls in classes:
+            with suppress(ValidationError):
+                _check_registrable(cls)
+                self._tags.declare(cls, may_replace=True)
+
+    def _adopt(self, other: JsonSerializer) -> None:
+        """Registers the classes of another serializer, unless their names are taken."""
+        for cls in list(other._registered):
+            with suppress(ValidationError):
+                self.register(cls)
 
     def registered(self) -> list[str]:
         """Returns the import paths of the registered classes, `module:qualified.name`."""
-        return [f"{cls.__module__}:{cls.__qualname__}" for cls in self._tags._names]
+        return [f"{cls.__module__}:{cls.__qualname__}" for cls in self._registered]
 
     def dumps(self, value: Any) -> bytes:
         """Encodes a value as JSON in UTF-8. Raises `SerializationError` if a part of it has an
@@ -130,8 +149,8 @@ class JsonSerializer:
         return self._dumps_tagged(value)
 
     def loads(self, data: bytes) -> Any:
-        """Decodes a value, without importing or running anything. Raises `SerializationError` for
-        malformed data or a class that is not registered."""
+        """Decodes a value, without importing anything. Raises `SerializationError` for malformed
+        data, a class that is not registered, or a model that does not validate."""
         text = ""
         try:
             text = data.decode()
@@ -209,13 +228,13 @@ class PickleSerializer:
 
 
 def _check_registrable(cls: object) -> None:
-    if isinstance(cls, type) and issubclass(cls, Enum):
+    if isinstance(cls, type) and (issubclass(cls, Enum) or is_model(cls)):
         return
     if not isinstance(cls, type) or "__dataclass_fields__" not in vars(cls):
         found = cls.__qualname__ if isinstance(cls, type) else type_text(type(cls))
         raise ValidationError(
-            f"Only Enum classes and dataclasses can be registered, not {found}. If it is to be a "
-            "dataclass, put @register above @dataclass."
+            f"Only Enum classes, dataclasses and pydantic models can be registered, not {found}. "
+            "If it is to be a dataclass, put @register above @dataclass."
         )
     for base in cls.__mro__[:-1]:
         # a `__new__` written in C means that instances have data outside of their fields

@@ -10,8 +10,12 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import logging
+import sys
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, Flag
@@ -24,19 +28,31 @@ from typing import Any, NoReturn
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+from bunqueue_py._util import models
 from bunqueue_py._util.durations import find_zone
 from bunqueue_py.errors import SerializationError, ValidationError
+
+_log = logging.getLogger("bunqueue_py.storage")
 
 MAX_DEPTH = 500
 """How deeply the containers of a value may be nested."""
 
 _MICROSECOND = timedelta(microseconds=1)
 _SEQUENCES: dict[type, str] = {list: "list", tuple: "tuple", set: "set", frozenset: "frozenset"}
+_KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model"}
+"""The tags of the application's classes."""
+_SCRIPTS = ("__main__", "__mp_main__")
+_FOR_DISPLAY = ContextVar("bunqueue_py decodes for display", default=False)
 _COPYABLE = (str, int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
 
 
 class _Refusal(Exception):
-    """Says why a value cannot be stored. `Tags.encode` adds where the value is."""
+    """Says why a value cannot be stored. `Tags.encode` adds where the value is. `path` leads
+    from there to the part at fault."""
+
+    def __init__(self, reason: str, path: str = "") -> None:
+        super().__init__(reason)
+        self.path = path
 
 
 class _OpenContainer:
@@ -72,15 +88,19 @@ class _OpenContainer:
 class Tags:
     """Encodes and decodes tagged JSON. Knows the classes that were registered with a serializer."""
 
-    __slots__ = ("_classes", "_names")
+    __slots__ = ("_classes", "_names", "_reported")
 
     def __init__(self) -> None:
         self._classes: dict[str, type] = {}
         self._names: dict[type, str] = {}
+        self._reported: set[str] = set()
 
-    def declare(self, cls: type) -> None:
-        """Allows instances of `cls`, which are stored with its module and qualified name."""
+    def declare(self, cls: type, *, may_replace: bool = False) -> None:
+        """Allows instances of `cls`, which are stored with its module and qualified name.
+        `may_replace`: after a reload, they are decoded as the class that the module has now."""
         name = f"{cls.__module__}.{cls.__qualname__}"
+        if may_replace and _loaded_class(cls.__module__, cls.__qualname__) is cls:
+            self._classes[name] = cls
         if self._classes.setdefault(name, cls) is not cls:
             raise ValidationError(
                 f"Another class is registered as {name}; stored data could not tell the two "
@@ -126,7 +146,7 @@ class Tags:
                         "example into a list of entries that refer to each other by id."
                     )
             except _Refusal as refusal:
-                _refuse(stack, str(refusal), refusal.__cause__)
+                _refuse(stack, str(refusal), refusal.__cause__, refusal.path)
             except (RecursionError, MemoryError):
                 raise
             except Exception as fault:  # raised by user code: a tzinfo, a metaclass or a property
@@ -171,7 +191,7 @@ class Tags:
                 return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
             elif kind is set or kind is frozenset:
                 return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
-            elif kind not in self._names:
+            elif kind not in self._names and not self._is_new_version(kind):
                 base = _base_of(kind)
                 if base is not None:
                     top.put(_LEAVES[base](_as_base(child, base)))
@@ -181,26 +201,39 @@ class Tags:
                 )
             elif issubclass(kind, Enum):
                 top.put(["enum", self._names[kind], _member_key(child)])
+            elif models.is_model(kind):
+                try:
+                    text, unset = models.dump(child)
+                except models.ModelError as error:
+                    raise _Refusal(str(error), error.path) from error.__cause__
+                unset = {path: ["list", *names] for path, names in unset.items()}
+                top.put(["model", self._names[kind], text, unset])
             else:
                 return _OpenContainer(
                     child, _stored_fields(child), ["dataclass", self._names[kind]]
                 )
         return None
 
+    def _is_new_version(self, cls: type) -> bool:
+        """Allows a class that has replaced an allowed one, when its notebook cell ran again."""
+        if f"{cls.__module__}.{cls.__qualname__}" not in self._classes or _kind_of(cls) is None:
+            return False
+        with suppress(ValidationError):
+            self.declare(cls, may_replace=True)
+        return cls in self._names
+
     def _build(self, node: list[Any]) -> Any:
         """Decodes one tagged array, whose items are decoded already."""
         tag = node[0] if node else None
         try:
-            if tag == "enum":
-                return _member(self._class(node[1], Enum), node[2])
-            if tag == "dataclass":
-                return _instance(self._class(node[1], object), node)
+            if type(tag) is str and tag in _KINDS:
+                return self._build_for_display(node) if _FOR_DISPLAY.get() else self._object(node)
             if type(tag) is str and tag in _BUILDERS:
                 return _BUILDERS[tag](*node[1:])
         except (SerializationError, RecursionError, MemoryError):
             raise
         except Exception as fault:  # malformed parts, or user code: a __hash__ or a default
-            what = " ".join(map(str, node[:2])) if tag in ("enum", "dataclass") else str(tag)
+            what = " ".join(map(str, node[:2])) if tag in tuple(_KINDS) else str(tag)
             raise SerializationError(
                 f"The payload cannot be read: its {brief(what)} is malformed "
                 f"({type(fault).__name__}: {brief(str(fault))})."
@@ -210,24 +243,88 @@ class Tags:
             "knows. Was it written by another serializer, or by a newer version?"
         )
 
-    def _class(self, name: str, base: type) -> type:
-        cls = self._classes.get(name)
+    def _object(self, node: list[Any]) -> Any:
+        tag, cls = node[0], self._class(node[1], node[0])
+        if tag == "enum":
+            return _member(cls, node[2])
+        if tag == "dataclass":
+            return _instance(cls, node)
+        try:
+            return models.load(cls, node[2], node[3])
+        except models.ModelError as error:
+            raise SerializationError(
+                f"The payload holds a {cls.__qualname__} that is no longer valid: "
+                f"{brief(str(error))}."
+            ) from None
+
+    def _build_for_display(self, node: list[Any]) -> Any:
+        if node[0] == "model":
+            return json.loads(node[2])
+        try:
+            return self._object(node)
+        except SerializationError:
+            return node[2] if node[0] == "enum" else dict(zip(node[2::2], node[3::2], strict=True))
+
+    def _class(self, name: str, tag: str) -> type:
+        cls = self._classes.get(name) or self._moved_class(name)
         if cls is None:
             raise SerializationError(
-                f"The payload holds {brief(str(name))}, which is not registered. Declare the "
-                "class with serializer.register before reading."
+                f"The payload holds {brief(str(name))}, which is not registered. Name the class in "
+                "a task's type hints, or declare it with serializer.register before reading."
             )
-        if issubclass(cls, Enum) is not (base is Enum):
-            was = "an enum" if base is Enum else "a dataclass"
+        if _kind_of(cls) != tag:
             raise SerializationError(
-                f"The payload holds {brief(name)} as {was}, which it no longer is. Register {was} "
-                "of that name to read it."
+                f"The payload holds {brief(name)} as {_KINDS[tag]}, which it no longer is. "
+                f"Register {_KINDS[tag]} of that name to read it."
             )
         return cls
 
+    def _moved_class(self, name: str) -> type | None:
+        """The only class of that name in another module, unless the stored module still has one."""
+        classes = [c for c in list(self._classes.values()) if name.endswith(f".{c.__qualname__}")]
+        if len(classes) != 1:
+            return None
+        (cls,) = classes
+        module = name.removesuffix(f".{cls.__qualname__}")
+        if module not in _SCRIPTS and _loaded_class(module, cls.__qualname__) not in (None, cls):
+            return None
+        if module not in _SCRIPTS and name not in self._reported:
+            self._reported.add(name)
+            _log.warning("stored values of %s are read as %s", name, self._names[cls])
+        return cls
 
-def _refuse(stack: list[_OpenContainer], reason: str, cause: BaseException | None) -> NoReturn:
-    path = _path_to(stack)
+
+@contextmanager
+def for_display() -> Iterator[None]:
+    """Within the block, a model, and any other object that cannot be decoded, is decoded as its
+    fields. So tools can show it without the application's classes."""
+    token = _FOR_DISPLAY.set(True)
+    try:
+        yield
+    finally:
+        _FOR_DISPLAY.reset(token)
+
+
+def _kind_of(cls: type) -> str | None:
+    if issubclass(cls, Enum):
+        return "enum"
+    if models.is_model(cls):
+        return "model"
+    return "dataclass" if "__dataclass_fields__" in vars(cls) else None
+
+
+def _loaded_class(module: str, name: str) -> object:
+    """What the module has under that qualified name, if it is imported already."""
+    found: object = sys.modules.get(module)
+    for part in name.split("."):
+        found = getattr(found, part, None)
+    return found
+
+
+def _refuse(
+    stack: list[_OpenContainer], reason: str, cause: BaseException | None, within: str = ""
+) -> NoReturn:
+    path = _path_to(stack) + within
     raise SerializationError(f"Cannot store {brief(path)}: {reason}", path=path) from cause
 
 
@@ -281,8 +378,11 @@ def _as_base(value: Any, base: Any) -> Any:
 
 
 def _advice(kind: type) -> str:
-    if issubclass(kind, Enum) or "__dataclass_fields__" in vars(kind):
-        return f"Declare it with serializer.register({kind.__name__})."
+    if _kind_of(kind) is not None:
+        return (
+            "Name exactly this class in the task's type hints, or declare it with "
+            f"serializer.register({kind.__name__})."
+        )
     if issubclass(kind, (bytearray, memoryview)):
         return "Convert it with bytes(...)."
     if kind is GeneratorType:

@@ -13,6 +13,7 @@ from typing import Any, NoReturn
 
 from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
 from bunqueue_py._util.durations import to_ms
+from bunqueue_py._util.json_tags import for_display
 from bunqueue_py._util.sync import wait_for_event
 from bunqueue_py.cli.location import Location, database_at, find_location
 from bunqueue_py.cli.output import (
@@ -188,7 +189,8 @@ def show_job(args: Namespace) -> int:
         log, values = job.logs().entries, {}
         for title, attribute in (("data", "data"), ("result", "return_value")):
             try:
-                values[title] = as_json_value(getattr(job, attribute))
+                with for_display():
+                    values[title] = as_json_value(getattr(job, attribute))
             except (SerializationError, ResultExpiredError) as error:
                 say(f"its {title} cannot be shown: {error}")
     if args.json:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.display import HIDDEN, as_json_value, with_error_type
 from bunqueue_py._util.durations import shown
+from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded
@@ -155,7 +156,8 @@ class RedactedJob:
             return _Payload(problem=f"its {what} has {size:,} bytes, too many for this page")
         hider = self._hider
         try:
-            value = read()
+            with for_display():
+                value = read()
             if not hider.has_keys:
                 return _Payload(as_json_value(value))
             secrets = tuple(hider.secrets_in(as_json_value(value)))
