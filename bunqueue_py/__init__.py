@@ -4,6 +4,7 @@ Start with `Tasks` to run decorated functions in the background, or with `Queue`
 """
 
 from bunqueue_py._moved import add_former_names as _add_former_names
+from bunqueue_py.client.completion import as_completed
 from bunqueue_py.client.default_manager import configure, get_default_manager
 from bunqueue_py.client.flow_producer import FlowProducer, FlowResult
 from bunqueue_py.client.manager import QueueManager
@@ -187,6 +188,7 @@ __all__ = [
     "WebhookTest",
     "Worker",
     "WorkerInfo",
+    "as_completed",
     "configure",
     "current_job",
     "get_default_manager",

@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakSet
 
 from typing_extensions import Unpack
 
 from bunqueue_py._util.durations import ms_to_datetime, shown, timeout_to_ms, to_ms
 from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.queue_operations import QueueOperations, identify, name_of_queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
 from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
@@ -51,6 +52,8 @@ from bunqueue_py.types import (
 if TYPE_CHECKING:
     from bunqueue_py.engines.interface import Engine, EngineUser, Transaction
 
+
+_T = TypeVar("_T")
 
 DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
@@ -120,6 +123,19 @@ class BaseManager(QueueOperations):
 
     def _transaction(self) -> Transaction | None:
         return next(filter(None, (block.get(self) for block in _TRANSACTIONS.get())), None)
+
+    async def _call_async(self, call: Callable[[], _T]) -> _T:
+        """Makes a call of this manager. If that may wait for a disk, it runs on another thread."""
+        engine = self._engine
+        return await engine.off_loop(call) if engine.may_block else call()
+
+    async def _add_async(self, call: Callable[[], _T]) -> _T:
+        """`_call_async` for a call that adds jobs, and so takes part in a transaction."""
+        transaction = self._transaction()
+        if isinstance(transaction, AsyncTransaction):
+            return await transaction.add(call)
+        # a synchronous connection belongs to this thread
+        return await self._call_async(call) if transaction is None else call()
 
     # -- adding, pulling and finishing jobs ----------------------------------------------------
 

@@ -71,6 +71,18 @@ def get_default_manager() -> QueueManager:
         return _manager
 
 
+def has_default_manager() -> bool:
+    """Whether `get_default_manager` would return without opening a storage."""
+    return _manager is not None and not _manager._current_engine.is_inert
+
+
+def default_config() -> ManagerConfig | None:
+    """The settings of the default manager; `None` if it will have the defaults."""
+    if _manager is not None:
+        return _manager._config
+    return None if _settings is None else _settings[2]
+
+
 def _from_environment() -> QueueManager:
     path = os.environ.get(DATA_PATH)
     if not path:
@@ -154,6 +166,11 @@ class LazyManager:
         self._closed = False
         #: by process, since a fork may happen while another thread holds the lock
         self._locks: dict[int, threading.Lock] = {}
+
+    @property
+    def is_open(self) -> bool:
+        """Whether `get` would return without opening the storage."""
+        return self._manager is not None
 
     def get(self) -> QueueManager:
         """Returns the manager. Raises like `QueueManager`."""

@@ -11,7 +11,7 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from datetime import datetime
 from functools import cache, partial, wraps
 from importlib import import_module
@@ -31,6 +31,7 @@ from bunqueue_py._util.sync import (
     spawn,
     wait_for_event,
 )
+from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import EventHub
 from bunqueue_py.client.readonly import ReadonlyManager, open_readonly
@@ -49,6 +50,7 @@ from bunqueue_py.model.figures import HealthReport, WorkerInfo
 from bunqueue_py.model.options import checked_bool
 from bunqueue_py.observe.metrics import Metrics
 from bunqueue_py.serializers import Serializer
+from bunqueue_py.storage.async_connections import is_async_connection
 from bunqueue_py.storage.base import MemoryStorage, Storage
 from bunqueue_py.storage.postgres import PostgresStorage, check_no_url_object, is_postgres_address
 from bunqueue_py.storage.sqlite.paths import PathInput, absolute, without_address
@@ -136,6 +138,7 @@ class QueueManager(BaseManager):
                 "pass background=False and step with run_pending()"
             )
         config, clock = config or ManagerConfig(), clock or SystemClock()
+        self._config = config
 
         def ids() -> Ids:
             # a new generator each time, or a forked child would issue the tokens of its parent
@@ -389,6 +392,11 @@ class QueueManager(BaseManager):
         {'order': 17}
         """
         self._engine.check_open()
+        if is_async_connection(connection):
+            raise ValidationError(
+                f"{type(connection).__name__} is asynchronous: use "
+                "`async with manager.aio.joining(connection):`"
+            )
         with self._adding_to(self._engine.transaction(connection)):
             yield
 
@@ -451,6 +459,14 @@ class QueueManager(BaseManager):
         """
         return open_readonly(path, serializer, clock=clock)
 
+    def _outside_locks(self, clean_up: Callable[[], None]) -> None:
+        """For the clean-up of a generator, which the garbage collector may start within any call.
+        If that call may hold a lock, the clean-up runs in the background."""
+        if _interrupts_locked_call(self._handler_package):
+            spawn("clean-up", clean_up)
+        else:
+            clean_up()
+
     def _close_in_background(self, timeout: Duration | None) -> None:
         self.close(timeout)
 
@@ -507,14 +523,11 @@ def _off_loop(
 
     @wraps(call)
     async def method(self: AsyncCalls, /, *args: _P.args, **options: _P.kwargs) -> _T:
-        engine = self._manager.backend
+        manager = self._manager
         # by name, since a subclass of the manager may override the method
-        bound: Callable[[], _T] = partial(getattr(self._manager, call.__name__), *args, **options)
-        # the connection of a transaction belongs to this thread
-        in_transaction = call.__name__.startswith("push") and self._manager._transaction()
-        if engine.may_block and not in_transaction:
-            return await engine.off_loop(bound)
-        return bound()
+        bound: Callable[[], _T] = partial(getattr(manager, call.__name__), *args, **options)
+        adds = call.__name__.startswith("push")
+        return await (manager._add_async(bound) if adds else manager._call_async(bound))
 
     method.__doc__ = f"See `QueueManager.{call.__name__}`."
     return method
@@ -554,6 +567,25 @@ class AsyncCalls:
     get_state = _off_loop(BaseManager.get_state)
     get_result = _off_loop(BaseManager.get_result)
     flush = _off_loop(BaseManager.flush)
+
+    @contextlib.asynccontextmanager
+    async def joining(self, connection: Any) -> AsyncIterator[None]:
+        """`QueueManager.joining` for an SQLAlchemy `AsyncSession` or `AsyncConnection` (on psycopg,
+        asyncpg or aiosqlite), a `psycopg.AsyncConnection` or an `asyncpg.Connection`.
+
+        Inside the block, add jobs with `task.aio`, `queue.aio` or `manager.aio`. Concurrent adds
+        run one at a time. A synchronous add raises `ValidationError`, and so does a connection in
+        autocommit mode outside a transaction.
+        """
+        manager = self._manager
+        manager.backend.check_open()
+        transaction = AsyncTransaction(manager, connection)
+        await transaction.begin()
+        with manager._adding_to(transaction):
+            try:
+                yield
+            finally:
+                await transaction.end()
 
     async def pull(
         self,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
+from itertools import islice
 from typing import Any, Literal
 
 from typing_extensions import Unpack
@@ -16,6 +17,7 @@ from bunqueue_py.job import DlqEntry, Job, SearchResult
 from bunqueue_py.model.checks import checked_iterable
 from bunqueue_py.model.figures import MinuteCount
 from bunqueue_py.model.options import (
+    MAX_BATCH,
     JobOptions,
     JobSpec,
     OptionsCache,
@@ -330,6 +332,26 @@ NOT_GIVEN: Any = _NotGiven()
 """Default value of options where `None` overrides a default of the queue."""
 
 
+class AsyncQueue:
+    """`queue.aio`: the calls that add jobs, as coroutines that never block the event loop. If the
+    caller is cancelled, the jobs may still be added."""
+
+    def __init__(self, queue: Queue) -> None:
+        self._queue = queue
+
+    async def add(self, name: str, data: Any = None, **options: Unpack[JobOptions]) -> Job:
+        """See `Queue.add`."""
+        queue = self._queue
+        return await queue.manager._add_async(lambda: queue.add(name, data, **options))
+
+    async def add_bulk(self, jobs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        """See `Queue.add_bulk`."""
+        queue = self._queue
+        # read here, since a generator may use objects that belong to this thread
+        specs = list(islice(checked_iterable(jobs, "jobs"), MAX_BATCH + 1))
+        return await queue.manager._add_async(lambda: queue.add_bulk(specs))
+
+
 class Queue:
     """A named queue of jobs. The queue is created in the manager (by default in
     `get_default_manager()`) if needed.
@@ -415,6 +437,11 @@ class Queue:
     def schedulers(self) -> QueueSchedulers:
         """The queue's schedulers, which add jobs at scheduled times."""
         return QueueSchedulers(self._manager, self._name)
+
+    @property
+    def aio(self) -> AsyncQueue:
+        """`add` and `add_bulk` as coroutines: `await queue.aio.add(...)`."""
+        return AsyncQueue(self)
 
     # -- adding --------------------------------------------------------------------------------
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import logging
 from base64 import b64encode
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, TypeVar
 
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
@@ -24,6 +24,7 @@ from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job import JobRecord, links_of
 from bunqueue_py.model.options import ONLY_NAMES, JobSpec, PerJobOptions
 from bunqueue_py.model.rows import DATA, ID, JobRow, row_of
+from bunqueue_py.storage.async_connections import ConnectionBridge
 from bunqueue_py.storage.outbox import (
     begin_for_sqlalchemy,
     database_of,
@@ -51,6 +52,7 @@ def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -
 
 _log = logging.getLogger("bunqueue_py.storage")
 
+_T = TypeVar("_T")
 _Drafted = tuple[JobRow, PerJobOptions]
 
 
@@ -66,11 +68,16 @@ class OutboxTransaction:
         self._context = build_context(
             config, clock, ids, None, persistent=True, max_data_bytes=manager.backend.max_data_bytes
         )
-        self._database = database_of(connection)
+        self._database = self._on_connection(database_of)
         self._target = self._engine.register_outbox(self._database)
-        if keeps_snapshots(connection):
+        if self._on_connection(keeps_snapshots):
             self._engine.leave_deletion_to_adds(self._database)
-        begin_for_sqlalchemy(connection)
+        self._on_connection(begin_for_sqlalchemy)
+
+    def _on_connection(self, fn: Callable[..., _T], *arguments: Any) -> _T:
+        if isinstance(self._connection, ConnectionBridge):
+            return self._connection.call(fn, *arguments)
+        return fn(self._connection, *arguments)
 
     @property
     def _engine(self) -> OutboxOperations:
@@ -127,7 +134,7 @@ class OutboxTransaction:
         if not units:
             return
         rows = [(jobs[-1][0][ID], self._target, describe_jobs(jobs, flow=flow)) for jobs in units]
-        insert_rows(self._connection, rows)
+        self._on_connection(insert_rows, rows)
         try:
             relayed = self._engine.watch_outbox(self._database, rows[-1][0])
         except (StorageError, ManagerClosedError) as error:
@@ -142,7 +149,7 @@ class OutboxTransaction:
             )
         else:
             if relayed:
-                delete_rows(self._connection, relayed)
+                self._on_connection(delete_rows, relayed)
 
     def _job_of(self, row: JobRow, *, flow: bool = False) -> Job:
         job = UncommittedJob.written(

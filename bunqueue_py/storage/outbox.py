@@ -4,13 +4,13 @@ connection, read and emptied through connections of the relay."""
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from bunqueue_py._util import forks
 from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.storage.async_connections import AdaptedSqlite, is_instance
 from bunqueue_py.storage.sqlite.connection import BUSY, code_of, open_connection, sqlite3
 from bunqueue_py.storage.sqlite.paths import sync_file, sync_folder
 
@@ -85,10 +85,10 @@ def _outside_savepoints(app_connection: Any) -> Any:
     with _refusing_errors():
         session = (
             app_connection()
-            if _is_instance(app_connection, "sqlalchemy.orm", "scoped_session")
+            if is_instance(app_connection, "sqlalchemy.orm", "scoped_session")
             else app_connection
         )
-        if _is_instance(session, "sqlalchemy.orm", "Session") and session.in_nested_transaction():
+        if is_instance(session, "sqlalchemy.orm", "Session") and session.in_nested_transaction():
             return session.get_transaction().connection(None)
     return app_connection
 
@@ -164,9 +164,9 @@ def driver_connection(app_connection: Any) -> Any:
     session takes another connection after a commit."""
     connection = app_connection
     with _refusing_errors():
-        if _is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session"):
+        if is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session"):
             connection = connection.connection()
-        if _is_instance(connection, "sqlalchemy.engine", "Connection"):
+        if is_instance(connection, "sqlalchemy.engine", "Connection"):
             if not connection.in_transaction():
                 connection.begin()  # or its commit() would do nothing
             connection = connection.connection.dbapi_connection
@@ -187,6 +187,8 @@ def _refusing_errors() -> Iterator[None]:
 
 def _sqlite_connection(app_connection: Any) -> sqlite3.Connection:
     connection = driver_connection(app_connection)
+    if is_instance(getattr(connection, "driver_connection", None), "aiosqlite", "Connection"):
+        return cast(sqlite3.Connection, AdaptedSqlite(connection))
     if not isinstance(connection, sqlite3.Connection):
         kind = type(connection)
         raise ValidationError(
@@ -194,11 +196,6 @@ def _sqlite_connection(app_connection: Any) -> sqlite3.Connection:
             f"Django's connection, on SQLite; not {kind.__module__}.{kind.__name__}"
         )
     return connection
-
-
-def _is_instance(value: Any, module: str, *classes: str) -> bool:
-    loaded = sys.modules.get(module)
-    return any(isinstance(value, getattr(loaded, name, ())) for name in classes)
 
 
 # -- through connections of the relay --------------------------------------------------------------

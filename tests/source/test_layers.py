@@ -56,6 +56,7 @@ ENTRIES = {name: entry for entry in DEPTH for name in entry.split("+")}
 
 # The four that the core depends on, and each extra's one module.
 CORE = frozenset({"cachetools", "sortedcontainers", "typing_extensions", "uuid_utils"})
+STANDARD = sys.stdlib_module_names | {"annotationlib"}  # since Python 3.14
 EXTRAS: Mapping[str, str] = {
     "opentelemetry": "observe.tracing",
     "prometheus_client": "observe.collector",
@@ -180,7 +181,7 @@ def foreign_imports(source: Source) -> list[str]:
     complaints = []
     for imported in source.imports():
         top = imported.module.partition(".")[0]
-        if top == PACKAGE or top in sys.stdlib_module_names or top in CORE:
+        if top == PACKAGE or top in STANDARD or top in CORE:
             continue
         if EXTRAS.get(top) in (source.name, layer_of(source.name)):
             continue

@@ -42,6 +42,7 @@ from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of
 from bunqueue_py.model.links import checked_policy, edge
 from bunqueue_py.model.options import JobSpec, PerJobOptions
 from bunqueue_py.model.rows import dedup_row, row_of
+from bunqueue_py.storage.async_connections import ConnectionBridge
 from bunqueue_py.storage.outbox import driver_connection
 from bunqueue_py.types import FailureReason, JobState
 
@@ -332,6 +333,9 @@ class TransactionAdder(Adder):
 
 
 def _ask(app_connection: Any, query: str, *values: Any) -> Any:
+    query = f"select convert_to(({query}), 'UTF8')"  # the connection may have any encoding
+    if isinstance(app_connection, ConnectionBridge):
+        return app_connection.fetch_value(query, values).decode()
     connection = driver_connection(app_connection)
     if not isinstance(connection, psycopg.Connection):
         kind = type(connection)
@@ -346,7 +350,6 @@ def _ask(app_connection: Any, query: str, *values: Any) -> Any:
             "the connection is in autocommit mode, so there is no transaction to join: begin one "
             "first (connection.transaction(), or transaction.atomic() in Django)"
         )
-    query = f"select convert_to(({query}), 'UTF8')"  # the connection may have any encoding
     try:
         with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
             return cursor.execute(query.encode(), values, prepare=False).fetchall()[0][0].decode()

@@ -1,0 +1,158 @@
+"""`as_completed`: waits for many jobs at once."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Sized
+from contextlib import suppress
+from itertools import islice
+from typing import Any, TypeVar
+
+from bunqueue_py._util.durations import shown, timeout_to_ms
+from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.errors import (
+    JobFailedError,
+    JobNotFoundError,
+    ResultExpiredError,
+    SerializationError,
+    ValidationError,
+    WaitTimeoutError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_iterable
+from bunqueue_py.model.events import DirectMailbox, RawEvent
+from bunqueue_py.model.options import MAX_BATCH, checked_int
+from bunqueue_py.types import Duration, JobState
+
+_J = TypeVar("_J", bound=Job)
+
+WINDOW = 1_000
+RECHECK_MS = 1_000
+"""After this long without an event, all states are read again. Some ends have no event of their
+own, such as `obliterate`, and a takeover or an outage can lose events."""
+
+_ENDINGS = frozenset({"completed", "failed", "removed"})
+
+
+def as_completed(
+    jobs: Iterable[_J], timeout: Duration | None = None, *, window: int = WINDOW
+) -> Generator[_J, None, None]:
+    """Yields each job, refreshed, when it has completed, failed permanently or been removed. Its
+    `result()` then returns or raises at once. The jobs must be of one manager.
+
+    A list is watched as a whole. A generator is read only as far as `window` jobs ahead, so one
+    that adds jobs may be of any length. Raises `WaitTimeoutError` if jobs are left after `timeout`,
+    which counts from the first job that is read.
+
+    >>> from bunqueue_py import Queue, QueueManager, Worker
+    >>> with QueueManager() as manager, Worker("sums", lambda job: sum(job.data), manager=manager):
+    ...     jobs = [Queue("sums", manager).add("add", [n, n]) for n in range(3)]
+    ...     sorted(job.result() for job in as_completed(jobs, timeout=10))
+    [0, 2, 4]
+    """
+    checked_int(window, "window", 1, MAX_BATCH)
+    size = max(1, len(jobs)) if isinstance(jobs, Sized) else window
+    return _as_completed(iter(checked_iterable(jobs, "jobs")), size, timeout_to_ms(timeout))
+
+
+def _as_completed(
+    jobs: Iterator[_J], window: int, timeout_ms: int | None
+) -> Generator[_J, None, None]:
+    for first in jobs:
+        manager = _manager_of(first)
+        watch = _Watch(manager, timeout_ms)
+        try:
+            watch.add(first)
+            while True:
+                for job in islice(jobs, max(0, window - len(watch.pending))):
+                    watch.add(job)
+                if not watch.pending:
+                    return
+                yield watch.next_ended()
+        finally:
+            manager._outside_locks(watch.unsubscribe)
+
+
+def _manager_of(job: Any) -> QueueManager:
+    if not isinstance(job, Job):
+        raise ValidationError(f"jobs must be Job objects, not {shown(job)}")
+    # a job that was added in a transaction has a proxy
+    manager = vars(job._manager).get("manager", job._manager)
+    if not isinstance(manager, QueueManager):
+        raise ValidationError(f"{job!r} cannot be waited for: it is not from a QueueManager")
+    return manager
+
+
+class _Watch:
+    """The jobs that are waited for. An event only says which job to read again."""
+
+    def __init__(self, manager: QueueManager, timeout_ms: int | None) -> None:
+        self._manager = manager
+        self._now = manager.backend.clock.timeline_ms
+        self._deadline = None if timeout_ms is None else self._now() + timeout_ms
+        self.pending: dict[str, Any] = {}
+        self._to_read: deque[str] = deque()
+        #: released when `_to_read` gets an id
+        self._wakeup = threading.Lock()
+        self._engine: Engine | None = None
+        self.unsubscribe: Callable[[], None] = lambda: None
+        self._subscribe()
+
+    def _subscribe(self) -> None:
+        engine = self._manager.backend
+        if engine is not self._engine:
+            self.unsubscribe()
+            self._engine = engine
+            self.unsubscribe = engine.listen(DirectMailbox(self._note_event), None, _ENDINGS)
+
+    def _note_event(self, event: RawEvent) -> None:
+        job_id = event[2]
+        if job_id is not None and job_id in self.pending:
+            self._to_read.append(job_id)
+            with suppress(RuntimeError):  # it is released already
+                self._wakeup.release()
+
+    def add(self, job: Job) -> None:
+        if _manager_of(job) is not self._manager:
+            raise ValidationError("jobs must all be of one manager")
+        self.pending[job.id] = job
+        self._to_read.append(job.id)
+
+    def next_ended(self) -> Any:
+        pause_ms = RECHECK_MS
+        while True:
+            self._wakeup.acquire(False)
+            began = self._now()
+            while self._to_read:
+                job = self.pending.get(self._to_read.popleft())
+                if job is not None and _has_ended(job):
+                    return self.pending.pop(job.id)
+            # reading many states takes at most a tenth of the time
+            pause_ms = max(pause_ms, 10 * (self._now() - began))
+            self._wait(pause_ms)
+
+    def _wait(self, pause_ms: int) -> None:
+        engine = self._manager.backend
+        left_ms = None if self._deadline is None else self._deadline - self._now()
+        if left_ms is not None and left_ms <= 0:
+            raise WaitTimeoutError(
+                f"{len(self.pending):,} job(s) did not finish within the time given, such as "
+                f"{next(iter(self.pending))}"
+            )
+        if not engine.runs_threads:
+            # on the Harness, this runs other handlers, or says why the wait can never end
+            with suppress(JobFailedError, JobNotFoundError, ResultExpiredError, SerializationError):
+                next(iter(self.pending.values())).result(left_ms and left_ms / 1000)
+        elif engine.clock.wait(self._wakeup, min(pause_ms, left_ms or pause_ms)):
+            return
+        self._subscribe()
+        self._to_read.extend(self.pending)
+
+
+def _has_ended(job: Job) -> bool:
+    try:
+        return job.refresh().state in (JobState.COMPLETED, JobState.FAILED)
+    except JobNotFoundError:
+        return True

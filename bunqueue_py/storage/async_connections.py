@@ -1,0 +1,236 @@
+"""Lets synchronous code use an asynchronous database connection of the application.
+
+That code runs on a thread, so it may also wait for the queue. Its statements are sent by the
+coroutine that called it. So a cancelled caller never leaves a thread using its connection.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import ContextVar, copy_context
+from itertools import count
+from queue import SimpleQueue
+from re import sub
+from typing import Any, NamedTuple, TypeVar
+
+from bunqueue_py._util.sync import spawn
+from bunqueue_py.errors import BunqueueError, StorageError, ValidationError
+
+_T = TypeVar("_T")
+_Request = Callable[[], Awaitable[Any]]
+
+_ASK: ContextVar[Callable[[_Request], Any]] = ContextVar("bunqueue_py request to the caller")
+
+
+class _Outcome(NamedTuple):
+    value: Any = None
+    error: BaseException | None = None
+
+    def unwrap(self) -> Any:
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+def is_instance(value: Any, module: str, *classes: str) -> bool:
+    """`isinstance` for classes of a library that may not be installed."""
+    loaded = sys.modules.get(module)
+    return any(isinstance(value, getattr(loaded, name, ())) for name in classes)
+
+
+def _is_of_sqlalchemy(connection: Any) -> bool:
+    classes = "AsyncSession", "async_scoped_session", "AsyncConnection"
+    return is_instance(connection, "sqlalchemy.ext.asyncio", *classes)
+
+
+def is_async_connection(connection: Any) -> bool:
+    return (
+        _is_of_sqlalchemy(connection)
+        or is_instance(connection, "psycopg", "AsyncConnection")
+        or is_instance(connection, "asyncpg", "Connection")
+    )
+
+
+class ConnectionBridge:
+    """An asynchronous connection, for the code that `run` calls. With `in_lockstep`, the event
+    loop waits while that code runs, as a manager without threads requires."""
+
+    def __init__(self, connection: Any, *, in_lockstep: bool) -> None:
+        if not is_async_connection(connection):
+            kind = type(connection)
+            raise ValidationError(
+                "connection must be an SQLAlchemy AsyncSession or AsyncConnection, a "
+                "psycopg.AsyncConnection or an asyncpg.Connection; not "
+                f"{kind.__module__}.{kind.__name__}. For a synchronous one, use manager.joining"
+            )
+        if is_instance(connection, "sqlalchemy.ext.asyncio", "async_scoped_session"):
+            connection = connection()  # that of this task, also for the tasks that it creates
+        self._connection, self._in_lockstep = connection, in_lockstep
+
+    async def run(self, fn: Callable[[], _T]) -> _T:
+        """Calls `fn` on a new thread. For each statement, that thread posts a request and waits;
+        this coroutine runs the request and replies. The last message is the outcome of `fn`.
+
+        Not a thread of a pool: callers that wait for a database lock could take them all, and
+        starve the holder of that lock.
+        """
+        import asyncio
+
+        loop, arrived = asyncio.get_running_loop(), asyncio.Semaphore(0)
+        messages: SimpleQueue[_Request | _Outcome] = SimpleQueue()
+        replies: SimpleQueue[_Outcome] = SimpleQueue()
+
+        def post(message: _Request | _Outcome) -> None:
+            messages.put(message)
+            if not self._in_lockstep:
+                with suppress(RuntimeError):  # the loop is closed
+                    loop.call_soon_threadsafe(arrived.release)
+
+        def ask(request: _Request) -> Any:
+            post(request)
+            return replies.get().unwrap()
+
+        def serve() -> None:
+            _ASK.set(ask)
+            try:
+                post(_Outcome(fn()))
+            except BaseException as error:
+                post(_Outcome(error=error))
+
+        context = copy_context()
+        spawn("aio-joining", lambda: context.run(serve))
+        try:
+            while True:
+                if not self._in_lockstep:
+                    await arrived.acquire()
+                message = messages.get()
+                if isinstance(message, _Outcome):
+                    return message.unwrap()  # type: ignore[no-any-return]
+                try:
+                    replies.put(_Outcome(await message()))
+                except Exception as error:
+                    replies.put(_Outcome(error=error))
+        finally:
+            replies.put(_Outcome(error=asyncio.CancelledError()))  # ends a thread that still runs
+
+    def call(self, fn: Callable[..., _T], *arguments: Any) -> _T:
+        """For SQLite: calls `fn` with SQLAlchemy's synchronous view of the connection."""
+        connection = self._connection
+        if not _is_of_sqlalchemy(connection):
+            raise ValidationError(
+                "the connection is to PostgreSQL, but the queues are not: keep them in the same "
+                "database, or use an SQLite database through SQLAlchemy"
+            )
+        return _ASK.get()(lambda: connection.run_sync(fn, *arguments))  # type: ignore[no-any-return]
+
+    def fetch_value(self, query: str, values: tuple[Any, ...]) -> Any:
+        """For PostgreSQL: runs a query with `%s` parameters in the connection's transaction."""
+        try:
+            return _ASK.get()(lambda: _fetch_value(self._connection, query, values))
+        except BunqueueError:
+            raise
+        except Exception as error:  # each library has error classes of its own
+            # SQLAlchemy's own text would list the parameters, and so the data of the jobs
+            cause = getattr(error, "orig", None) or error
+            raise StorageError(f"jobs cannot be written through the connection: {cause}") from cause
+
+
+async def _fetch_value(connection: Any, query: str, values: tuple[Any, ...]) -> Any:
+    if _is_of_sqlalchemy(connection):
+        return await _fetch_through_sqlalchemy(connection, query, values)
+    if is_instance(connection, "asyncpg", "Connection"):
+        _check_usable(connection, begins_by_itself=False)
+        return await connection.fetchval(_numbered(query), *values)
+    _check_usable(connection, begins_by_itself=not connection.autocommit)
+    psycopg = sys.modules["psycopg"]
+    async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+        await cursor.execute(query.encode(), values, prepare=False)
+        return (await cursor.fetchall())[0][0]
+
+
+async def _fetch_through_sqlalchemy(connection: Any, query: str, values: tuple[Any, ...]) -> Any:
+    """SQLAlchemy begins asyncpg's transaction at its own first statement. One that bypassed it
+    would be committed at once."""
+    try:
+        if is_instance(connection, "sqlalchemy.ext.asyncio", "AsyncSession"):
+            connection = await connection.connection()
+        pooled = await connection.get_raw_connection()
+    except Exception as error:
+        raise ValidationError(f"the connection cannot be used: {error}") from error
+    driver = connection.dialect.driver
+    if driver not in ("psycopg", "asyncpg"):
+        raise ValidationError(
+            f"the queues are in PostgreSQL: connect with psycopg or asyncpg, not {driver}"
+        )
+    _check_usable(pooled.driver_connection, begins_by_itself=not pooled.dbapi_connection.autocommit)
+    query = _numbered(query) if driver == "asyncpg" else query
+    return (await connection.exec_driver_sql(query, values or None)).scalar_one()
+
+
+def _check_usable(driver_connection: Any, *, begins_by_itself: bool) -> None:
+    if is_instance(driver_connection, "asyncpg", "Connection"):
+        try:
+            is_closed = driver_connection.is_closed()
+        except Exception as error:  # it was returned to its pool
+            raise ValidationError(f"the connection cannot be used: {error}") from error
+        is_idle = is_closed or not driver_connection.is_in_transaction()
+    else:
+        is_closed = driver_connection.closed
+        is_idle = driver_connection.info.transaction_status.name == "IDLE"
+    if is_closed:
+        raise ValidationError("the connection cannot be used: it is closed")
+    if is_idle and not begins_by_itself:
+        raise ValidationError(
+            "the connection is in autocommit mode, so there is no transaction to join: begin one "
+            "first (async with connection.transaction())"
+        )
+
+
+def _numbered(query: str) -> str:
+    numbers = count(1)
+    return sub("%s", lambda _: f"${next(numbers)}", query)
+
+
+class AdaptedSqlite:
+    """What the outbox uses of `sqlite3.Connection` and its cursor, on SQLAlchemy's adapter for
+    aiosqlite. Works only within `ConnectionBridge.call`."""
+
+    row_factory = None
+
+    def __init__(self, adapter: Any) -> None:
+        self._adapter, self._driver = adapter, adapter.driver_connection
+        self.connection = self
+        self._rows: list[Any] = []
+
+    @property
+    def in_transaction(self) -> bool:
+        return bool(self._driver.in_transaction)
+
+    @property
+    def isolation_level(self) -> Any:
+        return self._driver.isolation_level
+
+    @property
+    def autocommit(self) -> Any:
+        # aiosqlite does not pass on this attribute of Python 3.12
+        return getattr(getattr(self._driver, "_conn", None), "autocommit", None)
+
+    def cursor(self) -> AdaptedSqlite:
+        return self
+
+    def execute(self, statement: str) -> AdaptedSqlite:
+        cursor = self._adapter.cursor()
+        cursor.execute(statement)
+        self._rows = cursor.fetchall()
+        return self
+
+    def executemany(self, statement: str, rows: Any) -> None:
+        self._adapter.cursor().executemany(statement, list(rows))
+
+    def fetchall(self) -> list[Any]:
+        return self._rows
+
+    def close(self) -> None:
+        """The adapter closes the driver's cursor after each statement."""
