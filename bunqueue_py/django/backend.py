@@ -17,6 +17,7 @@ from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils import timezone
+from django.utils.module_loading import import_string
 
 from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
@@ -114,6 +115,9 @@ class Backend(BaseTaskBackend):
         started yet. `options` are those of `Worker`, and override the settings. Raises
         `ValidationError`."""
         options = {**_WORKER_DEFAULTS, **self.options.get("worker", {}), **options}
+        if isinstance(hooks := options.get("around"), (list, tuple)):
+            # settings name them by path, since they cannot import code that uses models
+            options["around"] = [import_string(h) if isinstance(h, str) else h for h in hooks]
         if options.get("executor", "thread") != "thread" or options.get("batch"):
             raise ValidationError(
                 "Django tasks run on threads, without executor and batch: for more cores, start "

@@ -73,6 +73,7 @@ from bunqueue_py.serializers import (
     too_large_error,
 )
 from bunqueue_py.types import Duration, JobState
+from bunqueue_py.workers.hooks import checked_hooks, with_hooks
 from bunqueue_py.workers.options import check_no_generator, checked_handler
 from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
 
@@ -346,7 +347,8 @@ PROGRESS_MS = 100
 
 class ProcessSettings(NamedTuple):
     """The arguments of a new process. `handler`: an import path, or a list of (job name, path).
-    `instrument`: the path of a function that wraps the handler, for tracing; or `None`."""
+    `instrument`: the path of a function that wraps the handler, for tracing; or `None`.
+    `hooks`: their import paths."""
 
     handler: Any
     serializer: list[Any]
@@ -354,6 +356,7 @@ class ProcessSettings(NamedTuple):
     takes_batches: bool
     instrument: str | None
     declared_files: dict[str, str]
+    hooks: list[str]
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -371,8 +374,14 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
             if isinstance(paths, str)
             else {name: import_object(path) for name, path in paths}
         )
-        call = checked_handler(handler).call
+        checked_handler(handler)
         check_no_generator(handler, serializer)
+        for fn in handler.values() if isinstance(handler, dict) else [handler]:
+            # a task adds the classes in its type hints to the serializer
+            if prepare := getattr(getattr(fn, "__self__", None), "_prepare_process", None):
+                prepare(serializer)
+        hooks = checked_hooks([import_object(path) for path in settings.hooks])
+        call = checked_handler(with_hooks(handler, hooks)).call
         if settings.instrument is not None:
             call = import_object(settings.instrument)(call)
     except BaseException as error:  # the imported modules may raise anything

@@ -29,6 +29,7 @@ from bunqueue_py.model.limits import MAX_PER_WINDOW, RateWindow
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
+from bunqueue_py.workers.hooks import Hook
 
 MAX_BATCH_SIZE = 10_000
 
@@ -240,6 +241,7 @@ class WorkerOptions:
     no_retry_on: Errors | None
     recycle: Recycle | None
     close_timeout_ms: int | None
+    hooks: tuple[Hook, ...]
 
     def rate_window(self) -> RateWindow | None:
         """Returns a new object that counts starts for `rate`; `None` if there is no limit."""

@@ -289,6 +289,7 @@ class ProcessExecutor(ThreadExecutor):
             options.batch is not None,
             setup.tracing.in_process,
             dict(declared_files),
+            [_function_path(hook, "hook") for hook in options.hooks],
         )
         #: `_run_in_child` for each slot
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
@@ -584,18 +585,19 @@ def _handler_paths(handler: Any) -> Any:
     return _function_path(handler)
 
 
-def _function_path(fn: Any) -> str:
+def _function_path(fn: Any, role: str = "handler") -> str:
     path = import_path(fn)
     if path is None:
         raise ValidationError(
-            'executor="process": a process imports the handler by its name, so it must be a '
-            "function at the top of a module (or a static method), or the path of one, "
-            f'"package.module:function"; {shown(fn)} cannot be found that way'
+            f'executor="process": a process imports the {role} by its name, so it must be a '
+            "function at the top of a module (or a static method)"
+            + ', or the path of one, "package.module:function"' * (role == "handler")
+            + f"; {shown(fn)} cannot be found that way"
         )
     code = getattr(fn, "__code__", None)
     if is_out_of_reach(path) or getattr(code, "co_filename", "").startswith(_PROMPTS):
         raise ValidationError(
-            'executor="process": a process imports the handler from its file, and cannot do so '
+            f'executor="process": a process imports the {role} from its file, and cannot do so '
             f"with {shown(fn)}: it was typed at a prompt or in a notebook, given with python -c, "
             "or is in a __main__.py. Put it into a module and import it from there"
         )

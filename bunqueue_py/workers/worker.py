@@ -28,6 +28,7 @@ from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 from bunqueue_py.workers.executor import ExecutorSetup
+from bunqueue_py.workers.hooks import Hook, checked_hooks, with_hooks
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
@@ -100,6 +101,9 @@ class Worker(Emitter[WorkerEvent]):
       are not retried.
     - `recycle`: when a worker process is replaced by a new one.
     - `close_timeout`: how long `close()` waits for handlers by default.
+    - `around`: hooks that run around each call of the handler, the first one outermost. A hook is a
+      generator function that takes the job and yields once. It sees the handler's exception and
+      may raise another, but cannot swallow it. Async hooks need coroutine handlers.
 
     Events for `on`: `ready()`, `active(job)`, `completed(job, result)`,
     `failed(job, error, will_retry)`, `progress(job)`, `stalled(job)` (its lock has expired),
@@ -133,6 +137,7 @@ class Worker(Emitter[WorkerEvent]):
         no_retry_on: ErrorClasses | None = None,
         recycle: Recycle | None = None,
         close_timeout: Duration | None = 30,
+        around: Sequence[Hook] = (),
     ) -> None:
         if executor == "process":
             handler = parse_paths(handler)
@@ -155,6 +160,7 @@ class Worker(Emitter[WorkerEvent]):
             no_retry_on=checked_errors(no_retry_on, "no_retry_on"),
             recycle=checked_recycle(recycle),
             close_timeout_ms=timeout_to_ms(close_timeout, "close_timeout"),
+            hooks=checked_hooks(around),
         )
         if name is not None:
             checked_name(name, "name")
@@ -558,6 +564,10 @@ def _make_executor(
         raise ValidationError(
             "batch: one function takes all jobs of a batch, so handler must not be a mapping"
         )
+    if options.hooks:
+        # a worker process wraps its own copy, but a misfit is refused here already
+        wrapped = with_hooks(handler, options.hooks)
+        checked = checked if options.executor == "process" else checked_handler(wrapped)
     if engine.executor_class is not None:
         if options.executor != "thread" or batch is not None:
             raise ValidationError(
