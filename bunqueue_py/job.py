@@ -6,12 +6,12 @@ import logging
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, NamedTuple, Protocol
+from typing import Any, Generic, Literal, NamedTuple, Protocol, overload
 
 from typing_extensions import Self, TypeVar
 
 from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
-from bunqueue_py.errors import JobNotFoundError, JobStateError, SerializationError
+from bunqueue_py.errors import BunqueueError, JobNotFoundError, JobStateError, SerializationError
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import undecodable_of
 from bunqueue_py.model.flow_node import FlowNode
@@ -545,14 +545,24 @@ def _attempt_from(row: AttemptRow) -> Attempt:
     )
 
 
-def current_job() -> Job | None:
-    """Returns the job of the handler or task that calls this; `None` outside of one. In a batch it
-    is the first job.
+@overload
+def current_job(*, required: Literal[True]) -> Job: ...
+@overload
+def current_job(*, required: bool = False) -> Job | None: ...
+def current_job(*, required: bool = False) -> Job | None:
+    """Returns the job of the handler or task that calls this. In a batch it is the first job.
+    Outside of one, returns `None`, or with `required` raises `BunqueueError`.
 
     >>> current_job() is None
     True
     """
-    return current_snapshot()  # type: ignore[return-value]
+    job = current_snapshot()
+    if job is None and required:
+        raise BunqueueError(
+            "no job is running here: this code was called directly, or on a thread that the "
+            "handler has started without its context"
+        )
+    return job  # type: ignore[return-value]
 
 
 class JobLogFilter(logging.Filter):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from types import TracebackType
 from typing import Any
@@ -74,7 +75,7 @@ class Harness:
     this object, one after the other, in the same order in every run.
 
     The engine is the real one: encoding, locks, retries, limits, timeouts, clean-up, and the code
-    of the workers. `storage` as for `QueueManager` (`None`: memory). `start`: the initial time.
+    of the workers. `storage` and `config` as for `QueueManager`. `start`: the initial time.
     `seed`: the seed for ids and jitter. `immediate=True` runs each job as it is added; a job that a
     handler adds runs after that handler. Use a harness from one thread, as a context manager.
 
@@ -97,12 +98,19 @@ class Harness:
         start: datetime = START,
         seed: int = 0,
         immediate: bool = False,
+        *,
+        config: ManagerConfig | None = None,
     ) -> None:
+        if config is not None and not isinstance(config, ManagerConfig):
+            raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")
+        config = config or ManagerConfig()
+        # one shard, so that the order of events does not depend on the machine's number of CPUs
+        config = replace(config, shards=config.shards or 1)
         clock = SteppedClock(start)
         checked_int(seed, "seed", -(1 << 63), 1 << 63)
         checked_bool(immediate, "immediate")
         self._clock = clock
-        self._simulation = Simulation(storage, clock, SeededIds(seed), immediate=immediate)
+        self._simulation = Simulation(storage, clock, SeededIds(seed), config, immediate=immediate)
         self._events: list[JobEvent] = []
 
     def __repr__(self) -> str:

@@ -19,7 +19,7 @@ from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import SeededIds, VirtualClock
 from bunqueue_py.testing.memory import SteppedMemoryEngine
-from bunqueue_py.testing.stepping import CONFIG, EndlessWaitError, EndlessWaits, EventRecorder
+from bunqueue_py.testing.stepping import EndlessWaitError, EndlessWaits, EventRecorder
 from bunqueue_py.types import Duration, JobState
 
 if TYPE_CHECKING:
@@ -56,7 +56,12 @@ class SteppedManager(QueueManager):
 
     def _boot(self, storage: Any) -> None:
         QueueManager.__init__(
-            self, storage, config=CONFIG, clock=self._clock, background=False, _ids=self._ids
+            self,
+            storage,
+            config=self._simulation.config,
+            clock=self._clock,
+            background=False,
+            _ids=self._ids,
         )
         if isinstance(self.storage, SqliteStorage):
             self.storage._skip_syncing()

@@ -18,7 +18,7 @@ from bunqueue_py.errors import StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.testing.clock import SeededIds
-from bunqueue_py.testing.stepping import CONFIG, HeldGroup, SteppedEngine
+from bunqueue_py.testing.stepping import HeldGroup, SteppedEngine
 from bunqueue_py.types import ANY, GroupChoice
 
 if TYPE_CHECKING:
@@ -75,7 +75,9 @@ class _ConnectedManager(QueueManager):
     def __init__(self, processes: Processes) -> None:
         self._processes = processes
         clock = processes.simulation.clock
-        super().__init__(processes.storage, config=CONFIG, clock=clock, background=False)
+        super().__init__(
+            processes.storage, config=processes.simulation.config, clock=clock, background=False
+        )
 
     def _make_postgres_engine(self, *settings: Any, **options: Any) -> SteppedPostgresEngine:
         return self._processes.make_engine(self, is_main=False)
@@ -100,7 +102,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         PostgresEngine.__init__(
             self,
             manager,
-            CONFIG,
+            simulation.config,
             simulation.clock,
             processes.ids,
             processes.storage,

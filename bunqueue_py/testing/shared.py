@@ -14,7 +14,7 @@ from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.job import Job
 from bunqueue_py.storage.base import Storage
-from bunqueue_py.testing.stepping import CONFIG, SteppedExecutor
+from bunqueue_py.testing.stepping import SteppedExecutor
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.memory import SteppedMemoryEngine
@@ -83,7 +83,7 @@ class ConnectedManager(QueueManager):
 
     def __init__(self, owner: SteppedMemoryEngine) -> None:
         self._owner = owner
-        super().__init__(config=CONFIG, clock=owner.clock, background=False)
+        super().__init__(config=owner.simulation.config, clock=owner.clock, background=False)
 
     def _make_engine(  # type: ignore[override]
         self,

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from bunqueue_py.client.listeners import Listeners
+from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import ManagedWorker
 from bunqueue_py.engines.runtime.alarms import NEVER
 from bunqueue_py.errors import (
@@ -47,9 +48,15 @@ class Simulation:
     the clock from one due time to the next."""
 
     def __init__(
-        self, storage: Any, clock: SteppedClock, ids: SeededIds, *, immediate: bool
+        self,
+        storage: Any,
+        clock: SteppedClock,
+        ids: SeededIds,
+        config: ManagerConfig,
+        *,
+        immediate: bool,
     ) -> None:
-        self.clock = clock
+        self.clock, self.config = clock, config
         self.immediate = immediate
         self.history = EventHistory()
         #: every job as it was when it was added or when it ran last

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from bunqueue_py._util.sync import join_thread, spawn
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import EngineBase
 from bunqueue_py.engines.interface import ManagedWorker
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
@@ -74,6 +73,8 @@ class EndlessWaits:
 
     def __init__(self) -> None:
         self._waits: dict[Any, dict[asyncio.Future[Any], Callable[[], BaseException]]] = {}
+        #: by wait: the task that waits
+        self._tasks: dict[asyncio.Future[Any], Any] = {}
 
     async def wait_for(
         self, wait: Coroutine[Any, Any, Any], make_error: Callable[[], BaseException] | None
@@ -90,7 +91,7 @@ class EndlessWaits:
         done: asyncio.Future[None] = loop.create_future()
         task.add_done_callback(lambda _: None if done.done() else done.set_result(None))
         waits = self._waits.setdefault(loop, {})
-        waits[done] = make_error
+        waits[done], self._tasks[done] = make_error, asyncio.current_task()
         if len(waits) == 1:
             loop.call_soon(self._check, loop, waits, 0)
         try:
@@ -98,14 +99,14 @@ class EndlessWaits:
             return task.result()
         finally:
             task.cancel()
-            del waits[done]
+            del waits[done], self._tasks[done]
             if not waits and self._waits.get(loop) is waits:
                 del self._waits[loop]
 
     def _check(self, loop: Any, waits: dict[Any, Any], idle: int) -> None:
         if not waits:
             return
-        idle = idle + 1 if _is_idle(loop) else 0
+        idle = idle + 1 if _is_idle(loop, [self._tasks[done] for done in waits]) else 0
         if idle < IDLE_CHECKS:
             loop.call_later(IDLE_PAUSE_S, self._check, loop, waits, idle)
             return
@@ -116,7 +117,7 @@ class EndlessWaits:
         loop.call_later(IDLE_PAUSE_S, self._check, loop, waits, 0)
 
 
-def _is_idle(loop: Any) -> bool:
+def _is_idle(loop: Any, waiting: list[Any]) -> bool:
     """Whether the loop has nothing that is ready, timed, or waits for a file or an executor. A loop
     that does not expose its internals counts as busy."""
     try:
@@ -128,7 +129,21 @@ def _is_idle(loop: Any) -> bool:
             return False
     except AttributeError:
         return False
-    return all(handle.cancelled() for handle in pending)
+    return all(handle.cancelled() or _only_limits(handle, waiting) for handle in pending)
+
+
+def _only_limits(timer: Any, tasks: list[Any]) -> bool:
+    """Whether the timer is that of an `asyncio.wait_for` or `asyncio.timeout` around one of the
+    tasks. It can cancel a wait, but runs no job."""
+    callback = timer._callback
+    if getattr(callback, "__name__", None) == "_on_timeout":
+        return getattr(callback.__self__, "_task", None) in tasks
+    # before Python 3.12, the timer and the end of the task call this function with one argument
+    return getattr(callback, "__name__", None) == "_release_waiter" and any(
+        getattr(when_done, "args", None) == timer._args
+        for task in tasks
+        for when_done, _ in task._callbacks or ()
+    )
 
 
 class _Hang:
@@ -483,7 +498,3 @@ class SteppedEngine(EngineBase):
             self.beats.remove(task)
             self._worker_lost(entry)
         self.simulation.worker_ended(worker)
-
-
-CONFIG = ManagerConfig(shards=1)
-"""One shard, so that the order of events does not depend on the machine's number of CPUs."""

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,13 @@ def run(name: str, folder: Path) -> str:
 @pytest.mark.slow
 def test_the_cpu_bound_worker_counts_all_primes(tmp_path: Path) -> None:
     assert run("cpu_bound.py", tmp_path).startswith("14683 primes below 160,000")
+
+
+@pytest.mark.slow
+def test_the_map_with_a_progress_bar_reads_every_result(tmp_path: Path) -> None:
+    pytest.importorskip("tqdm")
+    lucky = sum(sha256(b"%d" % number).digest()[0] == 0 for number in range(30_000))
+    assert run("progress_bar.py", tmp_path) == f"{lucky} of 30,000 numbers are lucky\n"
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """Tasks in whole programs: all executors, forks, `bunqueue-py run`, and type checkers."""
 
+import json
 import os
 import re
 import subprocess
@@ -9,8 +10,11 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
+from bunqueue_py.cli import main
+from bunqueue_py.web.hiding import Hider, RedactedJob
 from tests.support import ROOT
 from tests.support.commands import COMMAND, running
+from tests.support.manual import blocks_of
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
@@ -110,3 +114,78 @@ def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
     assert refused == {n for n, line in lines if line.endswith("# wrong")}, (
         said.stdout + said.stderr
     )
+
+
+@pytest.mark.parametrize(
+    "checker",
+    [
+        ["mypy", "--config-file=", "--check-untyped-defs"],
+        ["pyright", "--pythonpath", sys.executable],
+    ],
+    ids=lambda c: c[0],
+)
+def test_the_examples_of_tasks_pass_the_type_checkers(checker, tmp_path):
+    for module in (checker[0], "fastapi", "flask", "sqlalchemy"):
+        pytest.importorskip(module)
+    for page in ("tasks", "with/fastapi", "with/flask"):
+        blocks = blocks_of((ROOT / "docs" / f"{page}.md").read_text("utf-8"))
+        code = [b.code for b in blocks if b.language == "python" and "# test_" not in b.code]
+        (tmp_path / f"page_{Path(page).name}.py").write_text("\n".join(code), "utf-8")
+    said = subprocess.run(
+        [sys.executable, "-m", *checker, *tmp_path.glob("*.py")],
+        cwd=ROOT,
+        env={**os.environ, "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"},
+        capture_output=True,
+        text=True,
+    )
+    assert said.returncode == 0, said.stdout + said.stderr
+
+
+MODELS = """
+from __future__ import annotations
+import os
+from typing import Generic, TypeVar
+from pydantic import BaseModel
+from bunqueue_py import Tasks
+
+tasks = Tasks("jobs.db")
+T = TypeVar("T")
+
+class Item(BaseModel):
+    iban: str
+
+class Page(BaseModel, Generic[T]):
+    items: list[T]
+
+@tasks.around
+async def mark(job):
+    os.environ["HOOK"] = job.data["page"].items[0].iban
+    yield
+
+@tasks.task(executor="process")
+async def first(page: Page[Item]) -> Item:
+    assert os.environ["HOOK"] == "DE-secret"
+    return page.items[0]
+
+if __name__ == "__main__":
+    with tasks.workers():
+        job = first.delay(Page[Item](items=[Item(iban="DE-secret")]))
+        assert job.result() == Item(iban="DE-secret")
+    print(job.id)
+"""
+
+
+def test_models_reach_a_process_and_tools_show_them_without_their_classes(shop, capsys):
+    pytest.importorskip("pydantic")
+    Path("models.py").write_text(MODELS)
+    job_id = subprocess.check_output(
+        [sys.executable, "models.py"], timeout=TIMEOUT, text=True
+    ).strip()
+    assert main(["--at", "jobs.db", "job", job_id, "--json"]) == 0
+    shown = json.loads(capsys.readouterr().out)
+    assert shown["data"] == {"page": {"items": [shown["result"]]}}
+    assert shown["result"] == {"iban": "DE-secret"}
+    with QueueManager("jobs.db") as manager:
+        hidden = RedactedJob(manager.get_job(job_id), Hider(["iban"]))
+        assert "iban" in hidden.data
+        assert "DE-secret" not in hidden.data + hidden.result

@@ -59,7 +59,7 @@ def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.posix
-@needs("fastapi", "uvicorn")
+@needs("fastapi", "uvicorn", "sqlalchemy", "aiosqlite")
 def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ADMIN_TOKEN", "for-this-test")
     write_page(manual, "fastapi", tmp_path)
@@ -74,7 +74,32 @@ def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         assert manager.counts().completed == 2
 
 
-@needs("fastapi", "httpx2")
+@pytest.fixture
+def database(address, sql, schema, monkeypatch):
+    """Gives the FastAPI application a database of its own, for its tables and its jobs."""
+    url = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
+    monkeypatch.setenv("JOBS_URL", url)
+    monkeypatch.setenv("DATABASE_URL", url.replace("postgresql:", "postgresql+psycopg:"))
+    sql(f"create database {schema} template template0")
+    yield
+    sql(f"drop database {schema} with (force)")
+
+
+@pytest.mark.posix
+@needs("fastapi", "uvicorn", "httpx2", "sqlalchemy")
+def test_fastapi_on_postgres(database, tmp_path, monkeypatch):
+    monkeypatch.setenv("ADMIN_TOKEN", "for-this-test")
+    write_page(ROOT / "docs", "fastapi", tmp_path)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        serve(tmp_path, "uvicorn", "shop:app", "--fd", str(listener.fileno()), listener=listener),
+    ):
+        check_shop(listener.getsockname()[1], "admin=for-this-test")
+    assert "1 passed" in python(tmp_path, "-m", "pytest", "-q", "test_shop.py")
+    assert list(tmp_path.glob("*.db")) == []
+
+
+@needs("fastapi", "httpx2", "sqlalchemy", "aiosqlite")
 def test_the_fastapi_application_is_tested_on_the_harness(tmp_path: Path) -> None:
     write_page(ROOT / "docs", "fastapi", tmp_path)
     assert "1 passed" in python(tmp_path, "-m", "pytest", "-q", "test_shop.py")

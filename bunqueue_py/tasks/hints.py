@@ -1,0 +1,89 @@
+"""Finds the enums, dataclasses and models in the type hints of a function."""
+
+from __future__ import annotations
+
+import builtins
+import dataclasses
+import inspect
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum
+from typing import Annotated, Any, ForwardRef, Literal, TypeVar, get_args, get_origin
+
+from bunqueue_py._util.models import is_model
+
+_Hint = tuple[Any, dict[str, Any]]
+"""A hint, and the globals of the module in which it was written."""
+
+
+def classes_in_hints(fn: Callable[..., Any]) -> list[type]:
+    """Goes through containers, unions, aliases and fields. Skips what cannot be resolved."""
+    inner = inspect.unwrap(fn)
+    pending = _hints_of(inner, getattr(inner, "__globals__", {}))
+    found: list[type] = []
+    seen: dict[object, Any] = {}  # it keeps each hint alive, so that no id is used twice
+    while pending:
+        hint, names = pending.pop()
+        key = (hint, id(names)) if isinstance(hint, str) else id(hint)
+        if key not in seen:
+            seen[key] = hint
+            with suppress(Exception):  # a hint can be any expression
+                pending += _parts_of(hint, names)
+                if isinstance(hint, type) and get_origin(hint) is None and _is_storable(hint):
+                    found.append(hint)
+    return found
+
+
+def _is_storable(cls: type) -> bool:
+    return issubclass(cls, Enum) or dataclasses.is_dataclass(cls) or is_model(cls)
+
+
+def _parts_of(hint: Any, names: dict[str, Any]) -> list[_Hint]:
+    origin, arguments = get_origin(hint), get_args(hint)
+    parts: list[Any] = []
+    if isinstance(hint, str):
+        parts = [eval(hint, {}, _Names(names))]
+    elif isinstance(hint, ForwardRef):
+        parts, names = [hint.__forward_arg__], _globals_of(hint.__forward_module__) or names
+    elif origin is Literal:
+        parts = [type(value) for value in arguments]
+    elif origin is Annotated:
+        parts = [arguments[0]]
+    elif origin is not None:
+        parts = [origin, *arguments]
+    elif isinstance(hint, TypeVar):
+        parts = [hint.__bound__, *hint.__constraints__]
+    elif not isinstance(hint, type):  # a NewType, or an alias from a `type` statement
+        parts = [getattr(hint, "__supertype__", None), getattr(hint, "__value__", None)]
+    elif dataclasses.is_dataclass(hint) or hasattr(hint, "__total__"):  # or a TypedDict
+        return [h for base in hint.__mro__ for h in _hints_of(base, _globals_of(base.__module__))]
+    return [(part, names) for part in parts]
+
+
+def _globals_of(module: str | None) -> dict[str, Any]:
+    return getattr(sys.modules.get(module or ""), "__dict__", {})
+
+
+def _hints_of(owner: Any, names: dict[str, Any]) -> list[_Hint]:
+    try:
+        hints = inspect.get_annotations(owner)
+    except Exception:  # since Python 3.14, this evaluates them
+        if sys.version_info < (3, 14):
+            return []
+        else:
+            from annotationlib import Format, get_annotations
+
+            hints = get_annotations(owner, format=Format.STRING)
+    return [(hint, names) for hint in hints.values()]
+
+
+class _Names(dict[str, Any]):
+    """A name that only type checkers know stands for `tuple`, which allows `[...]` and `|`. So
+    `Sequence[Order]` still leads to `Order`."""
+
+    def __init__(self, names: dict[str, Any]) -> None:
+        self._names = names
+
+    def __missing__(self, name: str) -> Any:
+        return self._names.get(name, getattr(builtins, name, tuple))

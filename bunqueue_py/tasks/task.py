@@ -1,0 +1,294 @@
+"""`Task`: a function that can also run as a job."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    Callable,
+    Coroutine,
+    Generator,
+    Iterable,
+)
+from copy import copy
+from datetime import datetime
+from functools import update_wrapper
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, overload
+
+from typing_extensions import Self, TypeVar, Unpack
+
+from bunqueue_py.client.completion import WINDOW
+from bunqueue_py.client.queue import merged_options
+from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.import_path import import_path, is_out_of_reach
+from bunqueue_py.model.options import (
+    JobOptions,
+    JobSpec,
+    check_known,
+)
+from bunqueue_py.serializers import Serializer
+from bunqueue_py.tasks.functions import Definition, Parameters
+from bunqueue_py.tasks.mapping import Window
+from bunqueue_py.types import Duration
+
+if TYPE_CHECKING:
+    from bunqueue_py.tasks.registry import Tasks
+
+
+P = ParamSpec("P")
+R = TypeVar("R")
+Called = TypeVar("Called", default=R)
+"""What a direct call returns: the result, or a coroutine that gives it."""
+_ABOUT_ARGUMENTS = re.compile("argument|tuple index")
+
+
+class Task(Generic[P, R, Called]):
+    """A function that can also run as a job; created by `Tasks.task`. Calling the task directly
+    runs the function immediately, without a job. `name` and `queue` are the name and queue of its
+    jobs.
+
+    The methods that create a job take the function's arguments. They raise `TypeError` if the
+    arguments do not match the signature, and otherwise raise the same errors as `Queue.add`.
+    """
+
+    def __init__(
+        self, tasks: Tasks, fn: Callable[P, Called], name: str, queue: str, options: dict[str, Any]
+    ) -> None:
+        update_wrapper(self, fn, updated=())
+        self.name, self.queue = name, queue
+        self._tasks, self._fn, self._options = tasks, fn, options
+        self._parameters = Parameters(fn)
+        self._is_async = inspect.iscoroutinefunction(fn)
+        self._definition = Definition.of(fn)
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name!r} of {self.queue!r}>"
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Called:
+        return self._fn(*args, **kwargs)
+
+    def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Enqueues a job that calls the function with these arguments."""
+        data = self._parameters.by_name(args, kwargs)
+        return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)
+
+    def after(self, delay: Duration, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Enqueues a job that calls the function after `delay`."""
+        return self.using(delay=delay).delay(*args, **kwargs)
+
+    def at(self, moment: datetime, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """Enqueues a job that calls the function at `moment`, a datetime with a time zone."""
+        return self.using(run_at=moment).delay(*args, **kwargs)
+
+    @property
+    def aio(self) -> AsyncTask[P, R]:
+        """`delay`, `after` and `at` as coroutines: `await send.aio.delay(...)`."""
+        return AsyncTask(self)
+
+    @overload
+    def map(
+        self,
+        /,
+        *iterables: Iterable[Any],
+        window: int = ...,
+        timeout: Duration | None = ...,
+        return_exceptions: Literal[False] = ...,
+    ) -> Generator[R, None, None]: ...
+    @overload
+    def map(
+        self,
+        /,
+        *iterables: Iterable[Any],
+        window: int = ...,
+        timeout: Duration | None = ...,
+        return_exceptions: bool,
+    ) -> Generator[R | JobFailedError, None, None]: ...
+    def map(
+        self,
+        /,
+        *iterables: Iterable[Any],
+        window: int = WINDOW,
+        timeout: Duration | None = None,
+        return_exceptions: bool = False,
+    ) -> Generator[Any, None, None]:
+        """Like the built-in `map`, with a job for each call. Yields the results in order.
+
+        Inputs are read only when needed: at most `window` jobs have unread results, and at most
+        half of `keep_results`. A failed job raises its `JobFailedError`, or yields it with
+        `return_exceptions`. Raises `WaitTimeoutError` if a result is missing after `timeout`, which
+        counts from the start of the iteration. If the generator is closed or raises, it removes its
+        jobs that have not started.
+
+        >>> from bunqueue_py import QueueManager, Tasks
+        >>> with QueueManager() as manager:
+        ...     tasks = Tasks(manager)
+        ...     @tasks.task
+        ...     def add(a: int, b: int) -> int:
+        ...         return a + b
+        ...     with tasks.workers():
+        ...         list(add.map([1, 2], [10, 20]))
+        [11, 22]
+        """
+        inputs = zip(*_at_least_one(iterables), strict=False)
+        return Window(self, window, timeout, return_exceptions).results(inputs)
+
+    @overload
+    def amap(
+        self,
+        /,
+        *iterables: Iterable[Any] | AsyncIterable[Any],
+        window: int = ...,
+        timeout: Duration | None = ...,
+        return_exceptions: Literal[False] = ...,
+    ) -> AsyncGenerator[R, None]: ...
+    @overload
+    def amap(
+        self,
+        /,
+        *iterables: Iterable[Any] | AsyncIterable[Any],
+        window: int = ...,
+        timeout: Duration | None = ...,
+        return_exceptions: bool,
+    ) -> AsyncGenerator[R | JobFailedError, None]: ...
+    def amap(
+        self,
+        /,
+        *iterables: Iterable[Any] | AsyncIterable[Any],
+        window: int = WINDOW,
+        timeout: Duration | None = None,
+        return_exceptions: bool = False,
+    ) -> AsyncGenerator[Any, None]:
+        """`map` for `async for`. It also takes asynchronous iterables."""
+        return Window(self, window, timeout, return_exceptions).results_async(
+            _at_least_one(iterables)
+        )
+
+    def using(self, **options: Unpack[JobOptions]) -> Self:
+        """Returns a copy of the task with additional job options; see `Queue.add`. This task is not
+        changed."""
+        check_known({**options})
+        changed = copy(self)
+        changed._options = merged_options(self._options, {**options})
+        return changed
+
+    def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
+        """Returns the job without adding it, for `add_bulk` and schedulers of its queue."""
+        self._tasks._prepare_given_manager()
+        return JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
+
+    def node(self, /, *args: P.args, **kwargs: P.kwargs) -> FlowNode:
+        """Returns the job without adding it, as a part of a flow."""
+        self._tasks._prepare_given_manager()
+        data = self._parameters.by_name(args, kwargs)
+        return FlowNode(self.queue, self.name, data, **self._options)
+
+    def _arguments(self, job: Job) -> dict[str, Any]:
+        data = {} if job.data is None else job.data
+        try:
+            if not isinstance(data, dict):
+                raise TypeError(f"its data is a {type(data).__name__}, not a dict of arguments")
+            return self._parameters.by_name((), data)
+        except TypeError as error:
+            raise UnrecoverableError(
+                f"the job does not fit the task {self.name!r}, whose function may have changed "
+                f"since the job was added: {error}"
+            ) from None
+
+    # A worker keeps its handler, even if the task is replaced by a function of the other kind.
+
+    def _handle(self, job: Job) -> Any:
+        if self._is_async:
+            import asyncio
+
+            return asyncio.run(self._handle_async(job))
+        fn: Callable[..., Any] = self._fn
+        arguments = self._arguments(job)
+        try:
+            return fn(**arguments)
+        except (TypeError, IndexError) as error:
+            self._raise_if_from_decorator(error)
+            raise
+
+    async def _handle_async(self, job: Job) -> Any:
+        if not self._is_async:
+            import asyncio
+
+            return await asyncio.to_thread(self._handle, job)
+        fn: Callable[..., Any] = self._fn
+        arguments = self._arguments(job)
+        try:
+            return await fn(**arguments)
+        except (TypeError, IndexError) as error:
+            self._raise_if_from_decorator(error)
+            raise
+
+    def _raise_if_from_decorator(self, error: Exception) -> None:
+        """Explains an error about arguments that a wrapper has raised on its way to the
+        function."""
+        trace = error.__traceback__
+        while trace is not None and trace.tb_next is not None:
+            trace = trace.tb_next
+        fn: Any = self._fn
+        while hasattr(fn, "__wrapped__") and trace is not None:
+            if getattr(fn, "__code__", None) is trace.tb_frame.f_code and (
+                type(error) in (TypeError, IndexError) and _ABOUT_ARGUMENTS.search(str(error))
+            ):
+                raise type(error)(self._parameters.explain(error)) from error
+            fn = fn.__wrapped__
+
+    def _prepare_process(self, serializer: Serializer) -> None:
+        """Called by a worker process, which has a serializer of its own."""
+        self._tasks._allow_classes(serializer)
+
+    def _handler(self, executor: str) -> Callable[[Job], Any] | str:
+        if executor == "thread":
+            return self._handle_async if self._is_async else self._handle
+        path = import_path(self)
+        if path is None or is_out_of_reach(path):
+            raise ValidationError(
+                f'executor="process": a process imports the task {self.name!r} by the name of its '
+                "function, so decorate it at the top of a module that can be imported"
+            )
+        return f"{path}._handle{'_async' * self._is_async}"
+
+
+def _at_least_one(iterables: tuple[Any, ...]) -> tuple[Any, ...]:
+    if not iterables:
+        raise TypeError("map() needs an iterable for each of the task's required arguments")
+    return iterables
+
+
+class TaskDecorator(Protocol):
+    """What `Tasks.task(...)` and `Tasks.periodic(...)` return."""
+
+    @overload
+    def __call__(
+        self, fn: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> Task[P, R, Coroutine[Any, Any, R]]: ...
+    @overload
+    def __call__(self, fn: Callable[P, R], /) -> Task[P, R]: ...
+
+
+class AsyncTask(Generic[P, R]):
+    """`task.aio`: the calls that enqueue a job, as coroutines that never block the event loop. If
+    the caller is cancelled, the job may still be enqueued."""
+
+    def __init__(self, task: Task[P, R, Any]) -> None:
+        self._task = task
+
+    async def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """See `Task.delay`."""
+        manager = await self._task._tasks._manager_off_loop()
+        return await manager._add_async(lambda: self._task.delay(*args, **kwargs))
+
+    async def after(self, delay: Duration, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """See `Task.after`."""
+        return await self._task.using(delay=delay).aio.delay(*args, **kwargs)
+
+    async def at(self, moment: datetime, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
+        """See `Task.at`."""
+        return await self._task.using(run_at=moment).aio.delay(*args, **kwargs)
