@@ -20,7 +20,7 @@ from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, Flag
 from functools import cached_property, partial
-from inspect import getattr_static
+from inspect import getattr_static, getmodulename
 from itertools import repeat
 from math import isfinite
 from types import GeneratorType
@@ -286,9 +286,11 @@ class Tags:
             return None
         (cls,) = classes
         module = name.removesuffix(f".{cls.__qualname__}")
-        if module not in _SCRIPTS and _loaded_class(module, cls.__qualname__) not in (None, cls):
+        if module in _SCRIPTS or (cls.__module__ in _SCRIPTS and _is_running_script(module)):
+            return cls
+        if _loaded_class(module, cls.__qualname__) not in (None, cls):
             return None
-        if module not in _SCRIPTS and name not in self._reported:
+        if name not in self._reported:
             self._reported.add(name)
             _log.warning("stored values of %s are read as %s", name, self._names[cls])
         return cls
@@ -311,6 +313,13 @@ def _kind_of(cls: type) -> str | None:
     if models.is_model(cls):
         return "model"
     return "dataclass" if "__dataclass_fields__" in vars(cls) else None
+
+
+def _is_running_script(module: str) -> bool:
+    """Whether other processes import this program's main module under that name."""
+    main = sys.modules.get("__main__")
+    spec, file = getattr(main, "__spec__", None), getattr(main, "__file__", None) or ""
+    return module == (getmodulename(file) if spec is None else spec.name)
 
 
 def _loaded_class(module: str, name: str) -> object:

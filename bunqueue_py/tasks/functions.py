@@ -6,9 +6,7 @@ from __future__ import annotations
 import inspect
 import os
 import sys
-from collections.abc import (
-    Callable,
-)
+from collections.abc import Callable
 from contextlib import suppress
 from types import CodeType
 from typing import Any, NamedTuple

@@ -5,11 +5,7 @@ from __future__ import annotations
 import inspect
 import logging
 import sys
-from collections.abc import (
-    Callable,
-    Coroutine,
-    Iterator,
-)
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, Literal, overload
 from weakref import WeakSet
@@ -27,11 +23,7 @@ from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue, check_defaults, merged_options
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.model.options import (
-    JobOptions,
-    checked_name,
-    checked_queue_name,
-)
+from bunqueue_py.model.options import JobOptions, checked_name, checked_queue_name
 from bunqueue_py.model.schedule import option_parts
 from bunqueue_py.model.timing import checked_timing
 from bunqueue_py.serializers import JsonSerializer, Serializer

@@ -4,14 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterable,
-    Callable,
-    Coroutine,
-    Generator,
-    Iterable,
-)
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable
 from copy import copy
 from datetime import datetime
 from functools import update_wrapper
@@ -25,11 +18,7 @@ from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationErr
 from bunqueue_py.job import Job
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
-from bunqueue_py.model.options import (
-    JobOptions,
-    JobSpec,
-    check_known,
-)
+from bunqueue_py.model.options import JobOptions, JobSpec, check_known
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.tasks.functions import Definition, Parameters
 from bunqueue_py.tasks.mapping import Window

@@ -189,3 +189,30 @@ def test_models_reach_a_process_and_tools_show_them_without_their_classes(shop, 
         hidden = RedactedJob(manager.get_job(job_id), Hider(["iban"]))
         assert "iban" in hidden.data
         assert "DE-secret" not in hidden.data + hidden.result
+
+
+SCRIPT = """
+from dataclasses import dataclass
+from bunqueue_py import Tasks
+
+tasks = Tasks("jobs.db")
+
+@dataclass
+class Item:
+    count: int
+
+@tasks.task
+def more(item: Item) -> Item:
+    return Item(item.count + 1)
+
+if __name__ == "__main__":
+    import script
+    with script.tasks.workers():
+        assert more.delay(Item(1)).result() == Item(2)
+"""
+
+
+def test_a_script_and_its_imported_copy_read_each_others_dataclasses(shop):
+    Path("script.py").write_text(SCRIPT)
+    run = subprocess.run([sys.executable, "script.py"], timeout=TIMEOUT, capture_output=True)
+    assert (run.returncode, run.stderr) == (0, b"")
