@@ -10,8 +10,6 @@ engine says why, with one of two markers:
     @pytest.mark.not_on("postgres", reason="...")               it depends on how an engine is built
 """
 
-import os
-from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -48,10 +46,8 @@ def engine(request, monkeypatch, tmp_path_factory, no_leaked_threads):
             manager.close(0)
 
 
-def pytest_collection_modifyitems(config, items):
-    """Skips the exceptions. In the short form, the engines other than memory run only the first and
-    the last case of each test."""
-    cases = defaultdict(list)
+def pytest_collection_modifyitems(items):
+    """Skips the exceptions."""
     for item in items:
         if not item.path.is_relative_to(HERE):
             continue
@@ -59,8 +55,3 @@ def pytest_collection_modifyitems(config, items):
         markers = [*item.iter_markers("differs_on"), *item.iter_markers("not_on")]
         if reasons := [m.kwargs["reason"] for m in markers if name in m.args[0].split()]:
             item.add_marker(pytest.mark.skip(reason=f"not on {name}: {reasons[0]}"))
-        elif name != "memory" and os.environ.get("BUNQUEUE_SLOW") == "short":
-            cases[item.function, name].append(item)
-    left_out = {item for of_one_test in cases.values() for item in of_one_test[1:-1]}
-    config.hook.pytest_deselected(items=list(left_out))
-    items[:] = [item for item in items if item not in left_out]
