@@ -234,17 +234,20 @@ def test_a_result_that_cannot_be_encoded_fails_the_job_permanently(queue: Queue)
 
 def test_a_coroutine_past_its_timeout_is_cancelled_with_the_reason(queue: Queue) -> None:
     reasons: list[str | None] = []
+    began: list[Job] = []
 
     async def work(job: Job) -> None:
+        began.append(job)
         try:
             await asyncio.sleep(60)
         finally:
             reasons.append(job.cancelled.reason)
 
-    with Worker(queue, work), pytest.raises(JobFailedError) as caught:
-        queue.add("n", attempts=1, timeout=0.03).result(timeout=TIMEOUT)
-    assert caught.value.reason == "timeout"
-    until(lambda: reasons == ["timeout"], "the coroutine ends")
+    with Worker(queue, work):
+        while not began:  # on a busy machine, the time may be up before the coroutine starts
+            with pytest.raises(JobFailedError, match="timeout"):
+                queue.add("n", attempts=1, timeout=0.03).result(timeout=TIMEOUT)
+    until(lambda: set(reasons) == {"timeout"}, "the coroutine ends")
 
 
 def test_a_coroutine_is_cancelled_if_its_run_ended_during_the_claim(queue, monkeypatch) -> None:

@@ -160,6 +160,8 @@ class SharedEngine(ForwardedOperations, Engine):
         #: the jobs that coroutines await, and functions that end the waits
         self._outcomes: dict[int, tuple[str | None, Callable[[Any, Any], None]]] = {}
         self._cancellations: OrderedDict[str, Cancellation] = OrderedDict()
+        #: the tokens of those whose state is being asked of the owner
+        self._unanswered: set[str] = set()
 
     # -- operations that are more than one plain message -------------------------------------
 
@@ -663,18 +665,20 @@ class SharedEngine(ForwardedOperations, Engine):
         if token is None:
             raise looked_up_error(job_id)
         existing = self._cancellations.get(token)
-        if existing is not None:
+        # while another thread still waits for the owner's answer, the reason may be missing
+        if existing is not None and token not in self._unanswered:
             return existing
-        cancellation = Cancellation(self.clock)
-        self._cancellations[token] = cancellation
+        self._unanswered.add(token)
+        cancellation = self._cancellations.setdefault(token, Cancellation(self.clock))
         if len(self._cancellations) > MAX_CANCELLATIONS:
             self._cancellations.popitem(last=False)
         try:
-            reason = ask("cancellation", job_id, token)
+            if (reason := ask("cancellation", job_id, token)) is not None:
+                cancellation.set(reason)
         except LockError:  # the run has ended under an earlier owner
-            reason = LOCK_LOST
-        if reason is not None:
-            cancellation.set(reason)
+            cancellation.set(LOCK_LOST)
+        finally:
+            self._unanswered.discard(token)
         return cancellation
 
     def announce_closing(self, job_id: str, token: str | None) -> None:
