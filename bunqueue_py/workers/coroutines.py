@@ -380,6 +380,10 @@ class AsyncExecutor(Executor):
         batch = self._batch
         if batch is None:
             jobs = await self._claim(min(capacity, MAX_CLAIM))
+            if jobs and self._paused:
+                # they may have been added after `pause` returned, before this loop learned of it
+                self._engine.release_unstarted([(job.id, job.token) for job in jobs])
+                return
             calls = [HandlerCall([job]) for job in jobs]
         else:
             jobs = await self._gather(batch)

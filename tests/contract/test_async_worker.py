@@ -366,6 +366,26 @@ def test_a_paused_worker_takes_nothing_until_it_is_resumed(queue: Queue) -> None
         assert waiting.result(timeout=TIMEOUT) == 2
 
 
+def test_a_job_is_requeued_if_its_worker_was_paused_during_the_claim(queue, monkeypatch) -> None:
+    claim, claimed, runs = queue.manager.backend.claim_async, [], []
+
+    async def claim_and_pause(*arguments):
+        jobs = await claim(*arguments)
+        if jobs:
+            worker.pause()
+            claimed.extend(jobs)
+        return jobs
+
+    async def work(job: Job) -> None:
+        runs.append(job)
+
+    monkeypatch.setattr(queue.manager.backend, "claim_async", claim_and_pause)
+    with Worker(queue, work) as worker:
+        job = queue.add("n")
+        until(lambda: claimed and job.refresh().state != "active", "the job is requeued")
+        assert (job.state, job.attempts_made, runs) == ("waiting", 0, [])
+
+
 def test_retry_on_and_no_retry_on_compare_exception_classes(queue: Queue) -> None:
     async def work(job: Job) -> None:
         raise (OSError if job.data == "os" else KeyError)(job.data)
