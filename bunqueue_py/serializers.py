@@ -68,7 +68,7 @@ class JsonSerializer:
 
     __slots__ = ("__weakref__", "_encode", "_registered", "_tags")
 
-    name: Final = "json"
+    name = "json"
 
     def __init__(self) -> None:
         self._encode = _make_encode()
@@ -194,7 +194,7 @@ class PickleSerializer:
 
     __slots__ = ()
 
-    name: Final = "pickle"
+    name = "pickle"
 
     def __init__(self, *, allow_unsafe: bool) -> None:
         """Raises `ValidationError` unless `allow_unsafe` is `True`."""

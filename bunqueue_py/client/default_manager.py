@@ -111,7 +111,7 @@ def _share_from(text: str | None) -> bool | Literal["join"]:
 
 
 def configure(
-    storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
+    storage: MemoryStorage | SqliteStorage | Storage | PostgresStorage | PathInput | None = None,
     *,
     share: bool | Literal["join"] = False,
     **config: Any,
@@ -155,7 +155,7 @@ class LazyManager:
 
     def __init__(
         self,
-        storage: MemoryStorage | Storage | PostgresStorage | PathInput,
+        storage: MemoryStorage | SqliteStorage | Storage | PostgresStorage | PathInput,
         config: ManagerConfig | None,
         share: bool | Literal["join"],
     ) -> None:

@@ -112,7 +112,12 @@ class QueueManager(BaseManager):
 
     def __init__(
         self,
-        storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
+        storage: MemoryStorage
+        | SqliteStorage
+        | Storage
+        | PostgresStorage
+        | PathInput
+        | None = None,
         *,
         config: ManagerConfig | None = None,
         clock: Clock | None = None,

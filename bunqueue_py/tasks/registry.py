@@ -30,6 +30,7 @@ from bunqueue_py.serializers import JsonSerializer, Serializer
 from bunqueue_py.storage.base import MemoryStorage, Storage
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.tasks.functions import Definition, is_imported_again, why_no_task
 from bunqueue_py.tasks.hints import classes_in_hints
 from bunqueue_py.tasks.task import P, R, Task, TaskDecorator
@@ -68,7 +69,13 @@ class Tasks:
 
     def __init__(
         self,
-        where: QueueManager | MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
+        where: QueueManager
+        | MemoryStorage
+        | SqliteStorage
+        | Storage
+        | PostgresStorage
+        | PathInput
+        | None = None,
         *,
         queue: str = "default",
         config: ManagerConfig | None = None,

@@ -28,6 +28,7 @@ from bunqueue_py.model.options import (
 from bunqueue_py.storage.base import MemoryStorage, Storage
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.clock import START, SeededIds, VirtualClock
 from bunqueue_py.testing.history import (
@@ -94,7 +95,12 @@ class Harness:
 
     def __init__(
         self,
-        storage: MemoryStorage | Storage | PostgresStorage | PathInput | None = None,
+        storage: MemoryStorage
+        | SqliteStorage
+        | Storage
+        | PostgresStorage
+        | PathInput
+        | None = None,
         start: datetime = START,
         seed: int = 0,
         immediate: bool = False,

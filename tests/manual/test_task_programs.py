@@ -124,10 +124,13 @@ def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
     ],
     ids=lambda c: c[0],
 )
-def test_the_examples_of_tasks_pass_the_type_checkers(checker, tmp_path):
+def test_the_examples_of_the_manual_pass_the_type_checkers(checker, tmp_path):
     for module in (checker[0], "fastapi", "flask", "sqlalchemy"):
         pytest.importorskip(module)
-    for page in ("tasks", "with/fastapi", "with/flask"):
+    # these have several programs, fragments, or errors on purpose
+    mixed = {"desktop", "errors", "quickstart", "transactions", "where_to_start_workers"}
+    pages = {path.stem for path in (ROOT / "docs").glob("*.md")} - mixed
+    for page in [*pages, "with/fastapi", "with/flask"]:
         blocks = blocks_of((ROOT / "docs" / f"{page}.md").read_text("utf-8"))
         code = [b.code for b in blocks if b.language == "python" and "# test_" not in b.code]
         (tmp_path / f"page_{Path(page).name}.py").write_text("\n".join(code), "utf-8")
