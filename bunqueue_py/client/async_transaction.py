@@ -16,8 +16,8 @@ _T = TypeVar("_T")
 
 
 class AsyncTransaction:
-    """As a `Transaction`, it refuses synchronous adds, which would otherwise bypass the
-    application's transaction. `add` runs one with the engine's real transaction."""
+    """Runs the asynchronous adds of the block in the application's transaction. Synchronous adds
+    arrive at `push`, `push_batch` and `add_flows`, which refuse them."""
 
     _transaction: Transaction
 

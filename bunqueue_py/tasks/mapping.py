@@ -117,7 +117,7 @@ class Window:
                 "joining()"
             )
         self._manager = manager
-        # the other half is for the results of other jobs
+        # leaves half of the retained results to other jobs, so that ours do not expire unread
         self._size = min(self._size, max(1, manager._config.keep_results // 2))
         self._deadline = manager.backend.clock.timeline_ms() + (self._timeout_ms or 0)
         return manager
