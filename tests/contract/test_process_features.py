@@ -161,7 +161,8 @@ def test_a_handler_in_a_process_can_read_the_results_of_its_children(
 
 
 def test_a_handler_in_a_process_may_wait_for_children(queue: Queue, tmp_path: Path) -> None:
-    with Worker(queue, handlers.park, executor="process", concurrency=2):
+    # One process: a second one could finish the child before the parent has seen it.
+    with Worker(queue, handlers.park, executor="process", concurrency=1):
         parent = queue.add("parent", str(tmp_path / "begun"), attempts=1)
         until((tmp_path / "begun").exists, "it runs")
         parent.add_child(FlowNode("q", "child"))
