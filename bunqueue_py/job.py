@@ -52,6 +52,7 @@ class JobManager(RunManager, Protocol):
 
     def get_job(self, job_id: str, /) -> Job | None: ...
     def get_result(self, job_id: str, /) -> Any: ...
+    def why_waiting(self, job_id: str, /) -> str | None: ...
     def wait_for(self, job_id: str, timeout: Duration | None, /) -> Any: ...
     async def wait_for_async(self, job_id: str, /) -> Any: ...
     def job_logs(self, job_id: str, offset: int, limit: int, /) -> LogPage: ...
@@ -341,6 +342,20 @@ class Job(JobSnapshot, Generic[R]):
         self._row, self._state = stored._row, stored._state
         self._value = UNREAD
         return self
+
+    def why_waiting(self) -> str | None:
+        """Returns why the job has not started, in one sentence for people to read: no worker, no
+        free slot, a pause, a limit, a delay or back-off, or the jobs that it depends on.
+
+        Returns `None` if the job is active or has finished, or if nothing keeps it from starting.
+        A read-only view knows neither workers nor limits. Raises `JobNotFoundError`.
+
+        >>> from bunqueue_py import QueueManager
+        >>> with QueueManager() as manager:
+        ...     manager.push("emails").why_waiting()
+        "no worker runs for queue 'emails'"
+        """
+        return self._manager.why_waiting(self._id)
 
     def remove(self) -> bool:
         """Removes the job; see `Queue.remove`."""

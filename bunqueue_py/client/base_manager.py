@@ -419,6 +419,10 @@ class BaseManager(QueueOperations):
         `ResultExpiredError` if the result was deleted."""
         return self._engine.get_result(identify(job_id, None)[0])
 
+    def why_waiting(self, job_id: Job | str) -> str | None:
+        """See `Job.why_waiting`."""
+        return self._engine.why_waiting(identify(job_id, None)[0])
+
     def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """Waits until the job has completed, and returns its result. Raises `JobFailedError`,
         `JobNotFoundError`, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`."""

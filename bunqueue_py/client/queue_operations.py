@@ -36,7 +36,6 @@ from bunqueue_py.types import (
     DlqStats,
     Duration,
     LimitStatus,
-    RateLimit,
     StallConfig,
 )
 
@@ -229,16 +228,7 @@ class QueueOperations:
 
     def limit_status(self, queue: str) -> LimitStatus:
         """See `QueueLimits.status`."""
-        view = self._engine.limits_of(queue)
-        return LimitStatus(
-            concurrency=view.concurrency,
-            active=view.active,
-            rate_limit=None if view.max is None else RateLimit(view.max, view.per_ms / 1000),
-            rate_limit_ends_at=optional_datetime(view.ends_ms),
-            used=view.used,
-            cooling_until=optional_datetime(view.cool_until_ms),
-            opens_at=optional_datetime(view.opens_ms),
-        )
+        return self._engine.limits_of(queue).status()
 
     def pause_group(self, queue: str, group: str, paused: bool) -> None:
         """See `QueueGroup.pause` and `QueueGroup.resume`."""

@@ -170,6 +170,9 @@ class EngineBase(Engine):
             if entry.status is status:
                 self._worker_died(entry)
 
+    def report_workers(self) -> None:
+        """The statuses are read when they are needed, or reported at regular intervals."""
+
     def beat_at(self, due_ms: int) -> None:
         if due_ms < self.context.beat.due_ms:
             self.context.beat.set(due_ms)

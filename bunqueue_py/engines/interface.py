@@ -274,6 +274,11 @@ class Engine(Operations):
         closed."""
 
     @abstractmethod
+    def report_workers(self) -> None:
+        """Called when a worker's settings have changed, for engines whose other processes would
+        not learn of it otherwise."""
+
+    @abstractmethod
     def beat_at(self, due_ms: int) -> None:
         """Makes the heartbeat thread call the workers' ticks no later than that time."""
 

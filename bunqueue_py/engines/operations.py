@@ -60,6 +60,15 @@ class Queries(ABC):
         `ResultExpiredError` if the result was evicted."""
 
     @abstractmethod
+    def why_waiting(self, job_id: str, /) -> str | None:
+        """Why the job has not started; `None` if it has, or if nothing keeps it from starting.
+        Raises `JobNotFoundError`."""
+
+    @abstractmethod
+    def ids_ending_with(self, suffix: str, limit: int, /) -> list[str]:
+        """Up to `limit` ids of jobs with that ending. May look at every job."""
+
+    @abstractmethod
     def log_page(self, job_id: str, offset: int, limit: int, /) -> tuple[list[LogLine], int]:
         """A page of the job's log, and how many lines the job has ever written. Empty for an
         unknown job."""

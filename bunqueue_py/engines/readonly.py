@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -15,6 +15,8 @@ from typing import Any, TypeVar
 from bunqueue_py._util.durations import ms_to_datetime, shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.operations import Queries
+from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.values import DeadLetterStats, Found
 from bunqueue_py.errors import (
     ManagerClosedError,
@@ -93,6 +95,7 @@ from bunqueue_py.storage.sqlite.reader import (
     failed_jobs,
     find_job,
     find_metadata,
+    ids_ending_with,
     jobs_after,
     jobs_with_text,
     linked_jobs,
@@ -186,20 +189,23 @@ class ReadonlyEngine(Queries):
 
         def read(connection: Connection) -> list[QueueOverview]:
             counts, oldest = count_jobs(connection, now), oldest_ready(connection, now)
-            settings, queues = _settings(connection), []
+            settings, paused_groups, queues = _settings(connection), _paused_groups(connection), []
             for name in sorted(filter(_names_a_queue, counts.keys() | settings.keys())):
                 queue_settings = settings.get(name, {})
+                facts = explain.QueueFacts(name, now, bool(queue_settings.get("paused")))
                 queues.append(
                     queue_overview(
                         name,
                         _with_pause(counts.get(name, JobCounts()), queue_settings),
                         now - oldest[name] if name in oldest else None,
-                        bool(queue_settings.get("paused")),
+                        facts.paused,
                         queue_settings["paused_at"]
                         if is_int(queue_settings.get("paused_at"), 0, LIMIT)
                         else None,
                         None,
                         minutes_of(connection, name),
+                        obstacles=explain.queue_obstacles(facts, []),
+                        paused_groups=paused_groups[name],
                     )
                 )
             return queues
@@ -233,6 +239,32 @@ class ReadonlyEngine(Queries):
     def get_state(self, job_id: str) -> JobState:
         job = self.get_job(job_id)
         return JobState.UNKNOWN if job is None else job.state
+
+    def why_waiting(self, job_id: str) -> str | None:
+        job = self.get_job(job_id)
+        if job is None:
+            raise not_found_error(job_id)
+        record, now = _record_of(job._row), self.clock.timeline_ms()
+        if (links := links_of(record)) is not None:
+            chunks = self._read(lambda connection: list_metadata_of(connection, EDGES_KIND, job_id))
+            for edges in self._parsed(chunks, lambda _, body: read_chunk(body)):
+                put_edges(links, edges)
+
+        def place_of(other_id: str) -> tuple[JobState, str] | None:
+            other = self.get_job(other_id)
+            return None if other is None else (other.state, other.queue)
+
+        def obstacles() -> list[str]:
+            paused = [name for name in self._read(_paused_groups)[job.queue] if name == job.group]
+            group = explain.GroupFacts(paused[0], True, explain.NO_LIMIT) if paused else None
+            facts = explain.QueueFacts(job.queue, now, self.is_paused(job.queue))
+            return explain.job_obstacles(facts, group)
+
+        description = explain.describe_job(record, job.state, now, now, place_of)
+        return explain.why_waiting(record, job.state, description, obstacles)
+
+    def ids_ending_with(self, suffix: str, limit: int) -> list[str]:
+        return self._read(lambda connection: ids_ending_with(connection, suffix, limit))
 
     def get_result(self, job_id: str) -> Any:
         row = self._row(job_id)
@@ -535,10 +567,20 @@ def _dead_letter_facts(record: JobRecord) -> tuple[str, bool, bool, int]:
     return str(extras.failure.reason), retriable, extras.dlq_retries > 0, dead_letter.since_ms
 
 
-def _settings(connection: Connection) -> dict[str, Any]:
-    """The settings of each queue that has any."""
+def _paused_groups(connection: Connection) -> dict[str, list[str]]:
+    """The names of the paused groups, by queue."""
+    by_queue = defaultdict(list)
+    for key, settings in _settings(connection, "group").items():
+        if settings.get("paused") and isinstance(key, str):
+            queue, _, group = key.partition("\0")
+            by_queue[queue].append(group)
+    return by_queue
+
+
+def _settings(connection: Connection, kind: str = "queue") -> dict[str, Any]:
+    """The settings of each queue or group that has any."""
     by_queue = {}
-    for key, body in list_metadata(connection, "queue"):
+    for key, body in list_metadata(connection, kind):
         try:
             settings = json.loads(text_of(body))
         except (ValueError, RecursionError):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple
 
+from bunqueue_py._util.durations import optional_datetime
 from bunqueue_py.engines.runtime.alarms import TaskStats
 from bunqueue_py.job import Job
 from bunqueue_py.model.figures import (
@@ -12,7 +13,7 @@ from bunqueue_py.model.figures import (
     ManagerStats,
     Totals,
 )
-from bunqueue_py.types import JobState, Outcome
+from bunqueue_py.types import JobState, LimitStatus, Outcome, RateLimit
 
 ALL_STATES = (
     JobState.WAITING,
@@ -44,6 +45,17 @@ class LimitsView(NamedTuple):
     used: int
     cool_until_ms: int | None
     opens_ms: int | None
+
+    def status(self) -> LimitStatus:
+        return LimitStatus(
+            concurrency=self.concurrency,
+            active=self.active,
+            rate_limit=None if self.max is None else RateLimit(self.max, self.per_ms / 1000),
+            rate_limit_ends_at=optional_datetime(self.ends_ms),
+            used=self.used,
+            cooling_until=optional_datetime(self.cool_until_ms),
+            opens_at=optional_datetime(self.opens_ms),
+        )
 
 
 class GroupView(NamedTuple):

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from bunqueue_py._util.durations import optional_datetime, shown
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.types import JobCounts
+from bunqueue_py.types import JobCounts, LimitStatus
 
 ENDINGS = ("completed", "failed")
 
@@ -81,6 +81,10 @@ class QueueOverview:
     `concurrency`: how many jobs its workers can run at once; `None` in a read-only view.
     `completed_by_minute` and `failed_by_minute`: how many jobs have ended in each of the last 60
     minutes, ending with the current minute.
+
+    `why_waiting`: why its ready jobs do not start, as in `Job.why_waiting`. `limits`: `None` if it
+    has none, and in a read-only view. `paused_groups`: the first 100 names, sorted. `overdue`: how
+    many handlers still occupy its workers although their runs have ended.
     """
 
     name: str
@@ -91,11 +95,18 @@ class QueueOverview:
     concurrency: int | None
     completed_by_minute: tuple[int, ...] = field(repr=False)
     failed_by_minute: tuple[int, ...] = field(repr=False)
+    why_waiting: str | None = field(default=None, compare=False, repr=False)
+    limits: LimitStatus | None = field(default=None, compare=False, repr=False)
+    paused_groups: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    overdue: int = field(default=0, compare=False, repr=False)
 
     @property
     def ready(self) -> int:
         """How many jobs wait for a worker, or for the end of the pause."""
         return self.counts.waiting + self.counts.prioritized + self.counts.paused
+
+
+MAX_PAUSED_GROUPS = 100
 
 
 def queue_overview(
@@ -106,12 +117,27 @@ def queue_overview(
     paused_ms: int | None,
     concurrency: int | None,
     minutes: list[int],
+    *,
+    obstacles: list[str],
+    paused_groups: Iterable[str],
+    limits: LimitStatus | None = None,
+    overdue: int = 0,
 ) -> QueueOverview:
     """Converts what an engine has read. `minutes` has two counts for each minute."""
-    age = None if waited_ms is None else max(0, waited_ms) / 1000
-    since = optional_datetime(paused_ms) if paused else None
+    has_limits = limits and (limits.concurrency or limits.rate_limit or limits.cooling_until)
     return QueueOverview(
-        name, counts, age, paused, since, concurrency, tuple(minutes[::2]), tuple(minutes[1::2])
+        name,
+        counts,
+        None if waited_ms is None else max(0, waited_ms) / 1000,
+        paused,
+        optional_datetime(paused_ms) if paused else None,
+        concurrency,
+        tuple(minutes[::2]),
+        tuple(minutes[1::2]),
+        why_waiting=None if waited_ms is None else "; ".join(obstacles) or None,
+        limits=limits if has_limits else None,
+        paused_groups=tuple(sorted(paused_groups)[:MAX_PAUSED_GROUPS]),
+        overdue=overdue,
     )
 
 
@@ -323,7 +349,8 @@ class WorkerInfo:
     `active`: number of jobs that the worker holds, including prefetched jobs. `processed`: number
     of jobs that it has completed. `failed`: number of runs that failed. `last_seen`: the last
     heartbeat of a busy worker, the current time for an idle one. `stale`: it has not been seen for
-    `worker_stale_after`. `job_ids`: the jobs whose handlers it has started.
+    `worker_stale_after`. `job_ids`: the jobs whose handlers it has started. `overdue`: how many of
+    its handlers still run although their runs have ended.
     """
 
     id: str
@@ -339,6 +366,7 @@ class WorkerInfo:
     last_seen: datetime
     stale: bool
     job_ids: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    overdue: int = field(default=0, compare=False, repr=False)
 
 
 @dataclass(frozen=True)

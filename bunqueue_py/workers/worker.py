@@ -410,11 +410,13 @@ class Worker(Emitter[WorkerEvent]):
         `queue.pause()` pauses all workers of the queue."""
         check_process(self._engine)
         self._executor.pause()
+        self._engine.report_workers()
 
     def resume(self) -> None:
         """Resumes the worker."""
         check_process(self._engine)
         self._executor.resume()
+        self._engine.report_workers()
 
     def cancel(self, job: Job | str, reason: str | None = None) -> bool:
         """Permanently fails an active job of the queue, with the reason `cancelled`. `reason` is

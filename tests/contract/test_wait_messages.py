@@ -1,10 +1,10 @@
-"""`WaitTimeoutError` names the state of the job or queue, and the cause."""
+"""`why_waiting()` and `WaitTimeoutError` name the state of the job or queue, and the cause."""
 
 from collections.abc import Callable
 
 import pytest
 
-from bunqueue_py import Backoff, Job, Queue, RateLimit, WaitTimeoutError, Worker
+from bunqueue_py import Backoff, Job, JobNotFoundError, Queue, RateLimit, WaitTimeoutError, Worker
 from bunqueue_py.testing import Harness
 
 REPORTED_LATER = pytest.mark.differs_on(
@@ -114,6 +114,31 @@ def busy(h: Harness, q: Queue) -> Job:
     return q.add("n")
 
 
+def busy_beside_a_paused_worker(h: Harness, q: Queue) -> Job:
+    h.worker(q, nothing).pause()
+    return busy(h, q)
+
+
+def busy_for_long(h: Harness, q: Queue) -> Job:
+    job = busy(h, q)
+    h.advance(minutes=3)
+    return job
+
+
+def hung(h: Harness, q: Queue) -> Job:
+    h.worker(q, lambda job: h.hang())
+    q.add("first", timeout=5, attempts=1)
+    h.run_until_idle()
+    job = q.add("n")
+    h.advance(seconds=6)
+    return job
+
+
+def delayed_for_long(h: Harness, q: Queue) -> Job:
+    h.worker(q, nothing)
+    return q.add("n", delay=7 * 86_400)
+
+
 def active(h: Harness, q: Queue) -> Job:
     job = q.add("n")
     h.manager.pull(q)
@@ -138,7 +163,7 @@ def dependent(h: Harness, q: Queue) -> Job:
         ),
         (closed_unstarted, "it is waiting; no worker runs for queue 'q'"),
         (paused_queue, "it is waiting; queue 'q' is paused"),
-        pytest.param(paused_worker, "it is waiting; its worker is paused", marks=REPORTED_LATER),
+        (paused_worker, "it is waiting; its worker is paused"),
         (resumed_worker, "it is waiting"),
         (paused_group, "it is waiting; its group 'ann' is paused"),
         (delayed, "it is delayed, due in 90 s"),
@@ -158,16 +183,69 @@ def dependent(h: Harness, q: Queue) -> Job:
             "it is waiting; its group 'ann' runs as many jobs as its limit allows",
         ),
         (busy, "it is waiting; every slot of the queue's workers is taken (2)"),
+        (
+            busy_beside_a_paused_worker,
+            "it is waiting; every slot of the queue's workers is taken (2)",
+        ),
+        (
+            busy_for_long,
+            "it is waiting; every slot of the queue's workers is taken (2), one of them for 3 m",
+        ),
+        (
+            hung,
+            "it is waiting; every slot of the queue's workers is taken (1), including 1 handler "
+            "hung past the end of the run",
+        ),
+        (delayed_for_long, "it is delayed, due in 7 d"),
         (active, "it has been active for 7 s, attempt 1 of 3"),
     ],
 )
-def test_the_timeout_of_a_wait_for_a_job_names_the_reason(
+def test_why_waiting_and_the_timeout_of_a_wait_name_the_same_reason(
     h: Harness, case: Callable[[Harness, Queue], Job], text: str
 ) -> None:
     job = case(h, h.queue("q"))
     with pytest.raises(WaitTimeoutError) as caught:
         job.result(timeout=0)
     assert str(caught.value) == f"job {job.id} did not finish within the time given: {text}"
+    reason = None if case is active else text.removeprefix("it is waiting").strip("; ") or None
+    assert job.why_waiting() == reason
+    [queue] = h.manager.overview()
+    if job.refresh().state == "waiting":
+        assert queue.why_waiting == (reason and reason.replace("its group", "the group"))
+    else:
+        assert queue.why_waiting is None
+    assert queue.overdue == sum(worker.overdue for worker in h.manager.workers.list())
+    assert queue.overdue == (case is hung)
+
+
+def test_why_waiting_is_none_for_a_finished_job_and_raises_for_a_removed_one(h: Harness) -> None:
+    job = h.queue("q").add("n")
+    h.manager.ack(h.manager.pull("q"))
+    assert job.why_waiting() is None
+    job.remove()
+    with pytest.raises(JobNotFoundError):
+        job.why_waiting()
+
+
+def test_the_overview_has_limits_and_names_only_groups_that_hold_jobs_back(h: Harness) -> None:
+    queue = h.queue("q")
+    h.worker(queue, nothing)
+    h.queue("plain").limits.set_concurrency(1)
+    h.queue("plain").limits.set_concurrency(None)
+    queue.limits.set_rate_limit(5, per=60)
+    for name in "edcba":
+        queue.groups[name].pause()
+    queue.add("n", group="c")
+    plain, limited = h.manager.overview()
+    assert (plain.limits, limited.limits) == (None, queue.limits.status())
+    assert limited.paused_groups == tuple("abcde")
+    assert limited.why_waiting == "the group 'c' is paused"
+    for name in "abe":
+        queue.add("n", group=name)
+    assert h.manager.overview()[1].why_waiting == (
+        "the group 'a' is paused; the group 'b' is paused; the group 'c' is paused; "
+        "other groups are paused or limited too"
+    )
 
 
 def test_the_timeout_of_a_wait_for_a_blocked_job_names_its_dependencies(h: Harness) -> None:
@@ -177,6 +255,7 @@ def test_the_timeout_of_a_wait_for_a_blocked_job_names_its_dependencies(h: Harne
     ids = [other.id for other in h.queue("other").get_jobs()]
     named = ", ".join(f"job {other} (waiting in queue 'other')" for other in ids[:3])
     assert str(caught.value).endswith(f"given: it waits for {named} and 2 more")
+    assert job.why_waiting() == f"it waits for {named} and 2 more"
 
 
 @pytest.mark.parametrize(
@@ -185,6 +264,7 @@ def test_the_timeout_of_a_wait_for_a_blocked_job_names_its_dependencies(h: Harne
         (nobody_works, "1 waiting; no worker runs for queue 'q'"),
         (paused_queue, "1 paused; queue 'q' is paused"),
         (due_but_paused, "1 paused; no worker runs for queue 'q'; queue 'q' is paused"),
+        (paused_group, "1 waiting; the group 'ann' is paused"),
         (delayed, "1 delayed; the next is due in 90 s"),
         (busy, "1 waiting, 2 active; every slot of the queue's workers is taken (2)"),
         (active, "1 active"),

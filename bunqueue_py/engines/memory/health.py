@@ -7,6 +7,7 @@ from functools import partial
 
 from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
 from bunqueue_py.engines.memory.ops.locking import check_status
+from bunqueue_py.engines.memory.ops.reasons import load_of, run_lasts
 from bunqueue_py.engines.memory.ops.workers import held_by
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.health import (
@@ -16,13 +17,12 @@ from bunqueue_py.engines.rules.health import (
     overdue_runs,
     report_from,
 )
-from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.model.figures import (
     HealthReport,
     StorageStatus,
     WorkerInfo,
 )
-from bunqueue_py.model.job import COMPLETED
 
 
 def worker_infos(state: State) -> list[WorkerInfo]:
@@ -48,21 +48,14 @@ def _worker_info(state: State, entry: WorkerEntry) -> WorkerInfo:
         last_seen=ms_to_datetime(seen_ms),
         stale=now - seen_ms >= state.periods.worker_stale_after,
         job_ids=tuple(run.record.id for run in runs if run.begun),
+        overdue=load_of(state, entry).overdue,
     )
-
-
-def _lasts(state: State, run: RunningHandler) -> bool:
-    record = state.index.get(run.job_id)
-    if record is None:
-        return state.tombstones.get(run.job_id) is not None
-    delivery = record.delivery
-    return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
 
 
 def health_report(state: State, behind_ms: int, known: Iterable[str]) -> HealthReport:
     """What `health()` returns. `behind_ms`: how late the next maintenance pass is; `known`: the
     problems that the checks have found and that still exist."""
-    overdue = overdue_runs(state, state.now(), partial(_lasts, state))
+    overdue = overdue_runs(state, state.now(), partial(run_lasts, state))
     schedulers = [
         f"scheduler {schedule.id!r} of queue {schedule.queue.name!r} does not run: {problem}"
         for schedule, problem in state.schedules.problems()
@@ -99,7 +92,7 @@ class MemoryChecks(Checks):
         self._state = state
 
     def overdue(self, now: int) -> list[OverdueRun]:
-        return overdue_runs(self._state, now, partial(_lasts, self._state))
+        return overdue_runs(self._state, now, partial(run_lasts, self._state))
 
     def _queues_to_check(self) -> list[str]:
         state = self._state

@@ -17,6 +17,7 @@ from bunqueue_py.engines.memory.ops import (
     locking,
     outbox,
     query,
+    reasons,
     schedule,
     search,
     wait,
@@ -62,6 +63,8 @@ class MemoryOperations(Operations, OutboxOperations):
     get_by_custom_id = if_open(query.get_by_custom_id)
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
+    why_waiting = if_open(reasons.why_waiting)
+    ids_ending_with = if_open(query.ids_ending_with)
     log_page = with_state(workers.log_page)
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)

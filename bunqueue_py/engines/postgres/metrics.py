@@ -3,18 +3,20 @@ maintenance tasks cover only this process."""
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.engines.postgres import reasons
 from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
 from bunqueue_py.engines.postgres.schema import VERSION
 from bunqueue_py.engines.rules import health
 from bunqueue_py.engines.rules.stats import RATE_WEIGHT, latency_of, listener_stats, summed
-from bunqueue_py.engines.values import MetricsSnapshot
+from bunqueue_py.engines.values import LimitsView, MetricsSnapshot
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.figures import (
+    MAX_PAUSED_GROUPS,
     HealthReport,
     ManagerStats,
     MinuteCount,
@@ -102,25 +104,33 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
     for queue, at_ms, *ended in _minutes(engine, None, first * MINUTE_MS):
         at = 2 * (at_ms // MINUTE_MS - first)
         minutes[queue][at : at + 2] = ended
-    slots: Counter[str] = Counter()
-    for worker in engine.session.workers():
-        slots[worker["queue"]] += 0 if worker["stale"] else worker["concurrency"]
+    workers = reasons.workers_by_queue(engine)
     rows = engine.db.table(
-        "select name, $.count_jobs(name), $._now() - $.ready_since(name) waited, paused_ms, "
-        "paused_ms is not null paused from $.queue order by name"
+        f"select {reasons.QUEUE_FACTS}, $.count_jobs(name) counts, "
+        "$._now() - $.ready_since(name) waited, array("
+        " select name from $.lane where queue = q.name and paused order by name limit $1"
+        ") paused_groups from $.queue q order by name",
+        MAX_PAUSED_GROUPS,
     )
-    return [
-        queue_overview(
-            name,
-            counts_from(by_state, paused),
-            waited_ms,
-            paused,
-            paused_ms,
-            slots[name],
-            minutes[name][:120],
+    queues = []
+    for row in rows:
+        name, paused = row["name"], row["paused_ms"] is not None
+        queues.append(
+            queue_overview(
+                name,
+                counts_from(row["counts"], paused),
+                row["waited"],
+                paused,
+                row["paused_ms"],
+                sum(worker.concurrency for worker in workers[name]),
+                minutes[name][:120],
+                obstacles=reasons.obstacles_from(engine, row, workers[name]),
+                paused_groups=row["paused_groups"],
+                limits=LimitsView(*row["limits"]).status(),
+                overdue=sum(worker.overdue for worker in workers[name]),
+            )
         )
-        for name, by_state, waited_ms, paused_ms, paused in map(dict.values, rows)
-    ]
+    return queues
 
 
 def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
@@ -132,6 +142,7 @@ def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
             started_at=ms_to_datetime(worker["started_ms"]),
             last_seen=ms_to_datetime(worker["seen_ms"]),
             job_ids=tuple(worker["job_ids"]),
+            overdue=worker.get("overdue", 0),
         )
         for worker in engine.session.workers()
     ]

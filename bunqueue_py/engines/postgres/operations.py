@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 from bunqueue_py.engines.operations import Operations
-from bunqueue_py.engines.postgres import change, metrics, query, runs, schedules, wait
+from bunqueue_py.engines.postgres import change, metrics, query, reasons, runs, schedules, wait
 from bunqueue_py.engines.postgres import push as push_ops
 from bunqueue_py.engines.rules.errors import CHILDLESS
 
@@ -66,6 +66,8 @@ class PostgresOperations(Operations):
     get_by_custom_id = if_open(query.get_by_custom_id)
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
+    why_waiting = if_open(reasons.why_waiting)
+    ids_ending_with = if_open(query.ids_ending_with)
     log_page = if_open(query.log_page)
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)

@@ -49,6 +49,11 @@ def get_by_custom_id(engine: PostgresEngine, queue: str, custom_id: str) -> Job 
     return next(iter(jobs_from(engine.context, rows)), None)
 
 
+def ids_ending_with(engine: PostgresEngine, suffix: str, limit: int) -> list[str]:
+    query = "array(select id from $.job where right(id, length($1)) = $1 limit $2)"
+    return list(engine.db.value(query, suffix, limit))
+
+
 def get_state(engine: PostgresEngine, job_id: str) -> JobState:
     state = engine.db.read("state_of", job_id)
     return JobState(state or JobState.UNKNOWN)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.clock import new_secret
 from bunqueue_py.engines.postgres.database import call_timeout
+from bunqueue_py.engines.rules.health import overdue_of
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.subscriptions import Subscription
@@ -69,7 +70,9 @@ class Session:
         engine.check_version()
         with self._lock:
             now = engine.context.now()
-            workers = [_worker_status(entry, now) for entry in engine.context.workers.entries()]
+            workers = [
+                _worker_status(engine, entry, now) for entry in engine.context.workers.entries()
+            ]
             # the smallest of each queue comes last
             bounds = dict(sorted(self._group_concurrency.copy().values(), reverse=True))
             interests = self.interests()
@@ -105,7 +108,7 @@ REPORT_S = 4.0
 """Short, since other threads wait for a report."""
 
 
-def _worker_status(entry: WorkerEntry, now: int) -> dict[str, Any]:
+def _worker_status(engine: PostgresEngine, entry: WorkerEntry, now: int) -> dict[str, Any]:
     status = entry.status
     if status.alive:
         entry.lost_ms = None
@@ -117,6 +120,8 @@ def _worker_status(entry: WorkerEntry, now: int) -> dict[str, Any]:
         "silent_ms": now - entry.seen_ms(now),
         "opens_ms": status.opens_ms(now),
         "job_ids": [handler.job_id for handler in status.running()],
+        "busy_since_ms": entry.busy_since_ms(),
+        "overdue": len(overdue_of(entry, now, lambda run: run.token in engine.runs)),
     }
 
 

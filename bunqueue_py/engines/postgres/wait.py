@@ -9,8 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.engines.postgres import query
-from bunqueue_py.engines.postgres.rows import record_of
+from bunqueue_py.engines.postgres import query, reasons
 from bunqueue_py.engines.postgres.runs import Claim, release_unstarted
 from bunqueue_py.engines.postgres.signals import Signal
 from bunqueue_py.engines.rules import explain
@@ -169,7 +168,7 @@ class _OutcomeWait:
         if tag == b"completed":
             return [query.decoded_result(engine, job_id, data)], None
         if not self._has_existed and any(self._caller) and (job := query.get_job(engine, job_id)):
-            _warn(engine, _held_up(engine, self._caller, job.queue, job))
+            _warn(engine, reasons.held_up(engine, self._caller, job.queue, job))
         self._has_existed = True
         return None, SOON_MS if tag == b"busy" else None
 
@@ -179,14 +178,11 @@ class _OutcomeWait:
         job = query.get_job(engine, self._job_id)
         if job is None:
             return explain.unfinished_error(self._job_id, "it no longer exists")
-        now = engine.context.now()
-        parts = [
-            explain.describe_job(record_of(job), job.state, now, now, partial(_place_of, engine))
-        ]
-        if held_up := _held_up(engine, self._caller, job.queue, job):
+        parts = [reasons.describe(engine, job)]
+        if held_up := reasons.held_up(engine, self._caller, job.queue, job):
             parts.append(held_up)
         elif job.state in (JobState.WAITING, JobState.PRIORITIZED, JobState.DELAYED):
-            parts += _obstacles(engine, job.queue, job.group)
+            parts += reasons.job_obstacles(engine, job)
         return explain.unfinished_error(job.id, "; ".join(parts))
 
 
@@ -220,74 +216,23 @@ def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None)
 
     if _bounded(engine, poll, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
         return
-    held_up = _held_up(engine, explain.Caller.here(engine.context, blocking=True), queue, None)
+    held_up = reasons.held_up(
+        engine, explain.Caller.here(engine.context, blocking=True), queue, None
+    )
     _warn(engine, held_up)
     if _wait(engine, poll, ("empty", queue), Waiter(), timeout_ms):
         return
     left = query.counts(engine, queue)
     ready = left.waiting + left.prioritized + left.paused
-    causes = (
-        [held_up] if held_up else _obstacles(engine, queue, None) if ready or left.delayed else []
-    )
+    causes = [held_up] if held_up else []
+    if not held_up and (ready or left.delayed):
+        causes = reasons.queue_obstacles(engine, queue)
     due = None if held_up or ready else engine.db.repeatable("next_start", queue)
     raise explain.not_empty_error(
         queue, left, causes, None if due is None else due - engine.context.now()
     )
 
 
-# -- why a wait does not end -----------------------------------------------------------------------
-
-
-def _place_of(engine: PostgresEngine, job_id: str) -> tuple[JobState, str] | None:
-    job = query.get_job(engine, job_id)
-    return None if job is None else (job.state, job.queue)
-
-
-def _workers(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
-    loops = {entry.id: entry.status.loop for entry in engine.context.workers.entries()}
-    return [
-        explain.WorkerLoad(
-            w["name"], w["concurrency"], w["busy"], w["paused"], w["opens_ms"], loops.get(w["id"])
-        )
-        for w in engine.session.workers()
-        if w["queue"] == queue and not w["stale"]
-    ]
-
-
-def _held_up(
-    engine: PostgresEngine, caller: explain.Caller, queue: str, job: Job | None
-) -> str | None:
-    if not any(caller):
-        return None
-    job_id = None if job is None else job.id
-    holder = engine.db.value(
-        "select array[owner] from $.job where id = $1 and state = 'active'", job_id
-    )
-    runs = caller.job is not None and caller.job.token in engine.runs
-    return caller.holds_up(queue, _workers(engine, queue), job_id, holder or [], runs=runs)
-
-
 def _warn(engine: PostgresEngine, held_up: str | None) -> None:
     if held_up is not None:
         engine.context.waits.warning(f"a wait may never end, since {held_up}")
-
-
-def _obstacles(engine: PostgresEngine, queue: str, group: str | None) -> list[str]:
-    def limit(scope: str, default: int | None = None) -> explain.Limit:
-        limits = query.limits_of(engine, queue, scope)
-        bound = limits.concurrency or default
-        return explain.Limit(bound is not None and limits.active >= bound, limits.opens_ms)
-
-    of_group = None
-    if group is not None:
-        default = engine.db.value("select group_concurrency from $.queue where name = $1", queue)
-        of_group = group, query.group_of(engine, queue, group).paused, limit(group, default)
-    return explain.describe_obstacles(
-        engine.context,
-        queue,
-        _workers(engine, queue),
-        pulled=engine.signals.is_awaited(("ready", queue)),
-        paused=query.is_paused(engine, queue),
-        limit=limit(""),
-        group=of_group,
-    )

@@ -1,23 +1,27 @@
-"""Explanations of why a wait has not ended, for error messages. Engines supply the facts."""
+"""Why a job is not running, for `why_waiting` and for the errors of waits. Engines supply the
+facts."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from bunqueue_py._util.display import counted, time_span
 from bunqueue_py._util.sync import running_loop
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.model.failure import one_line
-from bunqueue_py.model.job import ACTIVE, BLOCKED, JobRecord, links_of
+from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord, links_of
 from bunqueue_py.model.rows import JobSnapshot, current_snapshot
 from bunqueue_py.types import JobCounts, JobState
 
-_JOBS_NAMED = 3
+_JOBS_NAMED = _GROUPS_NAMED = 3
+_LONG_MS = 120_000
 
 
 class WorkerLoad(NamedTuple):
-    """A living worker; see `WorkerStatus`."""
+    """A living worker; see `WorkerStatus`. `overdue`: how many of its handlers still run although
+    their runs have ended. `busy_since_ms`: when its longest-running handler started."""
 
     name: str
     concurrency: int
@@ -25,6 +29,8 @@ class WorkerLoad(NamedTuple):
     paused: bool
     opens_ms: int | None
     loop: object | None
+    overdue: int
+    busy_since_ms: int | None
 
 
 class Limit(NamedTuple):
@@ -32,6 +38,34 @@ class Limit(NamedTuple):
 
     is_reached: bool
     opens_ms: int | None
+
+
+NO_LIMIT = Limit(False, None)
+
+
+class GroupFacts(NamedTuple):
+    """Whether a group may start jobs."""
+
+    name: str
+    paused: bool
+    limit: Limit
+
+    @property
+    def is_held(self) -> bool:
+        return self.paused or self.limit.is_reached or self.limit.opens_ms is not None
+
+
+class QueueFacts(NamedTuple):
+    """Whether a queue may start jobs. `workers`: `None` if they are unknown. `pulled`: a caller
+    waits in a pull. `has_unstarted_worker`: a worker was created and never started."""
+
+    name: str
+    now: int
+    paused: bool
+    limit: Limit = NO_LIMIT
+    workers: Sequence[WorkerLoad] | None = None
+    pulled: bool = False
+    has_unstarted_worker: bool = False
 
 
 class Caller(NamedTuple):
@@ -95,13 +129,13 @@ def describe_job(
         return f"it waits for {named}{more}"
     if record.state == ACTIVE:
         started = record.started_ms
-        since = "" if started is None else f" for {_in_seconds(now - started)}"
+        since = "" if started is None else f" for {_duration(now - started)}"
         attempt = record.attempts_made + 1
         return f"it has been active{since}, attempt {attempt} of {record.options.attempts}"
     text = f"it is {job_state}"
     if job_state is JobState.DELAYED:
         by_wall_clock = record.extras is not None and record.extras.by_wall_clock
-        text += f", due in {_in_seconds(record.run_at_ms - (wall if by_wall_clock else now))}"
+        text += f", due in {_duration(record.run_at_ms - (wall if by_wall_clock else now))}"
     if record.extras is not None and record.extras.attempts:
         last = record.extras.attempts[-1]
         text += f", after attempt {last.attempt} of {record.options.attempts} failed with "
@@ -113,53 +147,82 @@ def _name_and_place(job_id: str, place: tuple[JobState, str] | None) -> str:
     return f"job {job_id}" if place is None else f"job {job_id} ({place[0]} in queue {place[1]!r})"
 
 
-def describe_obstacles(
-    context: Context,
-    queue: str,
-    workers: Sequence[WorkerLoad],
-    *,
-    pulled: bool,
-    paused: bool,
-    limit: Limit,
-    group: tuple[str, bool, Limit] | None,
-) -> list[str]:
-    """What keeps a pending job from being started. `pulled`: a caller waits in a pull. `group`: the
-    name of the job's group, whether that is paused, and its limit."""
-    obstacles, now = [], context.now()
-    if not workers and not pulled:
-        text = f"no worker runs for queue {queue!r}"
-        if context.workers.waits_for_start(queue):
+def why_waiting(
+    record: JobRecord, job_state: JobState, description: str, obstacles: Callable[[], list[str]]
+) -> str | None:
+    """See `Job.why_waiting`. `description` comes from `describe_job`."""
+    if record.state == BLOCKED:
+        return description
+    if record.state != PENDING:
+        return None
+    return "; ".join([description] * (job_state is JobState.DELAYED) + obstacles()) or None
+
+
+def job_obstacles(queue: QueueFacts, group: GroupFacts | None) -> list[str]:
+    """What keeps a pending job from being started."""
+    return _obstacles(queue, [] if group is None else _describe_group("its", group, queue.now))
+
+
+def queue_obstacles(queue: QueueFacts, groups: Sequence[GroupFacts]) -> list[str]:
+    """What keeps the queue's jobs from being started. `groups`: those that have ready jobs."""
+    held = sorted(
+        (g for g in groups if g.is_held), key=lambda group: (not group.paused, group.name)
+    )
+    texts = [text for g in held[:_GROUPS_NAMED] for text in _describe_group("the", g, queue.now)]
+    if len(held) > _GROUPS_NAMED:
+        texts.append("other groups are paused or limited too")
+    return _obstacles(queue, texts)
+
+
+def _obstacles(queue: QueueFacts, of_groups: list[str]) -> list[str]:
+    obstacles, workers, now = [], queue.workers or (), queue.now
+    if queue.workers is not None and not workers and not queue.pulled:
+        text = f"no worker runs for queue {queue.name!r}"
+        if queue.has_unstarted_worker:
             text += ", though one was made: start() it, or use it in a `with` block"
         obstacles.append(text)
-    if paused:
-        obstacles.append(f"queue {queue!r} is paused")
+    if queue.paused:
+        obstacles.append(f"queue {queue.name!r} is paused")
     elif workers and all(worker.paused for worker in workers):
         obstacles.append("its worker is paused" if len(workers) == 1 else "its workers are paused")
-    obstacles += _describe_limit("the queue", limit, now)
-    if group is not None:
-        name, group_paused, group_limit = group
-        if group_paused:
-            obstacles.append(f"its group {name!r} is paused")
-        obstacles += _describe_limit(f"its group {name!r}", group_limit, now)
-    opens = [worker.opens_ms for worker in workers]
+    obstacles += _describe_limit("the queue", queue.limit, now) + of_groups
+    running = [worker for worker in workers if not worker.paused]
+    with_room = [worker for worker in running if worker.busy < worker.concurrency]
+    opens = [worker.opens_ms for worker in with_room or running]
     if opens and None not in opens:
         subject = "its worker is" if len(workers) == 1 else "its workers are"
         wait = min(ms for ms in opens if ms is not None) - now
-        obstacles.append(f"{subject} limited, and nothing starts for {_in_seconds(wait)}")
-    if workers and not obstacles and all(worker.busy >= worker.concurrency for worker in workers):
-        slots = sum(worker.concurrency for worker in workers)
-        obstacles.append(f"every slot of the queue's workers is taken ({slots:,})")
+        obstacles.append(f"{subject} limited, and nothing starts for {_duration(wait)}")
+    if running and not with_room:
+        overdue = sum(worker.overdue for worker in running)
+        # busy slots are normal, and not worth naming beside another obstacle
+        if overdue or not obstacles:
+            obstacles.append(_describe_slots(running, overdue, now))
     return obstacles
+
+
+def _describe_slots(workers: Sequence[WorkerLoad], overdue: int, now: int) -> str:
+    slots = sum(worker.concurrency for worker in workers)
+    text = f"every slot of the queue's workers is taken ({slots:,})"
+    if overdue:
+        return f"{text}, including {counted(overdue, 'handler')} hung past the end of the run"
+    longest_ms = now - min(w.busy_since_ms or now for w in workers)
+    return f"{text}, one of them for {_duration(longest_ms)}" if longest_ms >= _LONG_MS else text
+
+
+def _describe_group(article: str, group: GroupFacts, now: int) -> list[str]:
+    name = f"{article} group {group.name!r}"
+    return [f"{name} is paused"] * group.paused + _describe_limit(name, group.limit, now)
 
 
 def _describe_limit(what: str, limit: Limit, now: int) -> list[str]:
     if limit.opens_ms is not None:
-        return [f"{what} is limited and starts nothing for {_in_seconds(limit.opens_ms - now)}"]
+        return [f"{what} is limited and starts nothing for {_duration(limit.opens_ms - now)}"]
     return [f"{what} runs as many jobs as its limit allows"] if limit.is_reached else []
 
 
-def _in_seconds(ms: int) -> str:
-    return f"{max(0, ms) / 1000:g} s"
+def _duration(ms: int) -> str:
+    return time_span(ms / 1000) if ms >= _LONG_MS else f"{max(0, ms) / 1000:g} s"
 
 
 def unfinished_error(job_id: str, why: str) -> WaitTimeoutError:
@@ -181,7 +244,7 @@ def not_empty_error(
     )
     parts = [jobs, *causes]
     if due_in_ms is not None and due_in_ms > 0:
-        parts.append(f"the next is due in {_in_seconds(due_in_ms)}")
+        parts.append(f"the next is due in {_duration(due_in_ms)}")
     return WaitTimeoutError(
         f"queue {queue!r} was not empty within the time given: {'; '.join(parts)}"
     )

@@ -32,16 +32,21 @@ def overdue_runs(
     context: Context, now: int, lasts: Callable[[RunningHandler], bool]
 ) -> list[OverdueRun]:
     """The handlers that still run although their deliveries have ended. Holds no lock."""
-    overdue = []
-    for entry in context.workers.entries():
-        for run in entry.status.running():
-            if lasts(run):
-                continue
-            # a handler that is just about to report its end has not run for that long
-            ran = now - (run.started_ms or entry.started_ms)
-            if ran >= (run.lease_ms if run.timeout_ms is None else run.timeout_ms):
-                overdue.append(OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms))
-    return overdue
+    return [run for entry in context.workers.entries() for run in overdue_of(entry, now, lasts)]
+
+
+def overdue_of(
+    entry: WorkerEntry, now: int, lasts: Callable[[RunningHandler], bool]
+) -> list[OverdueRun]:
+    """`overdue_runs` for one worker."""
+    return [
+        OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms)
+        for run in entry.status.running()
+        if not lasts(run)
+        # a handler that is just about to report its end has not run for that long
+        and now - (run.started_ms or entry.started_ms)
+        >= (run.lease_ms if run.timeout_ms is None else run.timeout_ms)
+    ]
 
 
 def report_from(

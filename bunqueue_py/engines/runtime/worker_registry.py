@@ -92,6 +92,10 @@ class WorkerEntry:
             return self.lost_ms
         return min(now, self.status.last_seen_ms) if self.status.active else now
 
+    def busy_since_ms(self) -> int | None:
+        """When its longest-running handler started."""
+        return min(filter(None, (run.started_ms for run in self.status.running())), default=None)
+
 
 class WorkerRegistry:
     """The workers that have started and not left, by id, in the order in which they started."""

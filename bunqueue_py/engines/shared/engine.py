@@ -748,6 +748,8 @@ class SharedEngine(ForwardedOperations, Engine):
             after = None if holder is None else holder.on_end(job_id, token, reason)
             if after is not None:
                 after()
+            # the handler may hang, and then no heartbeat reports that it occupies a slot
+            self.report_workers()
         elif kind == "progressed":
             number, job_id, token = args
             progressed = getattr(self._holders.get(number), "on_progress", None)

@@ -70,6 +70,8 @@ class ForwardedOperations(Operations, OutboxOperations):
     get_by_custom_id = repeatable(Operations.get_by_custom_id)
     get_state = repeatable(Operations.get_state)
     get_result = repeatable(Operations.get_result)
+    why_waiting = repeatable(Operations.why_waiting)
+    ids_ending_with = repeatable(Operations.ids_ending_with)
     log_page = repeatable(Operations.log_page)
     get_jobs = repeatable(Operations.get_jobs)
     find_jobs = repeatable(Operations.find_jobs)

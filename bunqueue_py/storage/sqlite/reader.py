@@ -154,6 +154,12 @@ def find_job(connection: Connection, job_id: str) -> StoredRow | None:
     return row
 
 
+def ids_ending_with(connection: Connection, suffix: str, limit: int) -> list[str]:
+    """Up to `limit` ids of jobs with that ending."""
+    query = "SELECT id FROM jobs WHERE substr(id, -length(?1)) = ?1 LIMIT ?2"
+    return [job_id for (job_id,) in connection.execute(query, (suffix, limit))]
+
+
 def jobs_with_text(connection: Connection, queue: str, text: str) -> Iterator[StoredRow]:
     """Finds jobs of the queue whose `meta` contains `text` as a JSON string, newest first, without
     payloads. Reads the table as far as the caller iterates."""

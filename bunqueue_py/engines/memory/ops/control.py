@@ -251,18 +251,23 @@ def limits_of(state: State, queue_name: str) -> LimitsView:
     queue = ensure_queue(state, queue_name)
     with queue.lock:
         check_status(state, queue.shard)
-        now, limits = state.now(), queue.limits or Limits()
-        window = limits.live_window(now)
-        return LimitsView(
-            limits.concurrency,
-            len(queue.active),
-            None if window is None else window.max,
-            0 if window is None else window.per_ms,
-            limits.window_ends_ms,
-            0 if window is None else window.max - window.room(now),
-            limits.cool_until_ms if limits.cool_until_ms > now else None,
-            limits.opens_ms(now),
-        )
+        return limits_view(queue, state.now())
+
+
+def limits_view(queue: QueueState, now: int) -> LimitsView:
+    """The shard's lock is held."""
+    limits = queue.limits or Limits()
+    window = limits.live_window(now)
+    return LimitsView(
+        limits.concurrency,
+        len(queue.active),
+        None if window is None else window.max,
+        0 if window is None else window.per_ms,
+        limits.window_ends_ms,
+        0 if window is None else window.max - window.room(now),
+        limits.cool_until_ms if limits.cool_until_ms > now else None,
+        limits.opens_ms(now),
+    )
 
 
 def group_of(state: State, queue_name: str, group: str) -> GroupView:

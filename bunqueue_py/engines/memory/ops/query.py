@@ -78,6 +78,10 @@ def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> Job:
     return state.snapshot(record, job_state).detach()
 
 
+def ids_ending_with(state: State, suffix: str, limit: int) -> list[str]:
+    return [job_id for job_id in list(state.index) if job_id.endswith(suffix)][:limit]
+
+
 def get_state(state: State, job_id: str) -> JobState:
     view = get_job(state, job_id)
     return JobState.UNKNOWN if view is None else view._state

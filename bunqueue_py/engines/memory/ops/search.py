@@ -3,16 +3,20 @@ flows. They hold a lock only to collect records, and examine the records afterwa
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import islice
 
+from bunqueue_py.engines.memory.ops import reasons
+from bunqueue_py.engines.memory.ops.control import limits_view
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.locking import check_open, check_status
 from bunqueue_py.engines.memory.ops.query import snapshot_now
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import merged
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.explain import queue_obstacles
+from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.values import Found
 from bunqueue_py.job import Job
 from bunqueue_py.model.figures import QueueOverview, queue_overview
@@ -27,19 +31,21 @@ GROUPS_AT_ONCE = 32
 
 def overview(state: State) -> list[QueueOverview]:
     check_open(state)
-    slots: Counter[str] = Counter()
-    for worker in state.workers.entries():
-        slots[worker.queue] += worker.status.concurrency
+    workers: dict[str, list[WorkerEntry]] = defaultdict(list)
+    for entry in state.workers.entries():
+        workers[entry.queue].append(entry)
     queues = state.queues.copy()
-    return [_overview_of(state, queues[name], slots[name]) for name in sorted(queues)]
+    return [_overview_of(state, queues[name], workers[name]) for name in sorted(queues)]
 
 
-def _overview_of(state: State, queue: QueueState, slots: int) -> QueueOverview:
+def _overview_of(state: State, queue: QueueState, workers: list[WorkerEntry]) -> QueueOverview:
+    loads = [reasons.load_of(state, entry) for entry in workers if entry.status.alive]
     with queue.lock:
         check_status(state, queue.shard)
         now, wall = state.now(), state.wall()
         counts = queue.counts(now, wall)
-        paused, paused_ms = queue.paused, queue.paused_ms
+        facts, paused_ms = reasons.queue_facts(state, queue, loads), queue.paused_ms
+        limits = None if queue.limits is None else limits_view(queue, now).status()
         hours = {} if queue.counters is None else queue.counters.recent_hours(totals_of(queue), now)
         groups = [] if queue.groups is None else list(queue.groups.by_name.values())
         times_ms = queue.ready.first_entered()
@@ -47,15 +53,26 @@ def _overview_of(state: State, queue: QueueState, slots: int) -> QueueOverview:
             due = index.next_ms() if index.members else None
             if due is not None and due + shift <= now:
                 times_ms.append(due + shift)
+    with_jobs = []
     for i in range(0, len(groups), GROUPS_AT_ONCE):
         with queue.lock:
             check_status(state, queue.shard)
-            times_ms += [
-                ms for g in groups[i : i + GROUPS_AT_ONCE] for ms in g.ready.first_entered()
-            ]
-    waited_ms = now - min(times_ms) if times_ms else None
+            for group in groups[i : i + GROUPS_AT_ONCE]:
+                if len(group.ready):
+                    times_ms += group.ready.first_entered()
+                    with_jobs.append(reasons.group_facts(queue, group, now))
     return queue_overview(
-        queue.name, counts, waited_ms, paused, paused_ms, slots, last_hour(hours, now)
+        queue.name,
+        counts,
+        now - min(times_ms) if times_ms else None,
+        facts.paused,
+        paused_ms,
+        sum(entry.status.concurrency for entry in workers),
+        last_hour(hours, now),
+        obstacles=queue_obstacles(facts, with_jobs),
+        paused_groups=[group.name for group in groups if group.paused],
+        limits=limits,
+        overdue=sum(load.overdue for load in loads),
     )
 
 

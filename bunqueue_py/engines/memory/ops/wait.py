@@ -1,6 +1,4 @@
-"""Waiting for a job's outcome, or for a queue to be empty. Also why a wait has not ended, where
-that can be known.
-"""
+"""Waiting for a job's outcome, or for a queue to be empty."""
 
 from __future__ import annotations
 
@@ -9,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.engines.memory.ops import archive
+from bunqueue_py.engines.memory.ops import archive, reasons
 from bunqueue_py.engines.memory.ops.locking import check_status, look_up
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.query import decode_result
@@ -27,104 +25,11 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, JobRecord
-from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED
 from bunqueue_py.model.rows import RESULT_SIZE
-from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
     import asyncio
-
-
-def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
-    """The state of a job that did not finish in time, and the cause. `blocking`: the caller blocks
-    its thread."""
-    record = state.index.get(job_id)
-    if record is None:
-        return "it no longer exists"
-    queue: QueueState = record.queue
-    workers = _living_workers(state, queue)
-    caller = held_up_by_caller(state, queue, record, blocking=blocking)
-    with queue.lock:
-        check_status(state, queue.shard)
-        now, wall = state.now(), state.wall()
-        job_state = queue.state_of(record, now, wall)
-        parts = [explain.describe_job(record, job_state, now, wall, partial(_place_of, state))]
-        if caller is not None:
-            parts.append(caller)
-        elif record.state == PENDING:
-            parts += _obstacles(state, queue, record, workers)
-    return "; ".join(parts)
-
-
-def _not_empty(state: State, queue: QueueState) -> WaitTimeoutError:
-    workers = _living_workers(state, queue)
-    caller = held_up_by_caller(state, queue, None, blocking=True)
-    causes, due = [] if caller is None else [caller], None
-    with queue.lock:
-        check_status(state, queue.shard)
-        now = state.now()
-        left = queue.counts(now, state.wall())
-        if caller is None and queue.pending:
-            causes = _obstacles(state, queue, None, workers)
-            due = None if queue.ready_count else queue.next_due(now, state.wall())
-    return explain.not_empty_error(queue.name, left, causes, None if due is None else due - now)
-
-
-def held_up_by_caller(
-    state: State, queue: QueueState, record: JobRecord | None, *, blocking: bool
-) -> str | None:
-    """See `Caller.holds_up`."""
-    caller = explain.Caller.here(state, blocking=blocking)
-    if not any(caller):
-        return None
-    callers_record = None if caller.job is None else state.index.get(caller.job._id)
-    job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
-    owners = [] if delivery is None else [delivery.owner]
-    runs = callers_record is not None and callers_record.state == ACTIVE
-    return caller.holds_up(queue.name, _living_workers(state, queue), job_id, owners, runs=runs)
-
-
-def _living_workers(state: State, queue: QueueState) -> list[explain.WorkerLoad]:
-    return [
-        explain.WorkerLoad(w.name, w.concurrency, w.busy, w.paused, w.opens_ms(state.now()), w.loop)
-        for entry in state.workers.of_queue(queue.name)
-        if (w := entry.status).alive
-    ]
-
-
-def _place_of(state: State, job_id: str) -> tuple[JobState, str] | None:
-    # the job may be in another shard, whose lock is not held: its state may be slightly out of date
-    record = state.index.get(job_id)
-    if record is None:
-        return None
-    return record.queue.state_of(record, state.now(), state.wall()), record.queue.name
-
-
-def _obstacles(
-    state: State, queue: QueueState, record: JobRecord | None, workers: list[explain.WorkerLoad]
-) -> list[str]:
-    """What keeps a pending job (`None`: any job of the queue) from being started. The shard's lock
-    is held."""
-    now, groups = state.now(), queue.groups
-
-    def limit(limits: Limits | None, active: int, default: int | None = None) -> explain.Limit:
-        limits = limits or Limits()
-        return explain.Limit(limits.room(active, now, default) <= 0, limits.opens_ms(now))
-
-    name = None if record is None or record.extras is None else record.extras.group
-    of_group = None
-    if name is not None and groups is not None and (group := groups.by_name.get(name)):
-        of_group = name, group.paused, limit(group.limits, group.active, groups.default_concurrency)
-    return explain.describe_obstacles(
-        state,
-        queue.name,
-        workers,
-        pulled=bool(queue.waiters.line),
-        paused=queue.paused,
-        limit=limit(queue.limits, len(queue.active)),
-        group=of_group,
-    )
 
 
 def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
@@ -232,7 +137,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
                 _warn_of_endless_wait(state, queue, None, blocking=True)
             now = state.now()
             if deadline is not None and now >= deadline:
-                raise _not_empty(state, queue)
+                raise reasons.not_empty_error(state, queue)
             state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
     finally:
         with queue.lock:
@@ -297,7 +202,7 @@ def _sleep_until_resolved(
 
 
 def _unfinished(state: State, job_id: str, *, blocking: bool) -> WaitTimeoutError:
-    why = unfinished_job(state, job_id, blocking=blocking)
+    why = reasons.unfinished_job(state, job_id, blocking=blocking)
     return explain.unfinished_error(job_id, why)
 
 
@@ -308,7 +213,7 @@ def _warn_of_endless_wait(
     timeout it would never learn why."""
     record = None if job_id is None else state.index.get(job_id)
     if job_id is None or record is not None:
-        why = held_up_by_caller(state, queue, record, blocking=blocking)
+        why = reasons.held_up_by_caller(state, queue, record, blocking=blocking)
         if why is not None:
             state.waits.warning(f"a wait may never end, since {why}")
 

@@ -1,0 +1,168 @@
+"""Why jobs are not running: the facts that `engines/rules/explain.py` puts into words."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from bunqueue_py.engines.memory.ops.locking import check_status
+from bunqueue_py.engines.memory.ops.query import get_job
+from bunqueue_py.engines.memory.shard.groups import Group
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.rules.health import overdue_of
+from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
+from bunqueue_py.errors import WaitTimeoutError
+from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, JobRecord
+from bunqueue_py.model.limits import Limits
+from bunqueue_py.types import JobState
+
+
+def why_waiting(state: State, job_id: str) -> str | None:
+    record = state.index.get(job_id)
+    if record is None:
+        if get_job(state, job_id) is not None:  # completed, and only in the file
+            return None
+        raise not_found_error(job_id)
+    queue: QueueState = record.queue
+    workers = _workers_of(state, queue)
+    with queue.lock:
+        check_status(state, queue.shard)
+        job_state, text = _describe(state, record)
+        obstacles = partial(_job_obstacles, state, record, workers)
+        return explain.why_waiting(record, job_state, text, obstacles)
+
+
+def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
+    """The state of a job that did not finish in time, and the cause. `blocking`: the caller blocks
+    its thread."""
+    record = state.index.get(job_id)
+    if record is None:
+        return "it no longer exists"
+    queue: QueueState = record.queue
+    workers = _workers_of(state, queue)
+    caller = held_up_by_caller(state, queue, record, blocking=blocking)
+    with queue.lock:
+        check_status(state, queue.shard)
+        parts = [_describe(state, record)[1]]
+        if caller is not None:
+            parts.append(caller)
+        elif record.state == PENDING:
+            parts += _job_obstacles(state, record, workers)
+    return "; ".join(parts)
+
+
+def not_empty_error(state: State, queue: QueueState) -> WaitTimeoutError:
+    workers = _workers_of(state, queue)
+    caller = held_up_by_caller(state, queue, None, blocking=True)
+    causes, due = [] if caller is None else [caller], None
+    with queue.lock:
+        check_status(state, queue.shard)
+        now = state.now()
+        left = queue.counts(now, state.wall())
+        if caller is None and queue.pending:
+            groups = () if queue.groups is None else queue.groups.by_name.values()
+            with_jobs = [group_facts(queue, group, now) for group in groups if len(group.ready)]
+            causes = explain.queue_obstacles(queue_facts(state, queue, workers), with_jobs)
+            due = None if queue.ready_count else queue.next_due(now, state.wall())
+    return explain.not_empty_error(queue.name, left, causes, None if due is None else due - now)
+
+
+def held_up_by_caller(
+    state: State, queue: QueueState, record: JobRecord | None, *, blocking: bool
+) -> str | None:
+    """See `Caller.holds_up`."""
+    caller = explain.Caller.here(state, blocking=blocking)
+    if not any(caller):
+        return None
+    callers_record = None if caller.job is None else state.index.get(caller.job._id)
+    job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
+    owners = [] if delivery is None else [delivery.owner]
+    runs = callers_record is not None and callers_record.state == ACTIVE
+    return caller.holds_up(queue.name, _workers_of(state, queue), job_id, owners, runs=runs)
+
+
+# -- workers ---------------------------------------------------------------------------------------
+
+
+def run_lasts(state: State, run: RunningHandler) -> bool:
+    """Whether the run of that handler is still the job's current one, or has just completed it."""
+    record = state.index.get(run.job_id)
+    if record is None:
+        return state.tombstones.get(run.job_id) is not None
+    delivery = record.delivery
+    return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
+
+
+def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
+    now, status = state.now(), entry.status
+    return explain.WorkerLoad(
+        status.name,
+        status.concurrency,
+        # a worker in another process reports `busy` only with its heartbeats
+        max(status.busy, min(status.active, status.concurrency)),
+        status.paused,
+        status.opens_ms(now),
+        status.loop,
+        len(overdue_of(entry, now, partial(run_lasts, state))),
+        entry.busy_since_ms(),
+    )
+
+
+def _workers_of(state: State, queue: QueueState) -> list[explain.WorkerLoad]:
+    entries = state.workers.of_queue(queue.name)
+    return [load_of(state, entry) for entry in entries if entry.status.alive]
+
+
+# -- with the shard's lock held --------------------------------------------------------------------
+
+
+def queue_facts(
+    state: State, queue: QueueState, workers: list[explain.WorkerLoad]
+) -> explain.QueueFacts:
+    now = state.now()
+    return explain.QueueFacts(
+        queue.name,
+        now,
+        queue.paused,
+        _limit(queue.limits, len(queue.active), now),
+        workers,
+        pulled=bool(queue.waiters.line),
+        has_unstarted_worker=not workers and state.workers.waits_for_start(queue.name),
+    )
+
+
+def group_facts(queue: QueueState, group: Group, now: int) -> explain.GroupFacts:
+    default = None if queue.groups is None else queue.groups.default_concurrency
+    limit = _limit(group.limits, group.active, now, default)
+    return explain.GroupFacts(group.name, group.paused, limit)
+
+
+def _limit(
+    limits: Limits | None, active: int, now: int, default: int | None = None
+) -> explain.Limit:
+    limits = limits or Limits()
+    return explain.Limit(limits.room(active, now, default) <= 0, limits.opens_ms(now))
+
+
+def _job_obstacles(state: State, record: JobRecord, workers: list[explain.WorkerLoad]) -> list[str]:
+    queue: QueueState = record.queue
+    name = None if record.extras is None else record.extras.group
+    group = None if name is None or queue.groups is None else queue.groups.by_name.get(name)
+    of_group = None if group is None else group_facts(queue, group, state.now())
+    return explain.job_obstacles(queue_facts(state, queue, workers), of_group)
+
+
+def _describe(state: State, record: JobRecord) -> tuple[JobState, str]:
+    now, wall = state.now(), state.wall()
+    job_state = record.queue.state_of(record, now, wall)
+    return job_state, explain.describe_job(record, job_state, now, wall, partial(_place_of, state))
+
+
+def _place_of(state: State, job_id: str) -> tuple[JobState, str] | None:
+    # the job may be in another shard, whose lock is not held: its state may be slightly out of date
+    record = state.index.get(job_id)
+    if record is None:
+        return None
+    return record.queue.state_of(record, state.now(), state.wall()), record.queue.name

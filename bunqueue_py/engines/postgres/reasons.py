@@ -1,0 +1,128 @@
+"""Why jobs are not running: the facts that `engines/rules/explain.py` puts into words."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.engines.postgres import query
+from bunqueue_py.engines.postgres.rows import record_of
+from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.values import LimitsView
+from bunqueue_py.job import Job
+from bunqueue_py.model.figures import MAX_PAUSED_GROUPS
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+_HAS_READY_JOB = (
+    "exists (select from $.job where queue = l.queue and grp = l.name and state <= 'prioritized')"
+)
+
+QUEUE_FACTS = f"""
+    name, paused_ms, group_concurrency, $.get_limits(name, '') limits,
+    array(
+      select json_build_array(l.name, l.paused, $.get_limits(l.queue, l.name)) from $.lane l
+      where l.queue = q.name and l.name <> '' and (l.paused or l.turn is null) and {_HAS_READY_JOB}
+      order by not l.paused, l.name limit {MAX_PAUSED_GROUPS}) groups
+"""
+"""Columns for a query of `$.queue q`. `groups` has those with ready jobs that were not in the
+round-robin at the last claim."""
+
+
+def why_waiting(engine: PostgresEngine, job_id: str) -> str | None:
+    job = query.get_job(engine, job_id)
+    if job is None:
+        raise not_found_error(job_id)
+    obstacles = partial(job_obstacles, engine, job)
+    return explain.why_waiting(record_of(job), job.state, describe(engine, job), obstacles)
+
+
+def describe(engine: PostgresEngine, job: Job) -> str:
+    now = engine.context.now()
+    return explain.describe_job(record_of(job), job.state, now, now, partial(_place_of, engine))
+
+
+def _place_of(engine: PostgresEngine, job_id: str) -> tuple[JobState, str] | None:
+    job = query.get_job(engine, job_id)
+    return None if job is None else (job.state, job.queue)
+
+
+def workers_by_queue(engine: PostgresEngine) -> dict[str, list[explain.WorkerLoad]]:
+    loops = {entry.id: entry.status.loop for entry in engine.context.workers.entries()}
+    loads = defaultdict(list)
+    for w in engine.session.workers():
+        if not w["stale"]:
+            reported = w["name"], w["concurrency"], w["busy"], w["paused"], w["opens_ms"]
+            # workers of an older release do not report these
+            hung = w.get("overdue", 0), w.get("busy_since_ms")
+            loads[w["queue"]].append(explain.WorkerLoad(*reported, loops.get(w["id"]), *hung))
+    return loads
+
+
+def held_up(
+    engine: PostgresEngine, caller: explain.Caller, queue: str, job: Job | None
+) -> str | None:
+    """See `Caller.holds_up`."""
+    if not any(caller):
+        return None
+    job_id = None if job is None else job.id
+    holder = engine.db.value(
+        "select array[owner] from $.job where id = $1 and state = 'active'", job_id
+    )
+    runs = caller.job is not None and caller.job.token in engine.runs
+    return caller.holds_up(queue, workers_by_queue(engine)[queue], job_id, holder or [], runs=runs)
+
+
+def job_obstacles(engine: PostgresEngine, job: Job) -> list[str]:
+    row, group = _read_queue(engine, job.queue), None
+    if job.group is not None:
+        limit = _limit(query.limits_of(engine, job.queue, job.group), row["group_concurrency"])
+        group = explain.GroupFacts(
+            job.group, query.group_of(engine, job.queue, job.group).paused, limit
+        )
+    return explain.job_obstacles(_facts(engine, row, workers_by_queue(engine)[job.queue]), group)
+
+
+def queue_obstacles(engine: PostgresEngine, queue: str) -> list[str]:
+    return obstacles_from(engine, _read_queue(engine, queue), workers_by_queue(engine)[queue])
+
+
+def obstacles_from(
+    engine: PostgresEngine, row: dict[str, Any], workers: list[explain.WorkerLoad]
+) -> list[str]:
+    """`queue_obstacles` for a row with the `QUEUE_FACTS`. Makes no call."""
+    groups = [
+        explain.GroupFacts(name, paused, _limit(LimitsView(*limits), row["group_concurrency"]))
+        for name, paused, limits in row["groups"]
+    ]
+    return explain.queue_obstacles(_facts(engine, row, workers), groups)
+
+
+def _read_queue(engine: PostgresEngine, queue: str) -> dict[str, Any]:
+    # with a join, so that there is a row even if the queue was deleted just now
+    table = "(select $1::text name) wanted left join $.queue using (name)"
+    return engine.db.table(f"select {QUEUE_FACTS} from (select * from {table}) q", queue)[0]
+
+
+def _facts(
+    engine: PostgresEngine, row: dict[str, Any], workers: list[explain.WorkerLoad]
+) -> explain.QueueFacts:
+    name = row["name"]
+    return explain.QueueFacts(
+        name,
+        engine.context.now(),
+        row["paused_ms"] is not None,
+        _limit(LimitsView(*row["limits"])),
+        workers,
+        pulled=engine.signals.is_awaited(("ready", name)),
+        has_unstarted_worker=engine.context.workers.waits_for_start(name),
+    )
+
+
+def _limit(limits: LimitsView, default: int | None = None) -> explain.Limit:
+    bound = limits.concurrency or default
+    return explain.Limit(bound is not None and limits.active >= bound, limits.opens_ms)
