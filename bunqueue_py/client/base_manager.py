@@ -514,9 +514,10 @@ class BaseManager(QueueOperations):
         look_at: int = 10_000,
         **terms: Unpack[SearchTerms],
     ) -> SearchResult:
-        """Searches the queue's jobs; see `Queue.find`."""
+        """Searches the queue's jobs; see `Queue.find`. With `None` for the queue, searches the
+        newest `look_at` jobs of all queues together."""
         page = self._engine.find_jobs(
-            name_of_queue(queue),
+            None if queue is None else name_of_queue(queue),
             _checked_states(states),
             job_filter(terms),
             checked_int(offset, "offset", 0, 1 << 40),

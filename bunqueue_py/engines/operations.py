@@ -95,7 +95,7 @@ class Queries(ABC):
     @abstractmethod
     def find_jobs(
         self,
-        queue: str,
+        queue: str | None,
         states: Sequence[JobState],
         wanted: JobFilter,
         offset: int,
@@ -103,7 +103,8 @@ class Queries(ABC):
         look_at: int,
         /,
     ) -> Found:
-        """Searches the `look_at` jobs that entered those states last."""
+        """Searches the `look_at` jobs of the queue (`None`: of all queues together) that entered
+        those states last."""
 
     @abstractmethod
     def recent_flows(self, limit: int, look_at: int, /) -> Found:

@@ -326,7 +326,7 @@ class ReadonlyEngine(Queries):
 
     def find_jobs(
         self,
-        queue: str,
+        queue: str | None,
         states: Sequence[JobState],
         wanted: JobFilter,
         offset: int,
@@ -336,8 +336,8 @@ class ReadonlyEngine(Queries):
         now = self.clock.timeline_ms()
 
         def read(connection: Connection) -> Found:
-            counts = count_jobs(connection, now, queue).get(queue, JobCounts())
-            total = sum(getattr(counts, state.name.lower()) for state in states)
+            counts = count_jobs(connection, now, queue).values()
+            total = sum(getattr(each, state.name.lower()) for each in counts for state in states)
             rows = list_jobs(
                 connection, queue, states, now, limit=look_at, newest_first=True, with_data=False
             )

@@ -156,6 +156,22 @@ def test_a_search_is_bounded_and_reports_how_many_jobs_it_scanned(world):
     assert queue.find("failed").total == 0
 
 
+def test_a_search_without_a_queue_covers_all_queues_newest_first(world):
+    due = world.manager.push("c", "due", name="odd", delay=3.5)
+    for n in range(6):
+        world.manager.push("ab"[n % 2], n, name="odd" if n % 2 else "even")
+        world.advance(1)
+    later = world.manager.push("c", "later", delay=60)
+    manager = world.read()
+    found = manager.find_jobs(None)
+    assert [job.data for job in found.jobs] == ["later", 5, 4, "due", 3, 2, 1, 0]
+    assert manager.find_jobs(None, "delayed").jobs == [later]
+    assert manager.find_jobs(None, "waiting", offset=2, limit=1).jobs == [due]
+    found = manager.find_jobs(None, "waiting", name="odd", look_at=5, offset=1)
+    assert [job.data for job in found.jobs] == ["due", 3]
+    assert (found.matches, found.looked_at, found.total) == (3, 5, 7)
+
+
 def test_dead_letters_are_counted_by_name_and_cause(world):
     world.fail("mail", KeyError(0))
     first = world.manager.now

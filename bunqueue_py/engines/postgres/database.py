@@ -227,6 +227,10 @@ class Database:
             f"select * from {_call(function, len(values))}", values, if_resent=if_resent
         )
 
+    def select(self, query: str, *values: Any) -> Rows:
+        """The rows of a query whose columns are text or bytes."""
+        return self._send(query, values)
+
     def value(self, query: str, *values: Any) -> Any:
         """The only value of a query; `None` if it has no row."""
         text = self._send(f"select to_json(({query}))::text", values)[0][0]

@@ -44,6 +44,12 @@ def get_job(engine: PostgresEngine, job_id: str) -> Job | None:
     return next(iter(jobs_from(engine.context, engine.db.rows("get_jobs", [job_id]))), None)
 
 
+def get_many(engine: PostgresEngine, ids: Sequence[str], data_bytes: int = ALL_DATA) -> list[Job]:
+    query = "select id, tag, substring(data for $2), fields from $.get_jobs($1)"
+    jobs = {j.id: j for j in jobs_from(engine.context, engine.db.select(query, ids, data_bytes))}
+    return [jobs[job_id] for job_id in ids if job_id in jobs]
+
+
 def get_by_custom_id(engine: PostgresEngine, queue: str, custom_id: str) -> Job | None:
     rows = engine.db.rows("get_by_custom_id", queue, custom_id)
     return next(iter(jobs_from(engine.context, rows)), None)
@@ -133,25 +139,56 @@ def _page(engine: PostgresEngine, queue: str, *args: Any) -> list[Job]:
     return jobs_from(engine.context, engine.db.rows("list_jobs", queue, *args))
 
 
+# Each queue and state is read from the end of its index. Delayed jobs that are due are listed as
+# ready without being changed, so that a role that may only read can search.
+_NEWEST_IDS = """array(
+  select id from $.queue q, lateral (
+    select l.* from jsonb_array_elements_text($2) wanted, lateral (
+      select id, entered_ms, arrival from $.listed
+      where queue = q.name and state = wanted::$.job_state
+        and (state <> 'delayed' or run_at_ms > (select $._now()))
+      order by entered_ms desc, arrival desc limit $3::bigint + $4::bigint) l
+    union all
+    select id, run_at_ms, arrival from $.job
+    where queue = q.name and state = 'delayed' and run_at_ms <= (select $._now())
+      and $2 ? case when priority > 0 then 'prioritized' else 'waiting' end) j
+  where $1::text is null or q.name = $1
+  order by entered_ms desc, arrival desc offset $3 limit $4)"""
+
+
+def _load_in_pages(
+    engine: PostgresEngine, ids: Sequence[str], states: Sequence[JobState], data_bytes: int
+) -> Iterator[Job]:
+    """The jobs that are still in those states, with the first `data_bytes` of their data. Reads a
+    page at a time, because the data of all jobs may not fit in memory."""
+    for start in range(0, len(ids), PAGE):
+        engine.check_open()
+        jobs = get_many(engine, ids[start : start + PAGE], data_bytes)
+        yield from (job for job in jobs if job._state in states)
+
+
 def find_jobs(
     engine: PostgresEngine,
-    queue: str,
+    queue: str | None,
     states: Sequence[JobState],
     wanted: JobFilter,
     offset: int,
     limit: int,
     look_at: int,
 ) -> Found:
-    by_state = engine.db.read("count_jobs", queue)
-    total = sum(by_state.get(state, 0) for state in states)
+    by_queue = engine.db.value(
+        "array(select $.count_jobs(name) from $.queue where $1::text is null or name = $1)", queue
+    )
+    total = sum(by_state.get(state, 0) for by_state in by_queue for state in states)
     looked_at = matches = min(total, look_at)
     if wanted == ALL_JOBS:
         most = max(0, min(limit, look_at - offset))
-        jobs = _page(engine, queue, states, True, offset, most, INLINE_BYTES + 1)
+        ids = engine.db.value(_NEWEST_IDS, queue, states, offset, most)
+        jobs = list(_load_in_pages(engine, ids, states, INLINE_BYTES + 1))
     else:
         jobs, matches = [], 0
-        newest = scan_jobs(engine, queue, states, _searched_bytes(wanted), newest_first=True)
-        for job in islice(newest, look_at):
+        ids = engine.db.value(_NEWEST_IDS, queue, states, 0, look_at)
+        for job in _load_in_pages(engine, ids, states, _searched_bytes(wanted)):
             if wanted.matches(record_of(job)):
                 matches += 1
                 if offset < matches <= offset + limit:

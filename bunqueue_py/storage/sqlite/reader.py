@@ -188,16 +188,18 @@ def start_of_payload(connection: Connection, job_id: str, size: int) -> bytes:
     return data if isinstance(data, bytes) else b""
 
 
-def failed_jobs(connection: Connection, queue: str) -> Iterator[StoredRow]:
-    """Returns the failed jobs of the queue, oldest failure first, without payloads."""
+def failed_jobs(connection: Connection, queue: str | None) -> Iterator[StoredRow]:
+    """Returns the failed jobs of the queue (`None`: of all queues), oldest failure first, without
+    payloads."""
     return connection.execute(
-        f"{_SELECT} WHERE queue = ? AND state = {FAILED} ORDER BY entered, seq", (queue,)
+        f"{_SELECT} WHERE {_in_queue(queue)} AND state = {FAILED} ORDER BY entered, seq",
+        {"queue": queue},
     )
 
 
 def list_jobs(
     connection: Connection,
-    queue: str,
+    queue: str | None,
     states: Sequence[JobState],
     now_ms: int,
     *,
@@ -208,12 +210,13 @@ def list_jobs(
 ) -> list[StoredRow]:
     """Returns a page of the jobs in those states, in the order in which they entered them.
 
-    O(offset + limit) for only completed or only failed jobs; else reads the whole table.
+    O(offset + limit) for only completed or only failed jobs of one queue; else reads the whole
+    table.
     """
     order = " DESC" if newest_first else ""
     entered = "entered" if len(states) == 1 and states[0] in _FINISHED else _ENTERED
     return connection.execute(
-        f"{_SELECT_WITH_VALUES if with_data else _SELECT} WHERE queue = :queue "
+        f"{_SELECT_WITH_VALUES if with_data else _SELECT} WHERE {_in_queue(queue)} "
         f"AND ({_any_of(states)}) "
         f"ORDER BY {entered}{order}, seq{order} LIMIT :limit OFFSET :offset",
         {"queue": queue, "now": now_ms, "limit": limit, "offset": offset},
@@ -265,6 +268,10 @@ def find_metadata(connection: Connection, kind: str, key: str) -> list[tuple[Any
     return connection.execute(
         "SELECT key, body FROM rest WHERE kind = ? AND key = ?", (kind, bindable(key))
     ).fetchall()
+
+
+def _in_queue(queue: str | None) -> str:
+    return "TRUE" if queue is None else "queue = :queue"
 
 
 def _any_of(states: Sequence[JobState]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from itertools import islice
+from itertools import islice, product
 
 from bunqueue_py.engines.memory.ops import reasons
 from bunqueue_py.engines.memory.ops.control import limits_view
@@ -76,9 +76,17 @@ def _overview_of(state: State, queue: QueueState, workers: list[WorkerEntry]) ->
     )
 
 
+def chosen_queues(state: State, name: str | None) -> list[QueueState]:
+    """The queue of that name if it exists; all queues for `None`."""
+    if name is None:
+        return list(state.queues.copy().values())
+    queue = state.queues.get(name)
+    return [] if queue is None else [queue]
+
+
 def find_jobs(
     state: State,
-    queue_name: str,
+    queue_name: str | None,
     states: Sequence[JobState],
     wanted: JobFilter,
     offset: int,
@@ -86,12 +94,9 @@ def find_jobs(
     look_at: int,
 ) -> Found:
     check_open(state)
-    queue = state.queues.get(queue_name)
-    if queue is None:
-        return [], 0, 0, 0
     needed = min(look_at, offset + limit) if wanted == ALL_JOBS else look_at
     total, streams = 0, []
-    for each in states:
+    for queue, each in product(chosen_queues(state, queue_name), states):
         with queue.lock:
             check_status(state, queue.shard)
             now, wall = state.now(), state.wall()
