@@ -387,6 +387,7 @@ class DlqCause:
     newest: datetime
     newest_id: str
     error: str
+    queue: str = ""
 
 
 @dataclass(frozen=True)

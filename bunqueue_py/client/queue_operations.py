@@ -98,7 +98,8 @@ class QueueOperations:
         retriable: bool | None = None,
         **terms: Unpack[SearchTerms],
     ) -> list[DlqCause]:
-        """See `DeadLetterQueue.causes`."""
+        """See `DeadLetterQueue.causes`. With `None` for the queue, returns those of all queues."""
+        name = None if queue is None else name_of_queue(queue)
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
         return [
@@ -110,8 +111,9 @@ class QueueOperations:
                 newest=ms_to_datetime(group.newest_ms),
                 newest_id=group.newest_id,
                 error=group.error,
+                queue=group.queue,
             )
-            for group in self._engine.dead_letter_causes(name_of_queue(queue), wanted)
+            for group in self._engine.dead_letter_causes(name, wanted)
         ]
 
     def dlq_len(self, queue: Any) -> int:
@@ -302,7 +304,8 @@ class QueueOperations:
 
     def scheduler_history(self, queue: Any, schedule_id: str) -> list[ScheduledJob]:
         """See `QueueSchedulers.history`."""
-        return _with_scheduler(self._engine.schedule_history, queue, schedule_id)
+        read = self._engine.schedule_histories
+        return _with_scheduler(lambda name, id: read([(name, id)])[0], queue, schedule_id)
 
 
 def _with_scheduler(

@@ -47,6 +47,10 @@ class Queries(ABC):
         """The job; `None` if there is none."""
 
     @abstractmethod
+    def get_many(self, job_ids: Sequence[str], /) -> list[Job]:
+        """Those of the jobs that exist, in the given order."""
+
+    @abstractmethod
     def get_by_custom_id(self, queue: str, custom_id: str, /) -> Job | None:
         """The queue's newest job with that custom id; `None` if there is none."""
 
@@ -145,6 +149,11 @@ class Queries(ABC):
         """How many of the queue's jobs completed (`which` is 0) or failed (1) in each minute,
         oldest first. Minutes without any are left out."""
 
+    @abstractmethod
+    def hour_counts(self, first: int, hours: int, /) -> list[list[int]]:
+        """How many jobs of all queues completed (first list) and failed (second list) in each of
+        `hours` hours. `first` counts hours since 1970."""
+
     # -- dead letters --------------------------------------------------------------------------
 
     @abstractmethod
@@ -162,8 +171,11 @@ class Queries(ABC):
         """Statistics of all dead letters of the queue."""
 
     @abstractmethod
-    def dead_letter_causes(self, queue: str, wanted: DeadLetterFilter, /) -> list[CauseCount]:
-        """The matching dead letters, grouped by job name and cause."""
+    def dead_letter_causes(
+        self, queue: str | None, wanted: DeadLetterFilter, /
+    ) -> list[CauseCount]:
+        """The matching dead letters of the queue (`None`: of all queues), grouped by queue, job
+        name and cause."""
 
     # -- schedulers ----------------------------------------------------------------------------
 
@@ -183,8 +195,11 @@ class Queries(ABC):
         scheduler."""
 
     @abstractmethod
-    def schedule_history(self, queue: str, schedule_id: str, /) -> list[ScheduledJob] | None:
-        """The scheduler's last jobs, newest first; `None` if there is no such scheduler."""
+    def schedule_histories(
+        self, keys: Sequence[tuple[str, str]], /
+    ) -> list[list[ScheduledJob] | None]:
+        """For each (queue, id), the scheduler's last jobs, newest first; `None` if there is no such
+        scheduler."""
 
 
 class Operations(Queries):

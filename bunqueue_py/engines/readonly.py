@@ -46,7 +46,9 @@ from bunqueue_py.model.minutes import (
     last_hour,
     last_two_hours,
     minutes_name,
+    parse_hour,
     read_hour,
+    sum_by_hour,
     unpacked,
 )
 from bunqueue_py.model.options import Options, checked_queue_name
@@ -222,6 +224,10 @@ class ReadonlyEngine(Queries):
         row = self._row(job_id)
         return None if row is None else self._job(row, self.clock.timeline_ms())
 
+    def get_many(self, job_ids: Sequence[str]) -> list[Job]:
+        rows = self._read(lambda connection: [find_job(connection, each) for each in job_ids])
+        return self._jobs([row for row in rows if row is not None], self.clock.timeline_ms())
+
     def get_by_custom_id(self, queue: str, custom_id: str) -> Job | None:
         def find(connection: Connection) -> StoredRow | None:
             for record in _records(jobs_with_text(connection, queue, custom_id)):
@@ -380,7 +386,7 @@ class ReadonlyEngine(Queries):
 
         return self._jobs(self._read(page), self.clock.timeline_ms())
 
-    def dead_letter_causes(self, queue: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+    def dead_letter_causes(self, queue: str | None, wanted: DeadLetterFilter) -> list[CauseCount]:
         return self._read(lambda connection: count_causes(_dead_letters(connection, queue, wanted)))
 
     def count_dead_letters(self, queue: str) -> int:
@@ -416,7 +422,12 @@ class ReadonlyEngine(Queries):
         schedules = self._schedules(queue, schedule_id)
         return scheduled_times(schedules[0][2], schedules[0][3], n) if schedules else None
 
-    def schedule_history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
+    def schedule_histories(
+        self, keys: Sequence[tuple[str, str]]
+    ) -> list[list[ScheduledJob] | None]:
+        return [self._history(*key) for key in keys]
+
+    def _history(self, queue: str, schedule_id: str) -> list[ScheduledJob] | None:
         name = schedule_name(queue, schedule_id)
         rows = self._read(lambda connection: find_metadata(connection, HISTORY_KIND, name))
         for history in self._parsed(rows, lambda _, body: history_from(body)):
@@ -462,6 +473,13 @@ class ReadonlyEngine(Queries):
         for part in self._parsed(rows, partial(read_hour, which)):
             points += part
         return [MinuteCount(ms_to_datetime(at), n) for at, n in sorted(points)]
+
+    def hour_counts(self, first: int, hours: int) -> list[list[int]]:
+        rows = self._read(lambda connection: list_metadata(connection, MINUTES_KIND))
+        counts = self._parsed(
+            rows, lambda key, body: (parse_hour(key.partition("\0")[2]), unpacked(str(body)))
+        )
+        return sum_by_hour(counts, first, hours)
 
     def _parsed(
         self, rows: list[tuple[Any, Any]], parse: Callable[[str, object], T]
@@ -541,7 +559,7 @@ def _matching(
 
 
 def _dead_letters(
-    connection: Connection, queue: str, wanted: DeadLetterFilter
+    connection: Connection, queue: str | None, wanted: DeadLetterFilter
 ) -> Iterator[JobRecord]:
     return filter(
         wanted.matches_entry, _matching(connection, failed_jobs(connection, queue), wanted.search)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import binascii
 import struct
 import zlib
+from collections.abc import Iterable
 
 from bunqueue_py.model.codec import LIMIT
 
@@ -31,6 +32,16 @@ def last_hour(hours: dict[int, list[int]], now: int) -> list[int]:
     before, current = [hours.get(hour) or [0] * (2 * HOUR_MINUTES) for hour in last_two_hours(now)]
     end = 2 * (now // MINUTE_MS % HOUR_MINUTES + 1)
     return before[end:] + current[:end]
+
+
+def sum_by_hour(counts: Iterable[tuple[int, list[int]]], first: int, hours: int) -> list[list[int]]:
+    """Adds up (hour, counts of its minutes) into the result of `Queries.hour_counts`."""
+    completed, failed = [0] * hours, [0] * hours
+    for hour, minutes in counts:
+        if first <= hour < first + hours:
+            completed[hour - first] += sum(minutes[::2])
+            failed[hour - first] += sum(minutes[1::2])
+    return [completed, failed]
 
 
 def minute_points(kind: int, hour: int, minutes: list[int]) -> list[tuple[int, int]]:

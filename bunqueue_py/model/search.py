@@ -92,8 +92,9 @@ def cause_of(record: JobRecord) -> str | None:
 
 @dataclass
 class CauseCount:
-    """Dead letters of one name and cause. `error` is that of the newest."""
+    """Dead letters of one queue, name and cause. `error` is that of the newest."""
 
+    queue: str
     name: str
     cause: str
     oldest_ms: int
@@ -105,17 +106,18 @@ class CauseCount:
 
 def count_causes(records: Iterable[JobRecord]) -> list[CauseCount]:
     """Groups dead letters, which come oldest first. Returns the largest group first."""
-    groups: dict[tuple[str, str], CauseCount] = {}
+    groups: dict[tuple[str, str, str], CauseCount] = {}
     for record in records:
         cause, failure = cause_of(record), None if record.extras is None else record.extras.failure
         if cause is None or failure is None:
             continue  # retried just now
-        group = groups.get((record.name, cause))
+        key = record.queue.name, record.name, cause
+        group = groups.get(key)
         if group is None:
-            group = groups[record.name, cause] = CauseCount(record.name, cause, record.entered_ms)
+            group = groups[key] = CauseCount(*key, record.entered_ms)
         group.count += 1
         group.newest_ms, group.newest_id, group.error = record.entered_ms, record.id, failure.error
-    return sorted(groups.values(), key=lambda group: -group.count)
+    return sorted(groups.values(), key=lambda group: (-group.count, group.queue))
 
 
 def flow_roots(records: Iterable[JobRecord]) -> list[JobRecord]:

@@ -60,6 +60,7 @@ class MemoryOperations(Operations, OutboxOperations):
 
     # jobs
     get_job = with_state(query.get_job)
+    get_many = if_open(query.get_many)
     get_by_custom_id = if_open(query.get_by_custom_id)
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
@@ -80,6 +81,7 @@ class MemoryOperations(Operations, OutboxOperations):
     is_paused = if_open(query.is_paused)
     overview = with_state(search.overview)
     minute_counts = with_state(stats.minute_counts)
+    hour_counts = with_state(stats.hour_counts)
 
     # dead letters
     list_dead_letters = with_state(dead_letters.list_dead_letters)
@@ -91,7 +93,7 @@ class MemoryOperations(Operations, OutboxOperations):
     get_schedule = with_state(schedule.get_schedule)
     list_schedules = with_state(schedule.list_schedules)
     preview_schedule = with_state(schedule.preview_schedule)
-    schedule_history = with_state(schedule.schedule_history)
+    schedule_histories = with_state(schedule.schedule_histories)
 
     # adding
     push = with_state(push_ops.push)

@@ -29,6 +29,7 @@ from bunqueue_py.model.figures import (
     Throughput,
     Totals,
 )
+from bunqueue_py.model.minutes import sum_by_hour, unpacked
 from bunqueue_py.types import JobCounts
 
 QUEUES_AT_ONCE = 64
@@ -195,6 +196,24 @@ def _distributions(state: State) -> dict[str, Distribution]:
             with shard.lock:
                 copies.append(deepcopy(shard.times))
     return time_distributions(state, copies)
+
+
+def hour_counts(state: State, first: int, hours: int) -> list[list[int]]:
+    check_open(state)
+    return sum_by_hour(_counted_hours(state, first), first, hours)
+
+
+def _counted_hours(state: State, first: int) -> Iterator[tuple[int, list[int]]]:
+    """The counts of each queue, including deleted queues, in each hour from `first` on."""
+    for shard in state.shards.shards:
+        with shard.lock:
+            check_status(state, shard)
+            counters = [(q.counters, totals_of(q)) for q in shard.queues.values() if q.counters]
+            counters += [(kept, Totals()) for kept in shard.deleted_counters.values()]
+            copies = [(c.hour, c.open_minutes(totals), c.closed.copy()) for c, totals in counters]
+        for hour, minutes, closed in copies:
+            yield hour, minutes
+            yield from ((past, unpacked(text)) for past, text in closed.items() if past >= first)
 
 
 def minute_counts(state: State, queue_name: str, which: int) -> list[MinuteCount]:

@@ -29,7 +29,7 @@ from bunqueue_py.model.figures import (
     WorkerInfo,
     queue_overview,
 )
-from bunqueue_py.model.minutes import MINUTE_MS
+from bunqueue_py.model.minutes import HOUR_MS, MINUTE_MS, sum_by_hour
 from bunqueue_py.types import JobCounts, Report
 
 if TYPE_CHECKING:
@@ -86,6 +86,17 @@ def read_metrics(engine: PostgresEngine) -> MetricsSnapshot:
 def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[list[Any]]:
     """Queue, start of the minute, completed and failed jobs; oldest first."""
     return list(engine.db.read("count_by_minute", queue, since_ms))
+
+
+def hour_counts(engine: PostgresEngine, first: int, hours: int) -> list[list[int]]:
+    rows = engine.db.table(
+        "select at_ms / $2::bigint as number, array[sum(completed), sum(failed)] counts from ("
+        " select at_ms, completed, failed from $.minute_count union all"
+        " select at_ms, completed, failed from $.tally) parts where at_ms >= $1 group by 1",
+        first * HOUR_MS,
+        HOUR_MS,
+    )
+    return sum_by_hour(((row["number"], row["counts"]) for row in rows), first, hours)
 
 
 def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[MinuteCount]:

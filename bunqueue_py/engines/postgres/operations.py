@@ -63,6 +63,7 @@ class PostgresOperations(Operations):
 
     # jobs
     get_job = if_open(query.get_job)
+    get_many = if_open(query.get_many)
     get_by_custom_id = if_open(query.get_by_custom_id)
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
@@ -83,6 +84,7 @@ class PostgresOperations(Operations):
     is_paused = if_open(query.is_paused)
     overview = if_open(metrics.overview)
     minute_counts = if_open(metrics.minute_counts)
+    hour_counts = if_open(metrics.hour_counts)
 
     # dead letters
     list_dead_letters = if_open(query.list_dead_letters)
@@ -94,7 +96,7 @@ class PostgresOperations(Operations):
     get_schedule = if_open(schedules.get_schedule)
     list_schedules = if_open(schedules.list_schedules)
     preview_schedule = if_open(schedules.preview_schedule)
-    schedule_history = if_open(schedules.schedule_history)
+    schedule_histories = if_open(schedules.schedule_histories)
 
     # adding
     push = if_open(push_ops.push)

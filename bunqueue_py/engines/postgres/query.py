@@ -317,9 +317,13 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> DeadLetterStats:
 
 
 def dead_letter_causes(
-    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter
+    engine: PostgresEngine, queue: str | None, wanted: DeadLetterFilter
 ) -> list[CauseCount]:
-    return count_causes(map(record_of, matching_dead_letters(engine, queue, wanted)))
+    states = [JobState.FAILED]
+    oldest_first = engine.db.value(_NEWEST_IDS, queue, states, 0, None)[::-1]
+    jobs = _load_in_pages(engine, oldest_first, states, _searched_bytes(wanted.search))
+    records = filter(wanted.matches_entry, map(record_of, jobs))
+    return count_causes(filter(wanted.search.matches, records))
 
 
 # -- dependencies ----------------------------------------------------------------------------------

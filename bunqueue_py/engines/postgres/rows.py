@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from types import SimpleNamespace
 from typing import Any
 
 from bunqueue_py.engines.runtime.context import Context
@@ -47,7 +48,7 @@ def jobs_from(
 
 def record_of(job: Job) -> JobRecord:
     """The job as a record, for the filters in `model`."""
-    return record_from(job._row, None, job._row[DATA] or b"")
+    return record_from(job._row, SimpleNamespace(name=job.queue), job._row[DATA] or b"")
 
 
 def failure_from(parts: Sequence[Any]) -> Failure:

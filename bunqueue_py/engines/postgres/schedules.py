@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -170,14 +171,17 @@ def preview_schedule(
     return None if stored is None else scheduled_times(stored.definition, stored.progress, n)
 
 
-def schedule_history(
-    engine: PostgresEngine, queue: str, schedule_id: str
-) -> list[ScheduledJob] | None:
-    rows = engine.db.read("schedule_history", queue, schedule_id)
-    if rows is None:
-        return None
+def schedule_histories(
+    engine: PostgresEngine, keys: Sequence[tuple[str, str]]
+) -> list[list[ScheduledJob] | None]:
+    histories = engine.db.value(
+        "array(select to_jsonb($.schedule_history(key->>0, key->>1)) "
+        "from jsonb_array_elements($1) with ordinality wanted (key, n) order by n)",
+        keys,
+    )
     return [
-        ScheduledJob(job_id, ms_to_datetime(at_ms), JobState(end)) for job_id, at_ms, end in rows
+        rows and [ScheduledJob(id, ms_to_datetime(at_ms), JobState(end)) for id, at_ms, end in rows]
+        for rows in histories
     ]
 
 

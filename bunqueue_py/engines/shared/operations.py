@@ -67,6 +67,7 @@ class ForwardedOperations(Operations, OutboxOperations):
 
     # jobs
     get_job = repeatable(Operations.get_job)
+    get_many = repeatable(Operations.get_many)
     get_by_custom_id = repeatable(Operations.get_by_custom_id)
     get_state = repeatable(Operations.get_state)
     get_result = repeatable(Operations.get_result)
@@ -86,6 +87,7 @@ class ForwardedOperations(Operations, OutboxOperations):
     is_paused = repeatable(Operations.is_paused)
     overview = repeatable(Operations.overview)
     minute_counts = repeatable(Operations.minute_counts)
+    hour_counts = repeatable(Operations.hour_counts)
 
     # dead letters
     list_dead_letters = repeatable(Operations.list_dead_letters)
@@ -97,7 +99,7 @@ class ForwardedOperations(Operations, OutboxOperations):
     get_schedule = repeatable(Operations.get_schedule)
     list_schedules = repeatable(Operations.list_schedules)
     preview_schedule = repeatable(Operations.preview_schedule)
-    schedule_history = repeatable(Operations.schedule_history)
+    schedule_histories = repeatable(Operations.schedule_histories)
 
     # running
     ack = ends_run(Operations.ack)

@@ -21,6 +21,7 @@ from bunqueue_py.engines.memory.ops.marks import mark_queue
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.query import snapshot_now
+from bunqueue_py.engines.memory.ops.search import chosen_queues
 from bunqueue_py.engines.memory.shard.deadlines import DEAD_EXPIRY
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
@@ -122,13 +123,17 @@ def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
     )
 
 
-def dead_letter_causes(state: State, queue_name: str, wanted: DeadLetterFilter) -> list[CauseCount]:
+def dead_letter_causes(
+    state: State, queue_name: str | None, wanted: DeadLetterFilter
+) -> list[CauseCount]:
     """O(dead letters), in batches."""
     check_open(state)
-    queue = state.queues.get(queue_name)
-    if queue is None:
-        return []
-    return count_causes(chain.from_iterable(_dead_letter_batches(state, queue, wanted)))
+    return count_causes(
+        record
+        for queue in chosen_queues(state, queue_name)
+        for batch in _dead_letter_batches(state, queue, wanted)
+        for record in batch
+    )
 
 
 def _dead_letter_batches(

@@ -37,6 +37,10 @@ from bunqueue_py.model.rows import RESULT_SIZE
 from bunqueue_py.types import JobCounts, JobState
 
 
+def get_many(state: State, job_ids: Sequence[str]) -> list[Job]:
+    return [job for job_id in job_ids if (job := get_job(state, job_id)) is not None]
+
+
 def get_job(state: State, job_id: str) -> Job | None:
     """Reads the disk if only the file has the job."""
     while True:

@@ -7,7 +7,7 @@ the job becomes visible only after that. An earlier crash loses both, a later on
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -189,8 +189,14 @@ def run_schedule_now(state: State, queue_name: str, schedule_id: str) -> Job | N
     return job
 
 
-def schedule_history(state: State, queue_name: str, schedule_id: str) -> list[ScheduledJob] | None:
+def schedule_histories(
+    state: State, keys: Sequence[tuple[str, str]]
+) -> list[list[ScheduledJob] | None]:
     check_open(state)
+    return [_history(state, *key) for key in keys]
+
+
+def _history(state: State, queue_name: str, schedule_id: str) -> list[ScheduledJob] | None:
     schedule = state.schedules.find(queue_name, schedule_id)
     if schedule is None:
         return None

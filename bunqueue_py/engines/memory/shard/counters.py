@@ -126,17 +126,20 @@ class MinuteCounters:
             del self.closed[past]
         return old
 
-    def open_points(self, kind: int, totals: Totals) -> list[tuple[int, int]]:
-        """`points_of` the current hour, with what was counted since the last update."""
+    def open_minutes(self, totals: Totals) -> list[int]:
+        """The counts of the current hour, with what was counted since the last update."""
         minutes = list(self.minutes)
         self._count(minutes, totals)
-        return minute_points(kind, self.hour, minutes)
+        return minutes
+
+    def open_points(self, kind: int, totals: Totals) -> list[tuple[int, int]]:
+        """`points_of` the current hour."""
+        return minute_points(kind, self.hour, self.open_minutes(totals))
 
     def recent_hours(self, totals: Totals, now: int) -> dict[int, list[int]]:
         """The counts that `last_hour` needs, by the number of their hour."""
         hours = {h: unpacked(self.closed[h]) for h in last_two_hours(now) if h in self.closed}
-        hours[self.hour] = minutes = list(self.minutes)
-        self._count(minutes, totals)
+        hours[self.hour] = self.open_minutes(totals)
         return hours
 
     @staticmethod
