@@ -1,13 +1,15 @@
-"""What the buttons do. Each posts to `?do=<name>&...`, and is one call of the manager."""
+"""What the buttons do. Each posts to `?do=<name>&...`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.errors import ValidationError
+from bunqueue_py.errors import JobNotFoundError, JobStateError, ValidationError
+from bunqueue_py.job import Job
 
 Query = Mapping[str, str]
 
@@ -29,6 +31,16 @@ def dead_letter_filters(query: Query) -> dict[str, Any]:
 def _retry_dead_letters(manager: BaseManager, query: Query) -> int:
     spread = number_in(query, "spread", 7 * 86_400)
     return manager.dlq_retry_all(query["queue"], spread=spread, **dead_letter_filters(query))
+
+
+def _change_selected(manager: BaseManager, query: Query, change: Callable[[Job], object]) -> int:
+    """Returns how many jobs were changed. Skips those whose state no longer allows it."""
+    count = 0
+    for job in manager._engine.get_many(query["ids"].split()):
+        with suppress(JobNotFoundError, JobStateError):
+            change(job)
+            count += 1
+    return count
 
 
 class Action(NamedTuple):
@@ -53,6 +65,14 @@ ACTIONS = {
     "promote": Action(_ID, lambda m, q: m.promote(q["id"]), "The job is ready."),
     "cancel": Action(_ID, lambda m, q: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
     "remove": Action(_ID, lambda m, q: m.remove(q["id"]), "Removed {}."),
+    "retry-selected": Action(
+        ("ids",),
+        lambda m, q: _change_selected(m, q, lambda job: m.dlq_retry(job.queue, job)),
+        "Retried {}.",
+    ),
+    "remove-selected": Action(
+        ("ids",), lambda m, q: _change_selected(m, q, m.remove), "Removed {}."
+    ),
     "retry-all": Action(_QUEUE, _retry_dead_letters, "Retried {}."),
     "purge": Action(
         _QUEUE, lambda m, q: m.dlq_purge(q["queue"], **dead_letter_filters(q)), "Removed {}."

@@ -34,6 +34,7 @@ SHORTEST_SECRET = 4
 # as `bounded`, `dependency_failure` and `as_json_value` write them
 _CUT_MARK = re.compile(r"(\.\.\. \([\d,]+ characters in all\))")
 _DEPENDENCY_FAILED = re.compile(r"(?:child|dependency) (?P<id>[\da-f-]{36}) .*?failed(?=: )")
+_QUOTED_ERROR = re.compile(r"(?<= failed) with .*", re.S)
 _BYTES = re.compile(r"""b(['"])(?P<escaped>(?:[ -\[\]-~]|\\[\\'tnr]|\\x[0-9a-f]{2})*)\1""")
 
 _NO_SERIALIZER = (
@@ -229,6 +230,14 @@ class RedactedJob:
     @property
     def error(self) -> str:
         return self.clean(self._job.error)
+
+    @property
+    def why_waiting(self) -> str:
+        reason = self._job.why_waiting() or ""
+        if self._hider.has_keys:
+            # the quoted error is reformatted, so a hidden value in it may not be recognised
+            reason = _QUOTED_ERROR.sub("", reason)
+        return self.clean(reason)
 
     @property
     def stacktrace(self) -> str:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from dataclasses import replace
-from functools import partial
-from heapq import merge
 from itertools import islice
 from operator import attrgetter
 from typing import Any, TypeVar
@@ -16,33 +14,26 @@ from bunqueue_py._util.durations import datetime_to_ms, shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
-from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
+from bunqueue_py.model.minutes import HOUR_MS
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.web.actions import ACTIONS, Query, dead_letter_filters, number_in
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
-from bunqueue_py.web.render import link
+from bunqueue_py.web.render import STATES, link, state_name
 
 T = TypeVar("T")
 Values = dict[str, Any]
 
 ROWS = 50
+JOBS_PER_WORKER = 10
 QUEUE_ROWS = FLOW_ROWS = 200
 LOOK_AT = 10_000
-MIN_PER_QUEUE = 500
-BATCH_GROWTH = 8
-"""Each call searches its queue from the start, so batches grow fast to keep the calls few."""
 LONG_WAIT = 300
 """Seconds of waiting after which a queue is shown as being behind."""
 
-TABS = {
-    "waiting": ("waiting", "prioritized"),
-    "active": ("active",),
-    "later": ("delayed", "waiting-children"),
-    "completed": ("completed",),
-    "failed": ("failed",),
-}
+PERIODS = {"day": (24, 1), "two-weeks": (14 * 24, 6)}
+"""The longer periods of the chart: how many hours they have, and how many make one bar."""
 
 
 class PageRequest:
@@ -89,6 +80,11 @@ class PageRequest:
         job = self.manager.get_job(job_id) if job_id else None
         return None if job is None else RedactedJob(job, self.hider, max_bytes)
 
+    def find_many(self, job_ids: Iterable[str]) -> dict[str, RedactedJob]:
+        """The jobs that exist, by id. Reads them in one call."""
+        jobs = self.manager._engine.get_many(list(job_ids))
+        return {job.id: RedactedJob(job, self.hider) for job in jobs}
+
     def job(self) -> RedactedJob:
         """The job that the query names."""
         job_id = self.query.get("id", "")
@@ -101,10 +97,10 @@ class PageRequest:
 def _tab_counts(queues: list[QueueOverview]) -> dict[str, int]:
     return {
         "waiting": sum(q.ready for q in queues),
-        "active": sum(q.counts.active for q in queues),
+        "running": sum(q.counts.active for q in queues),
         "later": sum(q.counts.delayed + q.counts.waiting_children for q in queues),
         "completed": sum(q.counts.completed for q in queues),
-        "failed": sum(q.counts.failed for q in queues),
+        "dead": sum(q.counts.failed for q in queues),
     }
 
 
@@ -116,21 +112,27 @@ def queues_page(request: PageRequest) -> Values:
     waiting = sorted(
         (q for q in queues if q.ready and not q.paused), key=lambda q: -(q.oldest_ready_age or 0)
     )
+    completed = _sum_minutes(queue.completed_by_minute for queue in queues)
+    failed = _sum_minutes(queue.failed_by_minute for queue in queues)
     return {
         "rows": rows,
         "pager": pager,
         "totals": _tab_counts(queues),
         "oldest": waiting[0].oldest_ready_age if waiting else None,
         "slots": sum(queue.concurrency or 0 for queue in queues),
-        "completed": _sum_minutes(queue.completed_by_minute for queue in queues),
-        "failed": _sum_minutes(queue.failed_by_minute for queue in queues),
+        "hung": sum(queue.overdue for queue in queues),
+        "completed": completed,
+        "failed": failed,
+        "history": _history(request) or (completed, failed, 1),
         "in_postgres": health and request.manager.backend.is_remote,
         "storage": health and health.storage,
         "problems": () if health is None else health.problems[:3],
         "failing": sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))[:3],
         "paused": [queue for queue in queues if queue.paused][:3],
         "behind": [
-            q for q in waiting if (q.oldest_ready_age or 0) > LONG_WAIT or q.concurrency == 0
+            q
+            for q in waiting
+            if (q.oldest_ready_age or 0) > LONG_WAIT or q.concurrency == 0 or q.overdue
         ][:3],
     }
 
@@ -139,24 +141,36 @@ def _sum_minutes(hours: Iterable[tuple[int, ...]]) -> list[int]:
     return list(map(sum, zip([0] * 60, *hours, strict=True)))
 
 
+def _history(request: PageRequest) -> tuple[list[int], list[int], int] | None:
+    """Completed and failed jobs by hour, and the hours in a bar, if a long period is chosen."""
+    period = request.query.get("period")
+    if period is None:
+        return None
+    if period not in PERIODS:
+        raise ValidationError(f"period must be among {', '.join(PERIODS)}, not {shown(period)}")
+    hours, per_bar = PERIODS[period]
+    first = datetime_to_ms(request.manager.now, "now") // HOUR_MS + 1 - hours
+    completed, failed = request.manager._engine.hour_counts(first, hours)
+    return completed, failed, per_bar
+
+
 def jobs_page(request: PageRequest) -> Values:
-    query, chosen = request.query, request.chosen_queues()
+    query = request.query
     tab, text, error = query.get("state"), query.get("text", "").strip() or None, query.get("error")
-    if tab is not None and tab not in TABS:
-        raise ValidationError(f"state must be among {', '.join(TABS)}, not {shown(tab)}")
+    tab = None if tab is None else state_name(tab)  # older links have `active` and `failed`
+    if tab is not None and tab not in STATES:
+        raise ValidationError(f"state must be among {', '.join(STATES)}, not {shown(tab)}")
     terms = SearchTerms(name=query.get("name"), error=error, cause=query.get("cause"), text=text)
-    is_search = any(terms.values())
-    sizes = {q.name: q.counts.total if tab is None else _tab_counts([q])[tab] for q in chosen}
-    names = [name for name, size in sizes.items() if size]
-    look_at = _share_per_queue(sizes.values())
-    search = partial(
-        request.manager.find_jobs, states=TABS.get(tab or ""), look_at=look_at, **terms
+    # a job that matches only in a hidden value is dropped below, so any match may be on the page
+    may_drop = request.hider.has_keys and (text or error)
+    result = request.manager.find_jobs(
+        query.get("queue"),
+        STATES.get(tab or ""),
+        limit=LOOK_AT if may_drop else min(LOOK_AT, request.offset + ROWS + 1),
+        look_at=LOOK_AT,
+        **terms,
     )
-    # start with small batches: if there are many queues, most have no job on the page
-    first_batch = (request.offset + ROWS) // max(1, len(names)) + 1
-    by_queue = (_read_in_batches(partial(search, name), first_batch) for name in names)
-    newest = merge(*by_queue, key=attrgetter("entered_at"), reverse=True)
-    jobs = (RedactedJob(job, request.hider) for job in newest)
+    jobs = (RedactedJob(job, request.hider) for job in result.jobs)
     by_id = request.find(text)
     rows, pager = request.paged(
         [by_id] if by_id else (j for j in jobs if j.matches(text=text, error=error))
@@ -164,50 +178,29 @@ def jobs_page(request: PageRequest) -> Values:
     return {
         "rows": rows,
         "pager": pager,
-        "tabs": _tab_counts(chosen),
-        "is_search": is_search,
-        "looked_at": sum(min(size, look_at) for size in sizes.values()),
-        "total": sum(sizes.values()),
+        "tabs": _tab_counts(request.chosen_queues()),
+        "chosen_tab": tab,
+        "is_search": any(terms.values()),
+        "looked_at": result.looked_at,
+        "total": result.total,
     }
 
 
-def _share_per_queue(sizes: Iterable[int]) -> int:
-    """How many jobs of each queue to search. Large queues get the budget that small ones leave."""
-    budget, largest_first = LOOK_AT, sorted(sizes, reverse=True)
-    while largest_first and largest_first[-1] <= budget // len(largest_first):
-        budget -= largest_first.pop()
-    return max(MIN_PER_QUEUE, budget // len(largest_first)) if largest_first else LOOK_AT
-
-
-def _read_in_batches(search: Callable[..., SearchResult], size: int) -> Iterator[Job]:
-    """All matches of a search, read only when they are needed, at first `size` of them."""
-    offset = 0
-    while True:
-        result = search(offset=offset, limit=min(size, LOOK_AT))
-        yield from result.jobs
-        offset, size = offset + size, size * BATCH_GROWTH
-        if offset >= result.matches:
-            return
-
-
 def job_page(request: PageRequest) -> Values:
-    return {"job": request.job()}
+    job = request.job()
+    reason = job.why_waiting if state_name(job.state) in ("waiting", "later") else ""
+    # a reason names the states of the job's dependencies
+    reason = re.sub(r"(?<=\()[\w-]+(?= in queue ')", lambda state: state_name(state[0]), reason)
+    return {"job": job, "reason": reason}
 
 
 def dead_letters_page(request: PageRequest) -> Values:
-    groups = [
-        (queue.name, cause)
-        for queue in request.chosen_queues()
-        if queue.counts.failed
-        for cause in request.manager.dlq_causes(queue.name)
-    ]
-    page, pager = request.paged(sorted(groups, key=lambda group: -group[1].count))
-    rows = []
-    for queue, cause in page:
-        if request.hider.has_keys:
-            newest = request.find(cause.newest_id)
-            cause = replace(cause, error="" if newest is None else newest.clean(cause.error))
-        rows.append((queue, cause))
+    rows, pager = request.paged(request.manager.dlq_causes(request.query.get("queue")))
+    if request.hider.has_keys:
+        newest = request.find_many(cause.newest_id for cause in rows)
+        for index, cause in enumerate(rows):
+            job = newest.get(cause.newest_id)
+            rows[index] = replace(cause, error="" if job is None else job.clean(cause.error))
     return {"rows": rows, "pager": pager, "tried": request.find(request.query.get("tried"))}
 
 
@@ -215,13 +208,21 @@ def confirm_page(request: PageRequest) -> Values:
     query = request.query
     back = "?" + query.get("back", "").removeprefix("?")
     if query.get("do") in ("cancel", "remove"):
-        return {"job": request.job(), "back": back}
-    if query.get("do") not in ("retry-all", "purge"):
+        return {"jobs": [request.job()], "back": back, "count": 1}
+    if query.get("do") in ("retry-selected", "remove-selected"):
+        ids = [name.removeprefix("job-") for name in query if name.startswith("job-")]
+        jobs = [
+            job
+            for job in request.find_many(ids[:ROWS]).values()
+            if (job.state == "failed" if query["do"] == "retry-selected" else job.state != "active")
+        ]
+        return {"jobs": jobs, "back": back, "count": len(jobs), "skipped": len(ids) - len(jobs)}
+    if query.get("do") not in ("retry-all", "purge") or "queue" not in query:
         raise ValidationError("the address does not name a valid action")
-    causes = request.manager.dlq_causes(query.get("queue"), **dead_letter_filters(query))
+    causes = request.manager.dlq_causes(query["queue"], **dead_letter_filters(query))
     newest = max((cause.newest for cause in causes), default=request.manager.now)
     count = sum(cause.count for cause in causes)
-    return {"job": None, "back": back, "count": count, "until": datetime_to_ms(newest, "until")}
+    return {"jobs": [], "back": back, "count": count, "until": datetime_to_ms(newest, "until")}
 
 
 def flows_page(request: PageRequest) -> Values:
@@ -270,21 +271,17 @@ def _walk_flow(request: PageRequest, top: RedactedJob) -> Iterator[tuple[int, Re
 
 
 def schedules_page(request: PageRequest) -> Values:
-    schedulers = request.manager.schedulers
     page, pager = request.paged(request.manager.scheduler_list(with_data=False))
-    rows = []
-    for scheduler in page:
-        with suppress(ValidationError):  # removed just now
-            history = schedulers.history(scheduler.queue, scheduler.id)
-            rows.append((scheduler, history))
-    return {"rows": rows, "pager": pager}
+    histories = request.manager._engine.schedule_histories([(s.queue, s.id) for s in page])
+    return {"rows": list(zip(page, (h or [] for h in histories), strict=True)), "pager": pager}
 
 
 def workers_page(request: PageRequest) -> Values:
     page, pager = request.paged(
         [] if request.running_manager is None else request.running_manager.workers.list()
     )
-    rows = [(worker, [*filter(None, map(request.find, worker.job_ids[:10]))]) for worker in page]
+    jobs = request.find_many(i for worker in page for i in worker.job_ids[:JOBS_PER_WORKER])
+    rows = [(worker, [jobs[i] for i in worker.job_ids if i in jobs]) for worker in page]
     return {"rows": rows, "pager": pager}
 
 

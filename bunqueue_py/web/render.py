@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from bunqueue_py._util.display import counted, time_span, visible_lines
-from bunqueue_py.types import TimelineEntry
+from bunqueue_py.types import StateName, TimelineEntry
 
 try:
     import jinja2
@@ -31,7 +31,18 @@ def _allowed_by_hash(text: str) -> str:
 
 STYLE, SCRIPT, ICON = map(_read_asset, ("style.css", "script.js", "icon.svg"))
 
-CHART_MINUTES, CHART_HEIGHT = 60, 100
+STATES: dict[str, tuple[StateName, ...]] = {
+    "waiting": ("waiting", "prioritized"),
+    "running": ("active",),
+    "later": ("delayed", "waiting-children"),
+    "completed": ("completed",),
+    "dead": ("failed",),
+}
+"""The states of jobs by their name on the pages, which is also their name in `status`."""
+
+_NAMES = {state: name for name in STATES for state in STATES[name]} | {"retrying": "later"}
+
+CHART_HEIGHT = 100
 MIN_FAILED_HEIGHT = 3
 """The minimum height of a bar of failures, so that one among thousands of jobs is visible."""
 
@@ -55,17 +66,22 @@ def link(query: Mapping[str, Any] | None = None, /, **changes: Any) -> str:
     return "?" + urlencode(values, errors="surrogatepass")
 
 
+def state_name(state: str) -> str:
+    """The name on the pages of a state, or of a step in a timeline."""
+    return _NAMES.get(state, state)
+
+
 def relative_time(timestamp: datetime, now: datetime) -> str:
     seconds = (now - timestamp).total_seconds()
     return f"{time_span(seconds)} ago" if seconds >= 0 else f"in {time_span(-seconds)}"
 
 
 def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tuple[str, str, int]:
-    """Stacked bars, one for each `step` minutes, in a box of `CHART_MINUTES` by `CHART_HEIGHT`.
+    """Stacked bars, one for each `step` counts, in a box of `len(completed)` by `CHART_HEIGHT`.
     Returns the SVG paths of completed and of failed jobs, and the count of the highest bar."""
     if not any(completed) and not any(failed):
         return "", "", 0
-    starts = range(0, CHART_MINUTES, step)
+    starts = range(0, len(completed), step)
     lower, upper = _sums(completed, step), _sums(failed, step)
     top = max(map(add, lower, upper))
     max_height = CHART_HEIGHT - MIN_FAILED_HEIGHT
@@ -109,7 +125,7 @@ def time_bars(
                 following.state, "run"
             )
         else:
-            kind = "later" if step.state in ("delayed", "retrying", "waiting-children") else "wait"
+            kind = "later" if state_name(step.state) == "later" else "wait"
         if not _has_ended(step):
             start, end = ((s.at - first).total_seconds() / whole * 99 for s in (step, following))
             bars.append((kind, round(start, 2), round(max(end - start, 1), 2)))
@@ -135,6 +151,7 @@ _templates.filters.update(
     counted=counted,
     relative=relative_time,
     bar_paths=bar_paths,
+    state_name=state_name,
 )
 _templates.globals.update(
     link=link, time_range=time_range, time_bars=time_bars, style=STYLE, script=SCRIPT, icon=ICON

@@ -187,6 +187,13 @@ def test_dead_letters_are_counted_by_name_and_cause(world):
     assert [(c.name, c.cause) for c in others] == [("mail", "KeyError"), ("pay", "discarded")]
 
 
+def test_dead_letters_of_all_queues_are_counted_by_queue(world):
+    for queue in "bab":
+        world.manager.push(queue).discard()
+    causes = world.read().dlq_causes(None)
+    assert [(cause.queue, cause.count) for cause in causes] == [("b", 2), ("a", 1)]
+
+
 def test_filtered_dead_letters_can_be_retried_with_a_spread_or_purged(world):
     jobs = [world.fail("pay", GatewayTimeout()) for _ in range(4)]
     kept, _ = world.fail("pay", "other"), world.fail("mail", "other")

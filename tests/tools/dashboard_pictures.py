@@ -12,7 +12,7 @@ from contextlib import contextmanager, nullcontext
 from itertools import product
 from pathlib import Path
 
-from bunqueue_py import Backoff, FlowNode, FlowProducer, JobSpec
+from bunqueue_py import Backoff, FlowNode, FlowProducer, JobSpec, Queue
 from bunqueue_py.testing import Harness, hang
 from bunqueue_py.web.server import LocalServer
 
@@ -42,6 +42,8 @@ def fill_shop(h: Harness) -> dict[str, str]:
     manager.schedulers.upsert("reports", "sales", every=300, job=JobSpec("add up", attempts=1))
     manager.schedulers.upsert("reports", "nightly", cron="30 2 * * *", tz="Europe/Rome")
     manager.pause("imports")
+    Queue("payouts", manager).limits.set_rate_limit(100, per=60)
+    Queue("emails", manager).groups["newsletter"].pause()
     manager.push_batch("imports", [("import", {"row": n}) for n in range(118)])
     for minute in range(57):
         manager.push_batch(
@@ -57,6 +59,7 @@ def fill_shop(h: Harness) -> dict[str, str]:
                 )
         h.advance(seconds=60 - h.now.second)
     manager.push("emails", {"to": "ada@example.com"}, name="reminder", delay=7200)
+    manager.push("emails", name="spring offers", group="newsletter")
     pages = [FlowNode("documents", f"page {n}") for n in (1, 2, 3)]
     parts = [FlowNode("documents", "bind", children=pages), FlowNode("documents", "cover")]
     FlowProducer(manager).add(FlowNode("documents", "catalogue", children=parts))
@@ -68,6 +71,8 @@ def fill_shop(h: Harness) -> dict[str, str]:
     return {
         **{name: f"?page={name}" for name in names},
         "job": f"?page=job&id={payout.id}",
+        "two-weeks": "?period=two-weeks",
+        "selection": f"?page=confirm&do=remove-selected&job-{payout.id}=on",
         "confirm": "?page=confirm&do=retry-all&queue=payouts",
     }
 

@@ -87,6 +87,51 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
     assert page.locator("tbody .name").all_inner_texts() == ["reminder"]
 
 
+def test_selected_jobs_are_retried_and_removed_without_script(shop):
+    manager, browser, urls = shop
+    page = browser.new_page(java_script_enabled=False)
+    page.goto(urls["jobs"] + "&queue=payouts&state=dead")
+    assert page.locator("#select-all").is_hidden()
+    for first, second in (("Retry selected", "Retry"), ("Remove selected", "Remove permanently")):
+        for n in (0, 1):
+            page.locator("tbody input").nth(n).check()
+        for label in (first, second):
+            with page.expect_navigation():
+                page.get_by_role("button", name=label, exact=True).press("Enter")
+    assert page.get_by_role("status").inner_text() == "Removed 2 jobs."
+    counts = manager.counts("payouts")
+    assert (counts.waiting, counts.failed) == (2, 32)
+
+
+def test_a_page_does_not_poll_while_jobs_are_selected(shop):
+    manager, browser, urls = shop
+    page, errors = watched_page(browser)
+    page.goto(urls["jobs"])
+    page.evaluate("() => { const real = fetch; asked = 0; fetch = (url) => (asked++, real(url)) }")
+    page.locator("tbody input").first.check()
+    page.click("#select-all")
+    manager.push("q", name="brand-new")
+    page.clock.run_for(10_000)
+    assert (page.evaluate("asked"), page.locator("tbody :checked").count()) == (0, 50)
+    page.click("#select-all")
+    page.clock.run_for(5_000)
+    page.get_by_role("link", name="brand-new").wait_for()
+    assert errors == []
+
+
+def test_the_queues_page_shows_reasons_limits_and_longer_periods(shop):
+    _, browser, urls = shop
+    page, errors = watched_page(browser)
+    page.goto(urls["queues"])
+    assert "the group 'newsletter' is paused" in page.inner_text("tr:has-text('emails')")
+    assert "Rate limit" in page.inner_text("tr:has-text('payouts')")
+    for label, unit in (("Last day", "hour"), ("Last two weeks", "six hours")):
+        page.get_by_role("link", name=label).click()
+        chart = page.get_by_role("img", name=f"Jobs per {unit}")
+        assert chart.locator(".ok").evaluate("path => path.getBBox().height") > 50
+    assert errors == []
+
+
 def test_a_page_polls_unless_it_is_hidden_and_keeps_the_focus(shop):
     manager, browser, urls = shop
     page, errors = watched_page(browser)

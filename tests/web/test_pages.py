@@ -17,6 +17,7 @@ from bunqueue_py import (
     JobSpec,
     JsonSerializer,
     ManagerConfig,
+    Queue,
     QueueManager,
     ValidationError,
 )
@@ -34,6 +35,8 @@ def test_user_input_is_escaped(h, joined):
     )
     manager.schedulers.upsert("r", NASTY, every=60, job=JobSpec(NASTY))
     FlowProducer(manager).add(FlowNode("r", NASTY, children=[FlowNode("r", NASTY)]))
+    Queue("q", manager).groups[NASTY].pause()
+    manager.push("q", group=NASTY)
     h.worker("r", lambda job: hang(), name=NASTY)
     h.run_until_idle()
     web = client(manager, title=NASTY)
@@ -135,7 +138,7 @@ def test_a_large_flow_has_pages_and_names_the_job_that_failed(h):
     assert re.findall("level 2.*?<bdi>(.*?)<", web.get(second).text) == ["fine", "bad"]
 
 
-def test_a_search_gives_a_large_queue_the_budget_that_small_queues_do_not_use(h):
+def test_a_search_covers_the_newest_jobs_of_all_queues(h):
     oldest = h.manager.push("big", name="oldest")
     h.manager.push_batch("big", [JobSpec("n")] * 600)
     for n in range(30):
@@ -143,6 +146,62 @@ def test_a_search_gives_a_large_queue_the_budget_that_small_queues_do_not_use(h)
     assert oldest.id in client(h.manager).get("?page=jobs&name=oldest").text
     h.manager.push_batch("big", [JobSpec("n")] * 9_400)
     assert "the newest 10,000 of 10,031" in client(h.manager).get("?page=jobs").text
+
+
+def test_a_job_is_found_by_the_short_id_in_the_list(h):
+    job, other, web = h.manager.push("a"), h.manager.push("b"), client(h.manager, hide={"iban"})
+    short_id = re.search(r">a · (\w+)<", web.get("?page=jobs").text)[1]
+    page = web.get(f"?page=jobs&text={short_id}").text
+    assert (job.id in page, other.id in page) == (True, False)
+
+
+def test_each_state_has_one_name_and_older_links_still_work(h):
+    dead, web = fail(h.manager, "no"), client(h.manager)
+    FlowProducer(h.manager).chain([FlowNode("r", "a"), FlowNode("r", "b")])
+    running = h.manager.pull("r")
+    h.manager.push("q", priority=1)
+    h.manager.push("q", delay=5)
+    everything = crawl(web)
+    names = set(re.findall(r'class="state [\w-]+">([a-z-]+)<', everything))
+    assert names == {"waiting", "running", "later", "dead"}
+    assert not re.search(r"(?i)[>(](active|prioritized|waiting-children|failed <)", everything)
+    for job, old, new in ((dead, "failed", "Dead"), (running, "active", "Running")):
+        page = web.get(f"?page=jobs&state={old}").text
+        assert job.id in page
+        assert f'aria-current="true">{new} ' in page
+
+
+def test_limits_paused_groups_and_reasons_are_shown(h):
+    queue, web = Queue("q", h.manager), client(h.manager)
+    queue.limits.set_concurrency(3)
+    queue.limits.set_rate_limit(10, per=60)
+    queue.limits.cool_down(30)
+    queue.groups["acme"].pause()
+    job = queue.add("a", group="acme")
+    page = html.unescape(web.get().text)
+    for text in ("limit: 0 of 3", "limit: 0 of 10 per", "Cool-down", "Paused groups: <bdi>acme"):
+        assert text in page
+    assert "the group 'acme' is paused" in page
+    assert job.why_waiting() in html.unescape(web.get(f"?page=job&id={job.id}").text)
+
+
+@pytest.mark.parametrize("secret", ["SECRET  A\tB", "SECRET" * 100])
+def test_the_reason_for_a_back_off_does_not_quote_hidden_values(h, secret):
+    job = h.manager.push("q", {"iban": secret})
+    h.manager.fail(h.manager.pull("q"), ValueError(secret))
+    page = client(h.manager, hide={"iban"}).get(f"?page=job&id={job.id}").text
+    assert ("SECRET" in page, "after attempt 1 of 3 failed" in page) == (False, True)
+
+
+def test_a_worker_with_a_hung_handler_does_not_look_free(h):
+    h.worker("q", lambda job: hang())
+    h.manager.push("q", timeout=5, attempts=1)
+    h.run_until_idle()
+    h.advance(seconds=10)
+    queues, workers = (client(h.manager).get(f"?page={p}").text for p in ("queues", "workers"))
+    assert "1 hung" in queues
+    assert "1 hung" in workers
+    assert "Waiting for a job" not in workers
 
 
 def test_a_function_that_returns_no_manager_is_reported():
@@ -264,7 +323,14 @@ def test_bad_requests_are_refused(h):
     assert web.post("?do=pause&queue=q", headers=OWN, environ_overrides=huge).status_code == 413
     assert (web.put().status_code, web.get("?" + "a" * 20_000).status_code) == (405, 414)
     assert web.get("?page=../base").status_code == 404
-    for query in ("offset=-1", "page=jobs&state=x", "text=%ff", "page=confirm&do=purge", "count=x"):
+    for query in (
+        "offset=-1",
+        "page=jobs&state=x",
+        "text=%ff",
+        "page=confirm&do=purge",
+        "count=x",
+        "period=x",
+    ):
         assert web.get(f"?{query}").status_code == 400, query
     for query in ("", "do=pause", "do=pause&queue=a+b", "do=purge&queue=q&until=x"):
         assert web.post(f"?{query}", headers=OWN).status_code == 400, query

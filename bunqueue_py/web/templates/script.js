@@ -1,12 +1,12 @@
-// Polling and the choice of a theme. Everything else works without this script.
+// Polling, "Select all" and the choice of a theme. Everything else works without this script.
 "use strict";
 const root = document.documentElement;
 const pollSwitch = document.getElementById("live");
 const CONTROLS = "a, button, input, select";
 
-// A page must not change under somebody who types, selects text or presses a button.
+// A page must not change under somebody who types, selects text or jobs, or presses a button.
 function isBusy() {
-  return document.querySelector("main :is(input, select):focus, main :active, form[data-edited]")
+  return document.querySelector("main :is(input, select):focus, main :active, main input:checked, form[data-edited]:not(#selection)")
     || !getSelection().isCollapsed;
 }
 
@@ -44,6 +44,12 @@ history.replaceState(null, "", address);
 
 for (const control of document.querySelectorAll(".foot [hidden]")) control.hidden = false;
 document.addEventListener("input", (event) => event.target.form?.setAttribute("data-edited", ""));
+document.addEventListener("click", (event) => {
+  if (event.target.id !== "select-all") return;
+  const boxes = [...document.querySelectorAll("[form=selection]")];
+  const checked = !boxes.every((box) => box.checked);
+  for (const box of boxes) box.checked = checked;
+});
 if (pollSwitch) setTimeout(poll, 5000);
 
 document.getElementById("theme").addEventListener("click", () => {

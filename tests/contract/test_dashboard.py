@@ -1,0 +1,101 @@
+"""What the dashboard reads from each engine, and how many round trips that takes."""
+
+import re
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager
+from bunqueue_py.engines.shared.calls import OwnerCalls
+from bunqueue_py.testing import hang
+from bunqueue_py.web.pages import PAGES
+from tests.support.dashboard import OWN, addresses, client, fail, press
+
+
+def test_round_trips_do_not_grow_with_queues_schedules_or_workers(h, engine, monkeypatch):
+    if engine not in ("shared", "postgres"):
+        pytest.skip("the engine makes no round trips")
+    manager, trips = h.manager, []
+    sender, name = (
+        (OwnerCalls, "_ask") if engine == "shared" else (type(manager.backend.db), "_send")
+    )
+    send = getattr(sender, name)
+    monkeypatch.setattr(sender, name, lambda *a, **k: trips.append(1) or send(*a, **k))
+    web = client(manager, hide={"iban"})
+    queries = [f"page={page}" for page in PAGES if page not in ("job", "confirm")]
+
+    def trips_with_more(queues):
+        for queue in queues:
+            manager.push(queue, {"n": 1}).discard()
+            manager.push(queue)
+            manager.push(queue)
+            manager.schedulers.upsert(queue, "s", every=60)
+            Queue(queue, manager).limits.set_concurrency(1)
+            h.worker(queue, lambda job: hang())
+        h.run_until_idle()
+        counts = {}
+        for query in (*queries, "page=jobs&text=n", "period=day"):
+            trips.clear()
+            assert web.get(f"?{query}").status_code == 200
+            counts[query] = len(trips)
+        return counts
+
+    few = trips_with_more("a")
+    assert all(few.values())
+    assert trips_with_more("bcd") == few
+
+
+def totals(manager):
+    """Completed and dead jobs in the charts of an hour, a day and two weeks."""
+    pages = (client(manager).get(f"?period={period}").text for period in ("", "day", "two-weeks"))
+    return [re.search(r"</i>(\d+) completed <.*?</i>(\d+) dead", page).groups() for page in pages]
+
+
+def work_for_weeks(manager, clock):
+    for queue, hours in (("a", 48), ("b", 13 * 24), ("a", 2), ("q", 0)):
+        manager.push(queue)
+        manager.ack(manager.pull(queue))
+        fail(manager, "no")
+        clock.advance(seconds=hours * 3600)
+        manager.run_pending()
+
+
+def test_the_chart_covers_an_hour_a_day_or_two_weeks(manager, clock):
+    work_for_weeks(manager, clock)
+    assert totals(manager) == [("1", "1"), ("2", "2"), ("3", "3")]
+
+
+def test_a_read_only_view_has_the_same_charts(path, clock):
+    with QueueManager(path, clock=clock, background=False) as manager:
+        work_for_weeks(manager, clock)
+    view = QueueManager.open_readonly(path, clock=clock)
+    assert totals(view) == [("1", "1"), ("2", "2"), ("3", "3")]
+
+
+def selection(action, *jobs):
+    return f"?page=confirm&do={action}-selected&" + "&".join(f"job-{job.id}=on" for job in jobs)
+
+
+def test_only_selected_dead_letters_are_retried(manager):
+    first, second, other = (fail(manager, "no") for _ in range(3))
+    waiting, web = manager.push("r"), client(manager)
+    address = selection("retry", first, waiting, second)
+    assert "Skipping 1 selected job" in web.get(address).text
+    assert "Retried 2 jobs." in press(web, address, "Retry")
+    assert manager.get_jobs("q", "failed") == [other]
+
+
+def test_a_removal_needs_permission_and_skips_jobs_that_changed_after_its_confirmation(manager):
+    started, gone, removed, other = (manager.push(queue) for queue in "abcc")
+    web, address = client(manager), selection("remove", started, gone, removed)
+    (button,) = addresses(web.get(address).text, "formaction")
+    viewer = client(manager, "look")
+    assert "job-" not in viewer.get("?page=jobs").text
+    assert (viewer.post(button, headers=OWN).status_code, web.post(button).status_code) == (
+        403,
+        403,
+    )
+    manager.pull("a")
+    gone.remove()
+    assert "Removed 1 job." in web.get(web.post(button, headers=OWN).location).text
+    assert set(manager.find_jobs(None).jobs) == {started, other}
+    assert "No job is selected" in web.get(selection("remove")).text
