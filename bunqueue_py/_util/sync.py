@@ -281,6 +281,9 @@ CHILD_NAME = "bunqueue-child"
 """The names of the processes of workers begin with this."""
 
 
+is_inspecting = threading.Event()
+"""Set while a command imports the application to learn its settings. Managers are then inert."""
+
 child_is_ready = threading.Event()
 """Set in a worker's process when it has imported its handlers."""
 

@@ -1,27 +1,27 @@
-"""The commands. Each takes the parsed arguments and returns an exit code."""
+"""The commands that show and change jobs and queues. Each takes the parsed arguments and returns
+an exit code."""
 
 from __future__ import annotations
 
 import json
-import sys
-import threading
 from argparse import Namespace
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import Any, NoReturn
+from typing import Any
 
 from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py._util.sync import wait_for_event
-from bunqueue_py.cli.location import Location, database_at, find_location
+from bunqueue_py.cli.app import load_app
+from bunqueue_py.cli.inputs import STATES, look_up, read_text, require_queues
+from bunqueue_py.cli.location import FileLocation, database_at, file_of, find_location
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
     EXIT_OK,
     Alert,
-    clear_screen,
+    command_line,
     confirm,
+    local_time,
     print_json,
     print_lines,
     print_table,
@@ -39,109 +39,16 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
-from bunqueue_py.model.figures import QueueOverview
+from bunqueue_py.model.links import FAIL, UNMET, policy_of, status_of
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.tracebacks import as_text, has_details
 from bunqueue_py.storage.postgres import is_postgres_address
+from bunqueue_py.storage.sqlite.paths import absolute
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
-WATCH_SECONDS = 2
 MAX_MATCHES = 1_000_000
-MAX_STDIN = 64 * 1024 * 1024
-
-STATES = {
-    "waiting": ("waiting", "prioritized"),
-    **{name: (name,) for name in ("delayed", "waiting-children", "active", "completed", "failed")},
-}
-"""The values of `--state`. Jobs with a priority count as waiting, as they do in `status`."""
-
-# -- status ----------------------------------------------------------------------------------------
-
-
-def show_status(args: Namespace) -> int:
-    location = find_location(args)
-    if not args.watch:
-        queues = _read_queues(args, location)
-        _print_queues(args, location, queues)
-        return _check_thresholds(args, queues)
-    with suppress(KeyboardInterrupt):
-        while _print_queues(args, location, queues := _read_queues(args, location)):
-            _check_thresholds(args, queues)
-            wait_for_event(threading.Event(), WATCH_SECONDS)
-    return EXIT_OK
-
-
-def _read_queues(args: Namespace, location: Location) -> list[QueueOverview]:
-    with location.open_for_reading() as manager:
-        queues = manager.overview()
-    _require_queues(args.queues, [queue.name for queue in queues])
-    return [queue for queue in queues if not args.queues or queue.name in args.queues]
-
-
-def _print_queues(args: Namespace, location: Location, queues: list[QueueOverview]) -> bool:
-    """Returns whether stdout still has a reader."""
-    if args.json:
-        has_reader = print_json([_queue_fields(queue) for queue in queues])
-    else:
-        if args.watch:
-            clear_screen()
-        head = ["queue", "waiting", "oldest", "running", "later", "dead", "last hour"]
-        has_reader = print_table(head, [_queue_row(queue) for queue in queues], head[1:-1])
-    if location.why_not_connected is not None:
-        say(f"read from the file: {location.why_not_connected}")
-    return has_reader
-
-
-def _check_thresholds(args: Namespace, queues: list[QueueOverview]) -> int:
-    code = EXIT_OK
-    for queue in queues:
-        # a pause is deliberate, and no reason to restart a container
-        waited = 0 if queue.paused else queue.oldest_ready_age or 0
-        if args.max_wait is not None and waited > args.max_wait:
-            say(f"{queue.name}: a job has waited {time_span(waited)}, more than --max-wait")
-            code = EXIT_NEGATIVE
-        if args.max_failed is not None and queue.counts.failed > args.max_failed:
-            dead = counted(queue.counts.failed, "dead letter")
-            say(f"{queue.name}: {dead}, more than --max-failed")
-            code = EXIT_NEGATIVE
-    return code
-
-
-def _queue_fields(queue: QueueOverview) -> dict[str, Any]:
-    return {
-        "queue": queue.name,
-        "waiting": queue.ready,
-        "oldest_s": queue.oldest_ready_age,
-        "running": queue.counts.active,
-        "concurrency": queue.concurrency,
-        "later": queue.counts.delayed + queue.counts.waiting_children,
-        "dead": queue.counts.failed,
-        "completed_last_hour": sum(queue.completed_by_minute),
-        "failed_last_hour": sum(queue.failed_by_minute),
-        "paused": queue.paused,
-        "paused_since": queue.paused_since,
-    }
-
-
-def _queue_row(queue: QueueOverview) -> list[str]:
-    counts, failed = queue.counts, sum(queue.failed_by_minute)
-    return [
-        queue.name + (" (paused)" if queue.paused else ""),
-        f"{queue.ready:,}",
-        "-" if queue.oldest_ready_age is None else time_span(queue.oldest_ready_age),
-        f"{counts.active:,}" + ("" if queue.concurrency is None else f" / {queue.concurrency:,}"),
-        f"{counts.delayed + counts.waiting_children:,}",
-        Alert(f"{counts.failed:,}") if counts.failed else "0",
-        f"{sum(queue.completed_by_minute):,} completed"
-        + (f", {failed:,} failed" if failed else ""),
-    ]
-
-
-def _require_queues(names: Sequence[str], existing: Sequence[str]) -> None:
-    for name in names:
-        if name not in existing:
-            some = ", ".join([*existing[:10], *["..."] * (len(existing) > 10)]) or "none"
-            raise BunqueueError(f"there is no queue {name!r}; the queues are: {some}")
-
+MAX_ADVISED = 20
+"""The most jobs that a suggested `retry` names."""
 
 # -- jobs and job ----------------------------------------------------------------------------------
 
@@ -156,14 +63,15 @@ def show_jobs(args: Namespace) -> int:
             look_at=max(args.look_at, args.limit),
             **_search_terms(args),
         )
-        if not search.total:
-            _require_queues([args.queue], manager.queues())
+        if not search.total and args.queue is not None:
+            require_queues([args.queue], manager.queues())
     if args.json:
-        print_json([_job_fields(job) for job in search.jobs])
+        print_json([job_fields(job) for job in search.jobs])
     elif search.jobs:
         rows = [
             [
                 job.id,
+                *[job.queue] * (args.queue is None),
                 job.name,
                 Alert(job.state) if job.state == "failed" else str(job.state),
                 _age(job, now),
@@ -171,7 +79,8 @@ def show_jobs(args: Namespace) -> int:
             ]
             for job in search.jobs
         ]
-        print_table(["id", "name", "state", "since", "last error"], rows, ["since"])
+        head = ["id", *["queue"] * (args.queue is None), "name", "state", "since", "last error"]
+        print_table(head, rows, ["since"])
     if not search.matches:
         say("no job was found")
     elif args.limit < search.matches:
@@ -184,9 +93,11 @@ def show_jobs(args: Namespace) -> int:
 
 
 def show_job(args: Namespace) -> int:
-    with find_location(args).open_for_reading() as manager:
-        job, now = _look_up(manager, args.job), manager.now
-        log, values = job.logs().entries, {}
+    location = find_location(args)
+    with location.open_for_reading() as manager:
+        job, now = look_up(manager, args.job), manager.now
+        log, why, values = job.logs().entries, job.why_waiting(), {}
+        to_retry = _jobs_to_retry(manager, job) if job.state == "failed" and not args.json else []
         for title, attribute in (("data", "data"), ("result", "return_value")):
             try:
                 with for_display():
@@ -195,15 +106,17 @@ def show_job(args: Namespace) -> int:
                 say(f"its {title} cannot be shown: {error}")
     if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
-        print_json({**_job_fields(job), **more, **values})
+        print_json({**job_fields(job), **more, **values, "why_waiting": why})
         return EXIT_OK
     lines, previous = [f"{job.name} of {job.queue}: {_summary(job, now)}"], None
+    if why is not None:
+        lines.append(f"why     {why}")
     for run in job.failed_attempts:
         took = "-" if run.duration is None else time_span(run.duration)
         named = with_error_type(run.error, run.error_type)
         text = "the same" if named == previous else named
         lines.append(
-            f"  {run.attempt}  {_local(run.failed_at)}  {took}  {run.worker or '-'}  {text}"
+            f"  {run.attempt}  {local_time(run.failed_at)}  {took}  {run.worker or '-'}  {text}"
         )
         previous = named
     if job.error is not None and job.error not in [run.error for run in job.failed_attempts[-1:]]:
@@ -212,14 +125,46 @@ def show_job(args: Namespace) -> int:
         lines += [f"  {line}" for line in as_text(job.stacktrace).split("\n")]
     else:
         lines += [line for line in job.stacktrace if line.startswith("  File ")][-1:]
-    lines += [f"log     {_local(line.at)}  {line.level}  {line.text}" for line in log]
+    lines += [f"log     {local_time(line.at)}  {line.level}  {line.text}" for line in log]
     for title, value in values.items():
         if value is not None:
             lines.append(f"{title:8}{json.dumps(value, ensure_ascii=False)}")
     print_lines(lines)
-    if job.state == "failed":
-        say(f"again with: bunqueue-py retry {job.id}")
+    if to_retry:
+        say(f"again with: {command_line(args, 'retry', *to_retry)}")
+    elif job.finished_at is None and location.why_not_connected is not None:
+        say(f"read from the file: {location.why_not_connected}")
     return EXIT_OK
+
+
+def _jobs_to_retry(manager: BaseManager, job: Job) -> list[str]:
+    """The ids of the dead letter and, before it, of the dead letters that it depends on. Empty if
+    a retry would be refused anyway, or if they are too many."""
+    ids: list[str] = []
+    seen = {job.id}
+
+    def visit(dead: Job) -> bool:
+        if dead.custom_id is not None:
+            holder = manager.get_job(queue=dead.queue, custom_id=dead.custom_id)
+            if holder is not None and holder.finished_at is None:
+                return False
+        links = dead._extras and dead._extras.links
+        edges = {} if not links else links.edges
+        if isinstance(edges, int):  # a read-only view has only the number of so many edges
+            return False
+        for other_id, edge in edges.items():
+            if (status_of(edge), policy_of(edge)) == (UNMET, FAIL) and other_id not in seen:
+                other = manager.get_job(other_id)
+                if other is None:
+                    return False
+                if other.state == "failed":
+                    seen.add(other_id)
+                    if len(seen) > MAX_ADVISED or not visit(other):
+                        return False
+        ids.append(dead.id)
+        return True
+
+    return ids if visit(job) else []
 
 
 def _summary(job: Job, now: datetime) -> str:
@@ -235,7 +180,7 @@ def _summary(job: Job, now: datetime) -> str:
     return f"{job.state} for {age}, {attempt}{progress}"
 
 
-def _job_fields(job: Job) -> dict[str, Any]:
+def job_fields(job: Job) -> dict[str, Any]:
     names = (
         "id queue name custom_id state priority progress attempts_made max_attempts created_at "
         "run_at started_at finished_at failed_reason error"
@@ -247,76 +192,11 @@ def _age(job: Job, now: datetime) -> str:
     return time_span((now - job.entered_at).total_seconds())
 
 
-def _local(timestamp: datetime) -> str:
-    return f"{timestamp.astimezone():%Y-%m-%d %H:%M:%S}"
-
-
 def _search_terms(args: Namespace) -> SearchTerms:
     return {"name": args.name, "error": args.error, "text": args.find}
 
 
-def _look_up(manager: BaseManager, text: str) -> Job:
-    queue, slash, custom_id = text.partition("/")
-    job = None
-    with suppress(ValidationError):  # no job has such a name
-        job = manager.get_job(queue=queue, custom_id=custom_id) if slash else manager.get_job(text)
-    if job is None:
-        raise JobNotFoundError(f"there is no job {one_line(text)!r}", job_id=text)
-    return job
-
-
-# -- add -------------------------------------------------------------------------------------------
-
-
-def add_job(args: Namespace) -> int:
-    if args.timeout is not None and not args.wait:
-        raise ValidationError("--timeout needs --wait")
-    location = find_location(args)
-    data = _parse_json(_read_stdin() if args.data == "-" else args.data)
-    names = ("delay", "priority", "attempts", "custom_id")
-    options = {name: getattr(args, name) for name in names if getattr(args, name) is not None}
-    with location.open_for_writing() as manager:
-        job = manager.push(args.queue, data, name=args.name, **options)
-        if job.duplicate:
-            say(f"nothing was added: job {job.id} has this custom id, and is unfinished")
-        if args.wait:
-            if not any(job.queue in worker.queues for worker in manager.workers.list()):
-                say(f"{job.queue} has no worker now; job {job.id} waits for one")
-            print_json(job.result(args.timeout))
-            return EXIT_OK
-    # after the close, when the job is on disk
-    if args.json:
-        print_json(_job_fields(job))
-    else:
-        print_lines([job.id])
-    return EXIT_OK
-
-
-def _read_stdin() -> str:
-    data = b"" if sys.stdin is None else sys.stdin.buffer.read(MAX_STDIN + 1)
-    if len(data) > MAX_STDIN:
-        raise ValidationError(f"stdin is longer than {MAX_STDIN:,} bytes")
-    try:
-        # PowerShell writes UTF-16, and some editors put a byte order mark before UTF-8
-        return data.decode(json.detect_encoding(data))
-    except UnicodeDecodeError as error:
-        raise ValidationError(f"stdin is not valid text: {error}") from None
-
-
-def _parse_json(text: str) -> Any:
-    def refuse(constant: str) -> NoReturn:
-        raise ValueError(f"{constant} is not a number")
-
-    try:
-        return json.loads(text, parse_constant=refuse)
-    except (ValueError, RecursionError) as error:
-        example = """'{"to": "ada"}' or '"some text"'"""
-        raise ValidationError(
-            f"the data is not valid JSON ({error}); write, for example, {example}"
-        ) from None
-
-
-# -- retry and remove ------------------------------------------------------------------------------
+# -- retry, remove, cancel and promote -------------------------------------------------------------
 
 
 def retry_jobs(args: Namespace) -> int:
@@ -326,7 +206,8 @@ def retry_jobs(args: Namespace) -> int:
         raise ValidationError("give --one or --spread, not both")
     filters, newest_id = _select_dead_letters(args)
     if args.one:
-        say(f"retrying the newest job; check its outcome with: bunqueue-py job {newest_id}")
+        check = command_line(args, "job", newest_id)
+        say(f"retrying the newest job; check its outcome with: {check}")
         return _change_each(args, [newest_id], Job.retry, "retried")
     if not (args.yes or confirm("Retry them?")):
         return EXIT_NEGATIVE
@@ -337,7 +218,7 @@ def retry_jobs(args: Namespace) -> int:
         count = sum(cause.count for cause in remaining)
         say(
             f"{counted(count, 'dead letter')} could not be retried; "
-            f"to see why: bunqueue-py retry {remaining[0].newest_id}"
+            f"to see why: {command_line(args, 'retry', remaining[0].newest_id)}"
         )
     return _report(args, "retried", done)
 
@@ -347,7 +228,7 @@ def remove_jobs(args: Namespace) -> int:
         return _change_each(args, _named_jobs(args), Job.remove, "removed")
     if args.state is None:
         raise ValidationError("--all needs --state, such as --state failed")
-    if args.state != "failed":
+    if STATES[args.state] != ("failed",):
         return _remove_matching(args)
     filters, _ = _select_dead_letters(args)
     if not (args.yes or confirm("Remove them permanently?")):
@@ -357,10 +238,33 @@ def remove_jobs(args: Namespace) -> int:
     return _report(args, "removed", done)
 
 
+def cancel_jobs(args: Namespace) -> int:
+    def cancel(job: Job) -> bool:
+        manager: Any = job._manager
+        try:
+            is_cancelled: bool = manager.cancel(job, args.reason or "from the command line")
+        except JobStateError:
+            return job.discard()
+        if not is_cancelled:
+            raise JobStateError(f"job {job.id} has finished already", job_id=job.id)
+        return True
+
+    return _change_each(args, _named_jobs(args), cancel, "cancelled")
+
+
+def promote_jobs(args: Namespace) -> int:
+    if not _is_for_all(args):
+        return _change_each(args, _named_jobs(args), Job.promote, "promoted")
+    with find_location(args).open_for_writing() as manager:
+        require_queues([args.all], manager.queues())
+        done = manager.promote_all(args.all)
+    return _report(args, "promoted", done)
+
+
 def _remove_matching(args: Namespace) -> int:
     states = STATES[args.state]
     with find_location(args).open_for_reading() as manager:
-        _require_queues([args.all], manager.queues())
+        require_queues([args.all], manager.queues())
         search = manager.find_jobs(
             args.all, states, limit=MAX_MATCHES, look_at=MAX_MATCHES, **_search_terms(args)
         )
@@ -386,9 +290,7 @@ def _is_for_all(args: Namespace) -> bool:
 
 def _named_jobs(args: Namespace) -> list[str]:
     names = (
-        filter(None, map(str.strip, _read_stdin().splitlines()))
-        if args.jobs == ["-"]
-        else args.jobs
+        filter(None, map(str.strip, read_text().splitlines())) if args.jobs == ["-"] else args.jobs
     )
     return list(dict.fromkeys(names))
 
@@ -398,7 +300,7 @@ def _select_dead_letters(args: Namespace) -> tuple[dict[str, Any], str]:
     ones, and the id of the newest."""
     filters: dict[str, Any] = {**_search_terms(args)}
     with find_location(args).open_for_reading() as manager:
-        _require_queues([args.all], manager.queues())
+        require_queues([args.all], manager.queues())
         age = to_ms(args.older_than or 0, "--older-than")
         until = manager.now - timedelta(milliseconds=age) if age else None
         causes = manager.dlq_causes(args.all, older_than=until, **filters)
@@ -418,7 +320,7 @@ def _change_each(
     with find_location(args).open_for_writing() as manager:
         for name in names:
             try:
-                done += change(_look_up(manager, name))
+                done += change(look_up(manager, name))
             except (JobNotFoundError, JobStateError, DuplicateJobError) as error:
                 say(str(error))
                 code = EXIT_NEGATIVE
@@ -446,7 +348,7 @@ def resume_queues(args: Namespace) -> int:
 
 def _change_queues(args: Namespace, change: Callable[[BaseManager, str], None], action: str) -> int:
     with find_location(args).open_for_writing() as manager:
-        _require_queues(args.queues, manager.queues())
+        require_queues(args.queues, manager.queues())
         for name in args.queues:
             change(manager, name)
     if args.json:
@@ -456,10 +358,28 @@ def _change_queues(args: Namespace, change: Callable[[BaseManager, str], None], 
     return EXIT_OK
 
 
-# -- move ------------------------------------------------------------------------------------------
+# -- backup and move -------------------------------------------------------------------------------
+
+
+def back_up(args: Namespace) -> int:
+    location, target = find_location(args), absolute(args.target, "TARGET")
+    with location.open_for_reading() as manager:
+        if isinstance(location, FileLocation) and location.why_not_connected is not None:
+            SqliteStorage(location.path).backup(target)
+        else:
+            manager.backup(target)  # type: ignore[union-attr]
+    if args.json:
+        print_json({"backup": target})
+    else:
+        say(f"copied the queues to {target}")
+    return EXIT_OK
 
 
 def move_queues(args: Namespace) -> int:
+    if args.file is None and (app := load_app(args)) is not None:
+        args.file = file_of(app)
+    elif args.file is None or args.app:
+        raise ValidationError("move takes either FILE or --app, and then the ADDRESS")
     if args.at or args.serializer:
         raise ValidationError(
             "move takes no --at, and no --serializer: it does not decode job data"

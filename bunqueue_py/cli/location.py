@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import os
-import sys
 from argparse import Namespace
+from copy import copy
+from dataclasses import replace
 from importlib import import_module
-from typing import Any, NoReturn
+from typing import NoReturn
 
+from bunqueue_py.cli.app import App, import_from_here, load_app
 from bunqueue_py.cli.output import say
 from bunqueue_py.client.default_manager import DATA_PATH
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import SerializationError, StorageError, ValidationError
-from bunqueue_py.model.import_path import import_object
-from bunqueue_py.serializers import JsonSerializer, Serializer
 from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
 from bunqueue_py.storage.sqlite.connection import read_header
 from bunqueue_py.storage.sqlite.database import VERSION, read_meta
@@ -24,24 +24,9 @@ from bunqueue_py.storage.sqlite.paths import absolute
 from bunqueue_py.storage.sqlite.reader import Reader
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
+NOT_OPEN = "no process has it open"
 ANSWER_TIMEOUT = 10
 """Seconds after which a command gives up on an owner or a server that does not answer."""
-
-
-def import_from_here(path: str) -> Any:
-    """Imports `module:name`, also from the current folder, as `python -m` would."""
-    module, _, name = path.partition(":")
-    if not all(part.isidentifier() for part in f"{module}.{name}".split(".")):
-        raise ValidationError(f"{path!r} is not MODULE:NAME, such as shop.jobs:tasks")
-    if os.getcwd() not in sys.path:
-        sys.path.insert(0, os.getcwd())
-    try:
-        return import_object(path)
-    except (ModuleNotFoundError, AttributeError) as error:
-        # an error inside the module keeps its traceback
-        if f".{error.name}." not in f".{module}.{name}.":
-            raise
-        raise ValidationError(f"{path} cannot be imported: {error}") from None
 
 
 class _MissingSerializer:
@@ -53,22 +38,25 @@ class _MissingSerializer:
 
     def dumps(self, value: object) -> NoReturn:
         raise SerializationError(
-            f"the queues use the serializer {self.name!r}: name it with --serializer MODULE:NAME"
+            f"the queues use the serializer {self.name!r}: name the application with "
+            "--app MODULE:NAME, or the serializer with --serializer MODULE:NAME"
         )
 
     def loads(self, data: bytes) -> NoReturn:
         self.dumps(data)
 
 
-def _config_for(args: Namespace, stored_serializer: object) -> ManagerConfig:
-    serializer: Serializer = JsonSerializer()
+def _config_for(args: Namespace, app: App | None, stored_serializer: object) -> ManagerConfig:
+    config = ManagerConfig() if app is None else app.config
+    serializer = config.serializer
     if args.serializer is not None:
         serializer = import_from_here(args.serializer)
-    elif stored_serializer not in (None, serializer.name):
+    elif app is None and stored_serializer not in (None, serializer.name):
         serializer = _MissingSerializer(str(stored_serializer))
-    # The application's settings are not stored. With the defaults, a command that opens a file
-    # would delete what the application keeps.
-    return ManagerConfig(
+    # The settings of the running service are not stored. With others, a command that opens a file
+    # could delete what the service keeps.
+    return replace(
+        config,
         serializer=serializer,
         keep_completed=None,
         keep_logs_jobs=1_000_000,
@@ -79,23 +67,55 @@ def _config_for(args: Namespace, stored_serializer: object) -> ManagerConfig:
 
 def find_location(args: Namespace) -> Location:
     """Raises `StorageError` if there is no such file or schema. Never creates one."""
+    app = load_app(args)
+    if app is not None and args.at is None:
+        if isinstance(app.storage, PostgresStorage):
+            storage = app.storage
+            database = database_at(storage._address, storage.schema, storage._listen_address)
+            return DatabaseLocation(database, args, app)
+        return FileLocation(file_of(app), args, app)
     where = os.environ.get(DATA_PATH) if args.at is None else args.at
     if not where:
         raise ValidationError(
-            f"name the queues with --at postgresql://... or --at FILE, or set {DATA_PATH}"
+            "name the queues with --app MODULE:NAME, --at postgresql://... or --at FILE, or set "
+            + DATA_PATH
         )
-    return (
-        DatabaseLocation(where, args) if is_postgres_address(where) else FileLocation(where, args)
-    )
+    if is_postgres_address(where):
+        return DatabaseLocation(database_at(where), args, app)
+    return FileLocation(where, args, app)
 
 
-def database_at(address: str) -> PostgresStorage:
+def file_of(app: App) -> str:
+    if not isinstance(app.storage, SqliteStorage):
+        raise ValidationError(
+            f"{app.path} keeps its jobs {describe_storage(app.storage)}, and not in a file that "
+            'this command can use: give it one, as in Tasks("jobs.db")'
+        )
+    return app.storage._path
+
+
+def describe_storage(storage: object) -> str:
+    """Says where the jobs are, without a password."""
+    if isinstance(storage, PostgresStorage):
+        from bunqueue_py.engines.postgres.connection import Address
+
+        return f"in schema {storage.schema!r} of {Address(storage._address)}"
+    if isinstance(storage, SqliteStorage):
+        return f"in the file {storage._path}"
+    return "in memory" if storage is None else f"in {storage!r}"
+
+
+def database_at(
+    address: str, schema: str | None = None, listen_address: str | None = None
+) -> PostgresStorage:
     """Disables maintenance tasks, which need the application's settings."""
     try:
         import_module("bunqueue_py.engines.postgres.connection")
     except ImportError as error:
         raise ValidationError(str(error)) from None
-    return PostgresStorage(address, timeout=ANSWER_TIMEOUT, duties=False)
+    return PostgresStorage(
+        address, schema=schema, timeout=ANSWER_TIMEOUT, listen_address=listen_address, duties=False
+    )
 
 
 class DatabaseLocation:
@@ -103,9 +123,9 @@ class DatabaseLocation:
 
     why_not_connected = None
 
-    def __init__(self, address: str, args: Namespace) -> None:
-        self._storage = database_at(address)
-        self._config = _config_for(args, self._require_schema())
+    def __init__(self, storage: PostgresStorage, args: Namespace, app: App | None) -> None:
+        self._storage, self.app = storage, app
+        self._config = _config_for(args, app, self._require_schema())
 
     def _require_schema(self) -> str:
         """Raises `StorageError` if the schema is missing. Returns the name of its serializer."""
@@ -126,13 +146,22 @@ class DatabaseLocation:
         self._require_schema()
         return QueueManager(self._storage, config=self._config)
 
-    open_for_reading = open_for_writing
+    def open_for_reading(self) -> QueueManager:
+        """Writes nothing: it needs only the right to read, and does not migrate the schema under
+        the workers of an older release."""
+        storage = copy(self._storage)
+        storage._reads_only = True
+        return QueueManager(storage, config=self._config)
+
+    connect_if_open = open_for_reading
+    connect_if_possible = open_for_writing
 
 
 class FileLocation:
     """An existing file of queues."""
 
-    def __init__(self, path: str, args: Namespace) -> None:
+    def __init__(self, path: str, args: Namespace, app: App | None) -> None:
+        self.app = app
         self.path = os.path.realpath(absolute(path, "--at"))
         name, self._version = Reader(self.path).read(
             lambda connection: (
@@ -140,7 +169,7 @@ class FileLocation:
                 read_header(connection).version,
             )
         )
-        self._config = _config_for(args, name)
+        self._config = _config_for(args, app, name)
         #: why `open_for_reading` could not connect to an owner the last time
         self.why_not_connected: str | None = None
 
@@ -149,9 +178,9 @@ class FileLocation:
         storage = SqliteStorage(self.path, lock_timeout=timeout, answer_timeout=ANSWER_TIMEOUT)
         return QueueManager(storage, config=self._config, share="join")
 
-    def open_for_reading(self) -> QueueManager | ReadonlyManager:
-        """Connects to the owner if possible, and otherwise opens a read-only view of the file."""
-        self.why_not_connected = None
+    def connect_if_open(self) -> QueueManager | None:
+        """Connects to the owner; returns `None` if no process has the file open. Raises
+        `StorageError` if the owner cannot be reached."""
         owner = read_owner(f"{self.path}.lock")
         why = f"{owner} has opened it without share=True"
         # even if its pid is unknown here: it may run in another container
@@ -160,8 +189,20 @@ class FileLocation:
                 return self.connect(0.001)
             except StorageError as error:
                 why = f"cannot connect to the owner, {owner}: {error}"
-        self.why_not_connected = why if owner.may_live else "no process has it open"
-        return QueueManager.open_readonly(self.path, self._config.serializer)
+        if owner.may_live:
+            raise StorageError(why)
+        return None
+
+    def open_for_reading(self) -> QueueManager | ReadonlyManager:
+        """Connects to the owner if possible, and otherwise opens a read-only view of the file."""
+        try:
+            manager = self.connect_if_open()
+            self.why_not_connected = NOT_OPEN if manager is None else None
+        except StorageError as error:
+            manager, self.why_not_connected = None, str(error)
+        return manager or QueueManager.open_readonly(self.path, self._config.serializer)
+
+    connect_if_possible = open_for_reading
 
     def open_for_writing(self) -> QueueManager:
         """Connects to the owner, or becomes the owner, so that a service can still start."""

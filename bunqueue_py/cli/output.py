@@ -5,9 +5,14 @@ from __future__ import annotations
 import errno
 import json
 import os
+import re
+import shlex
 import shutil
+import subprocess
 import sys
+from argparse import Namespace
 from collections.abc import Container, Sequence
+from datetime import datetime
 from typing import Any, TextIO
 from unicodedata import combining, east_asian_width
 
@@ -18,6 +23,8 @@ from bunqueue_py.errors import BunqueueError, ValidationError
 EXIT_OK, EXIT_NEGATIVE, EXIT_USAGE, EXIT_UNAVAILABLE = range(4)
 """The exit codes."""
 
+# not the example "user:password@" of our own messages
+_PASSWORD = re.compile(r"(://[^\s:/@]*:)(?!password@)\S+(?=@)|(password=)[^\s&]+")
 _GAP = "  "
 _MIN_TRUNCATED_WIDTH = 12
 _BOLD, _RED = 1, 31
@@ -50,9 +57,27 @@ def say(text: str, end: str = "\n") -> None:
     _print_to(sys.stderr, visible(text) + end)
 
 
-def print_lines(lines: Sequence[str]) -> None:
-    """Prints lines of data."""
-    _print_to(sys.stdout, "".join(f"{visible(line)}\n" for line in lines))
+def without_password(text: str) -> str:
+    """Hides passwords, since a message may quote an address."""
+    return _PASSWORD.sub(r"\1\2***", text)
+
+
+def command_line(args: Namespace, *words: str) -> str:
+    """A command to paste, with the options by which this one has found the queues."""
+    line = ["bunqueue-py", *words]
+    for option in ("app", "at", "serializer"):
+        if (value := getattr(args, option)) is not None:
+            line += [f"--{option}", without_password(value)]
+    return subprocess.list2cmdline(line) if sys.platform == "win32" else shlex.join(line)
+
+
+def local_time(timestamp: datetime) -> str:
+    return f"{timestamp.astimezone():%Y-%m-%d %H:%M:%S}"
+
+
+def print_lines(lines: Sequence[str]) -> bool:
+    """Prints lines of data. Returns whether stdout still has a reader."""
+    return _print_to(sys.stdout, "".join(f"{visible(line)}\n" for line in lines))
 
 
 def print_json(value: Any) -> bool:

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 from argparse import Namespace
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
+from bunqueue_py._util import logs
 from bunqueue_py._util.durations import shown
-from bunqueue_py.cli.location import find_location, import_from_here
+from bunqueue_py.cli.app import APP, app_path, import_from_here
+from bunqueue_py.cli.location import describe_storage, find_location
 from bunqueue_py.cli.output import EXIT_OK, print_json, print_lines, say
+from bunqueue_py.client.manager import checked_storage
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
 from bunqueue_py.workers.worker import Worker
@@ -19,7 +24,14 @@ def run_workers(args: Namespace) -> int:
         raise ValidationError(
             "run takes no --at, --json or --serializer: the module configures the storage"
         )
+    if args.target and args.app and args.target != args.app:
+        raise ValidationError("name the application once: as MODULE:NAME, or with --app")
+    args.target = args.target or app_path(args)
+    if args.target is None:
+        raise ValidationError(f"name the application, as in: run shop:tasks. Or set {APP}")
     target = import_from_here(args.target)
+    # after the import, so that the application's own logging.basicConfig() takes effect
+    logs.show(args.log_level)
     options = {"concurrency": args.concurrency, "executor": args.executor}
     options = {name: value for name, value in options.items() if value is not None}
     if isinstance(target, Tasks):
@@ -30,10 +42,26 @@ def run_workers(args: Namespace) -> int:
         raise ValidationError(
             f"{args.target} is already configured; worker options apply only to a Tasks object"
         )
-    for worker in [target] if isinstance(target, Worker) else target:
-        worker.on("ready", partial(say, f"{worker!r} runs until SIGTERM or Ctrl-C"))
+    workers = [target] if isinstance(target, Worker) else list(target)
+    manager: Any = workers[0]._manager
+    storage = checked_storage(manager._source)
+    _announce("INFO", f"the jobs are {describe_storage(storage)}")
+    if storage is None:
+        _announce(
+            "WARNING",
+            "jobs in memory are lost at exit, and no other process can add any: name a file, as "
+            'in Tasks("jobs.db")',
+        )
+    for worker in workers:
+        worker.on("ready", partial(_announce, "INFO", f"{worker!r} runs until SIGTERM or Ctrl-C"))
     target.run()
     return EXIT_OK
+
+
+def _announce(level: str, text: str) -> None:
+    """Prints a line like those of the log, whatever the level and wherever the log goes."""
+    record = logging.makeLogRecord({"name": "bunqueue_py", "levelname": level, "msg": text})
+    say(logs.Formatter().format(record))
 
 
 def serve_dashboard(args: Namespace) -> int:
@@ -41,9 +69,8 @@ def serve_dashboard(args: Namespace) -> int:
     try:
         from bunqueue_py.web.server import LocalServer
 
-        server = LocalServer(
-            location.open_for_reading, args.port, args.hide, read_only=args.read_only
-        )
+        connect = location.open_for_reading if args.read_only else location.connect_if_possible
+        server = LocalServer(connect, args.port, args.hide, read_only=args.read_only)
     except ImportError as error:
         raise ValidationError(str(error)) from None
     except (OSError, OverflowError) as error:

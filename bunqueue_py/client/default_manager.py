@@ -83,6 +83,13 @@ def default_config() -> ManagerConfig | None:
     return None if _settings is None else _settings[2]
 
 
+def default_source() -> tuple[object, ManagerConfig | None]:
+    """The `storage` and `config` that the default manager is opened with."""
+    if _settings is None:
+        return os.environ.get(DATA_PATH) or None, None
+    return _settings[0], _settings[2]
+
+
 def _from_environment() -> QueueManager:
     path = os.environ.get(DATA_PATH)
     if not path:

@@ -27,6 +27,7 @@ from bunqueue_py._util.sync import (
     child_is_ready,
     in_child_of_worker,
     in_multiprocessing_child,
+    is_inspecting,
     make_lock,
     spawn,
     wait_for_event,
@@ -132,6 +133,7 @@ class QueueManager(BaseManager):
             share == "join" or isinstance(storage, PostgresStorage) or is_postgres_address(storage)
         )
         inert = in_child_of_worker() and not (connects and child_is_ready.is_set())
+        inert = inert or is_inspecting.is_set()
         checked = None if inert else checked_storage(storage)
         if config is not None and not isinstance(config, ManagerConfig):
             raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")
@@ -143,7 +145,7 @@ class QueueManager(BaseManager):
                 "pass background=False and step with run_pending()"
             )
         config, clock = config or ManagerConfig(), clock or SystemClock()
-        self._config = config
+        self._source, self._config = storage, config
 
         def ids() -> Ids:
             # a new generator each time, or a forked child would issue the tokens of its parent

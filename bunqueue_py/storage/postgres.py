@@ -32,6 +32,9 @@ class PostgresStorage:
     PostgresStorage('postgresql://...', schema='jobs')
     """
 
+    _reads_only = False
+    """For the commands that only read: the manager neither migrates nor writes anything."""
+
     def __init__(
         self,
         address: str,

@@ -26,7 +26,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 
 from bunqueue_py import errors
-from bunqueue_py._util import windows
+from bunqueue_py._util import logs, windows
 from bunqueue_py._util.durations import ms_to_datetime, shown, to_ms
 from bunqueue_py._util.sync import (
     CONNECTION,
@@ -388,6 +388,7 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
         text, stack = describe(error)
         send(pipe, "unusable", [text, list(stack)])
         return
+    logs.show_as_in_parent()
     child_is_ready.set()
     HandlerProcess(pipe, call, serializer, settings).serve()
 

@@ -71,6 +71,7 @@ nav:
       - testing.md
   - Run in production:
       - production.md
+      - troubleshooting.md
       - where_to_start_workers.md
       - desktop.md
       - several_processes.md

@@ -81,7 +81,7 @@ def test_the_command_connects_to_a_sharing_owner(run, path):
     with QueueManager(path, share=True) as manager:
         with Worker(Queue("q", manager), lambda job: 8 // job.data, concurrency=3):
             assert json.loads(run("status", "--json")[1])[0]["concurrency"] == 3
-            assert run("add", "q", "a", "--wait", "2") == (0, "4\n", "")
+            assert run("add", "q", "a", "--wait", "2")[:2] == (0, "4\n")
             assert run("add", "q", "a", "0", "--wait", "--attempts", "1")[0] == 1
         assert run("add", "q", "a", "--wait", "--timeout", "0", "--priority", "4")[0] == 1
         assert manager.pull("q").priority == 4

@@ -16,7 +16,7 @@ import pytest
 
 from bunqueue_py import Queue, QueueManager, Worker
 from tests.support import ROOT
-from tests.support.commands import COMMAND, running
+from tests.support.commands import COMMAND, lasting_lines, running, steps_of
 from tests.support.manual import blocks_of
 from tests.support.waiting import TIMEOUT, until
 
@@ -40,23 +40,16 @@ def dead_letter():
         manager.fail(manager.pull("q"), "a long story " * 20, unrecoverable=True)
 
 
-def lasting_lines(text):
-    """Without ids and times, and in no order: stdout and stderr may overtake each other."""
-    text = re.sub(r"\S*shop.py|[0-9a-f-]{36}|[\d-]{10} [\d:]{8}|[\d.]+ [sm]\b( \d+ s)?", "*", text)
-    return sorted(" ".join(line.split()) for line in text.splitlines())
-
-
 @pytest.mark.posix
 def test_the_documented_transcripts_match_beside_a_running_program():
     program, *transcripts = blocks_of((ROOT / "docs/command_line.md").read_text(encoding="utf-8"))
     Path("shop.py").write_text(program.code)
-    steps = [step for block in transcripts for step in re.split(r"(?m)^\$ ", block.code)[1:]]
+    steps = [step for block in transcripts for step in steps_of(block.code)]
     assert len(steps) > 10
     with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
         with QueueManager("jobs.db", share="join") as manager:
             until(lambda: manager.counts().failed == 3, "the payouts have failed")
-        for step in steps:
-            line, _, expected = step.partition("\n")
+        for line, expected in steps:
             assert lasting_lines(subprocess.getoutput(line)) == lasting_lines(expected), line
 
 
@@ -125,7 +118,9 @@ def test_watching_ends_quietly(dead_letter, end):
 
 def test_a_service_started_during_a_command_connects_to_it_and_takes_over_the_file(dead_letter):
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with running(*COMMAND, "add", "q", "double", "21", "--wait", **pipes) as process:
+    with running(
+        *COMMAND, "add", "q", "double", "21", "--wait", "--attempts", "1", **pipes
+    ) as process:
         assert b"no worker" in process.stderr.readline()
         with QueueManager("jobs.db", share=True) as manager:
             assert manager.health().owner == process.pid
@@ -164,3 +159,63 @@ def test_sigterm_ends_process_1_during_the_import(arguments):
     Path("shop.py").write_text("import signal\nsignal.raise_signal(signal.SIGTERM)")
     with running(*as_process_1, *COMMAND, *arguments) as process:
         assert process.wait(TIMEOUT) == 128 + signal.SIGTERM
+
+
+TALKATIVE = """
+import logging
+from bunqueue_py import Tasks
+tasks = Tasks(%s)
+@tasks.task
+def talk():
+    logging.getLogger("shop").debug("a detail")
+    logging.getLogger("shop").info("a line \\x1b[2J of the task")
+"""
+
+
+@pytest.mark.parametrize(
+    ("options", "has_detail"),
+    [([], False), (["--executor", "process"], False), (["--log-level", "debug"], True)],
+)
+@pytest.mark.posix
+def test_run_names_its_storage_and_shows_the_log_with_timestamps(options, has_detail, monkeypatch):
+    Path("shop.py").write_text(TALKATIVE % '"jobs.db"')
+    monkeypatch.setenv("BUNQUEUE_APP", "shop:tasks")
+    with (
+        QueueManager("jobs.db", share=True) as manager,
+        running(*COMMAND, "run", *options, stderr=subprocess.PIPE, text=True) as process,
+    ):
+        manager.push("default", name="talk").result(TIMEOUT)
+        process.terminate()
+        log = process.communicate(timeout=TIMEOUT)[1]
+    assert f"in the file {Path('jobs.db').absolute()}" in log
+    assert re.search(r"(?m)^[\d-]{10} [\d:,]{12} INFO shop: a line \\x1b\[2J of the task$", log)
+    assert ("a detail" in log, "WARNING" in log) == (has_detail, False)
+
+
+def test_run_warns_if_the_jobs_are_in_memory(monkeypatch):
+    monkeypatch.delenv("BUNQUEUE_DATA_PATH")
+    Path("shop.py").write_text(TALKATIVE % "")
+    with running(*COMMAND, "run", "shop:tasks", stderr=subprocess.PIPE, text=True) as process:
+        assert "the jobs are in memory" in process.stderr.readline()
+        assert "WARNING" in process.stderr.readline()
+
+
+def test_events_prints_one_object_per_line_until_its_reader_goes():
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    arguments = ["events", "q", "--type", "pushed", "--type", "Completed", "--json"]
+    with QueueManager("jobs.db", share=True) as manager:
+        with running(*COMMAND, *arguments, **pipes) as process:
+            assert "following events" in process.stderr.readline()
+            manager.push("other")
+            job = manager.push("q")
+            manager.ack(manager.pull("q"), {"sum": 3})
+            pushed, completed = (json.loads(process.stdout.readline()) for _ in range(2))
+            assert (pushed["type"], pushed["job_id"]) == ("pushed", job.id)
+            assert (completed["queue"], completed["result"]) == ("q", {"sum": 3})
+            process.stdout.close()
+            manager.push("q")
+            assert process.wait(TIMEOUT) == 0
+        with running(*COMMAND, "events", **pipes) as process:
+            process.stderr.readline()
+            job = manager.push("q")
+            assert process.stdout.readline().endswith(f'q  pushed  {job.id}  state="waiting"\n')

@@ -13,6 +13,7 @@ class FakeStatus:
     """The status of a worker, as the test sets it."""
 
     is_paused = paused = False
+    loop = None
 
     name = "w"
     concurrency = 2

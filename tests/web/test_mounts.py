@@ -85,6 +85,6 @@ def test_the_dashboard_works_under_a_nested_path(framework, tmp_path):
             assert (
                 ask("POST", pause, cookie="right=change", origin="http://other.example")[0] == 403
             )
-            assert "emails has no worker" in ask("GET", "", cookie="right=look")[1]
+            assert "no worker runs for queue" in ask("GET", "", cookie="right=look")[1]
             assert ask("POST", pause, cookie="right=change", origin=own) == (303, "?done=pause")
             assert "emails was paused" in ask("GET", "?done=pause", cookie="right=look")[1]

@@ -130,8 +130,9 @@ class PostgresEngine(EngineBase, PostgresOperations):
         with self._start_lock:
             if not self._has_started:
                 self.db.open()
-                self.maintenance.make_due()
-                self.loop.start()
+                if not self.storage._reads_only:
+                    self.maintenance.make_due()
+                    self.loop.start()
                 self._has_started = True
 
     def check_open(self) -> None:
@@ -192,7 +193,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
                 self.webhooks.close,
             ):
                 ended = end(self._seconds_left(deadline)) and ended
-            if self._has_started and self.version_error is None:
+            if self._has_started and self.version_error is None and not self.storage._reads_only:
                 self.feed.read()
                 self.session.end()
         except StorageError as error:

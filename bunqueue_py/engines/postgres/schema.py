@@ -30,12 +30,14 @@ _SETTINGS = (
 
 
 class Server(NamedTuple):
-    """What a manager learns when it opens the database. `identity`: see `IDENTITY`."""
+    """What a manager learns when it opens the database. `identity`: see `IDENTITY`. `version`:
+    that of the schema, which may be an older one for a manager that only reads."""
 
     identity: str
     needs_begin: bool
     round_trip_ms: float
     now_ms: int
+    version: int
 
 
 IDENTITY = "select concat(current_database(), ' ', extract(epoch from pg_postmaster_start_time()))"
@@ -91,6 +93,7 @@ class _Schema:
         self._name = storage.schema
         self._quoted = f'"{storage.schema}"'
         self._place = f"schema {storage.schema!r} of {address}"
+        self._reads_only = storage._reads_only
         self._timeout_s = storage._timeout_ms / 1000
         self._statement_timeout_s = min(5, self._timeout_s)
 
@@ -113,7 +116,21 @@ class _Schema:
                 f"{self._place} needs PostgreSQL {OLDEST_SERVER} or later and the encoding UTF8, "
                 f"not {int(version) // 10_000} and {encoding}"
             )
-        if read_only == "on":
+        if self._reads_only:
+            schema_version = self._checked_version(serializer, virtual_clock)
+            if self._is_renamed():
+                raise self._renamed_error()
+        else:
+            schema_version = VERSION
+            self._make_writable(serializer, virtual_clock, is_read_only=read_only == "on")
+        identity = self._value(IDENTITY)
+        began = elapsed.monotonic()
+        now = self._value("floor(date_part('epoch', clock_timestamp()) * 1000)::bigint")
+        round_trip_ms = (elapsed.monotonic() - began) * 1000
+        return Server(identity, isolation != "read committed", round_trip_ms, now, schema_version)
+
+    def _make_writable(self, serializer: str, virtual_clock: bool, *, is_read_only: bool) -> None:
+        if is_read_only:
             raise StorageError(f"{self._place} is read-only: name the primary server")
         if self._checked_version(serializer, virtual_clock) < VERSION or self._is_renamed():
             self._migrate(serializer, virtual_clock)
@@ -123,12 +140,6 @@ class _Schema:
         self._statement_timeout_s = max(self._timeout_s, 30)
         sequences.catch_up(
             lambda query: self._value(query.replace("$.", f"{self._quoted}.")), self._place
-        )
-        identity = self._value(IDENTITY)
-        began = elapsed.monotonic()
-        now = self._value("floor(date_part('epoch', clock_timestamp()) * 1000)::bigint")
-        return Server(
-            identity, isolation != "read committed", (elapsed.monotonic() - began) * 1000, now
         )
 
     def settings(self) -> dict[str, Any] | None:
@@ -188,10 +199,13 @@ class _Schema:
             "where pronamespace = $1::regnamespace",
             self._quoted,
         ):
-            raise StorageError(
-                f"{self._place} was renamed, and its functions still use the tables under the old "
-                "name: open it once with the role that owns it, or rename it back"
-            )
+            raise self._renamed_error()
+
+    def _renamed_error(self) -> StorageError:
+        return StorageError(
+            f"{self._place} was renamed, and its functions still use the tables under the old "
+            "name: open it once with the role that owns it, or rename it back"
+        )
 
     def _migrate(self, serializer: str, virtual_clock: bool) -> None:
         self._statement_timeout_s = max(self._timeout_s, 30)

@@ -7,13 +7,13 @@ import os
 import threading
 import weakref
 from collections.abc import Callable
-from functools import cache, partial
-from importlib.metadata import PackageNotFoundError, version
+from functools import partial
 from math import inf
 from typing import Any, Literal, Protocol
 
 from bunqueue_py._util import forks
 from bunqueue_py._util.durations import shown
+from bunqueue_py._util.version import library_version
 from bunqueue_py.clock import Clock
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import Engine
@@ -199,7 +199,9 @@ class Sharing:
     def _connect(self, engine: SharedEngine) -> SocketLink:
         link = SocketLink(
             self._database,
-            Greeting(PROTOCOL, _version(), SCHEMA, self._config.serializer.name, os.getpid(), 0),
+            Greeting(
+                PROTOCOL, library_version(), SCHEMA, self._config.serializer.name, os.getpid(), 0
+            ),
             engine.take_notice,
             engine.calls.lost,
             self._storage.answer_timeout_s,
@@ -284,7 +286,7 @@ class Sharing:
         # the others may report runs of jobs that are only in an outbox
         engine.relay.take_at_start()
         self._takeover = takeover = Takeover(engine.state, lost, self._storage.peers_before)
-        self._server = Server(engine, self._database, _version(), SCHEMA, takeover)
+        self._server = Server(engine, self._database, library_version(), SCHEMA, takeover)
         self._server.start()
         if remote is not None:
             remote.hands_over = True
@@ -347,11 +349,3 @@ class Sharing:
             self._reset()
             self._remote = self._new_remote()
             manager._start_anew(self._remote)
-
-
-@cache
-def _version() -> str:
-    try:
-        return version("bunqueue-py")
-    except PackageNotFoundError:  # run from a folder without being installed
-        return "unknown"

@@ -2,7 +2,9 @@
 
 import json
 import sys
+import threading
 from contextlib import closing
+from functools import partial
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
@@ -27,7 +29,7 @@ from tests.servers.programs import needs, python
 from tests.support.commands import PICKLE
 from tests.support.dashboard import NASTY, OWN, client, crawl, fail, press
 from tests.support.servers import serve
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
@@ -59,7 +61,7 @@ def test_the_commands_work_on_postgres(run, manager):
     assert run("add", "q", "a", "--custom-id", "c", "--delay", "1h")[0] == 0
     assert run("remove", "q/c")[0] == 0
     with Worker(Queue("q", manager), lambda job: job.data * 2):
-        assert run("add", "q", "a", "21", "--wait") == (0, "42\n", "")
+        assert run("add", "q", "a", "21", "--wait")[:2] == (0, "42\n")
     for arguments in (["job", "\udcff"], ["job", "q/x"], ["jobs", "typo"], ["pause", "typo"]):
         assert run(*arguments)[:2] == (1, "")
     assert manager.queues() == ["q"]
@@ -146,7 +148,8 @@ def test_every_dashboard_action_works(storage):
 
         def do(action, subject=""):
             left.discard(action)
-            assert web.post(f"?do={action}&queue=q&id={subject}", headers=OWN).status_code == 303
+            address = f"?do={action}&queue=q&id={subject}&ids={subject}"
+            assert web.post(address, headers=OWN).status_code == 303
             return manager.get_state(subject) if subject else None
 
         manager.schedulers.upsert("q", "s", every=60, job=JobSpec("a", delay=5))
@@ -165,6 +168,9 @@ def test_every_dashboard_action_works(storage):
             "waiting",
             "unknown",
         ]
+        dead = fail(manager, "no")
+        assert do("retry-selected", dead.id) == "waiting"
+        assert do("remove-selected", dead.id) == "unknown"
         assert left == {"purge", "retry-all"}
         for error in (KeyError(), KeyError(), OSError()):
             fail(manager, error)
@@ -270,3 +276,40 @@ def test_django_tasks_commit_with_django_transactions(manager, address, tmp_path
     with serve(tmp_path, "django", "bunqueue", "--settings=settings"):
         python(tmp_path, "-m", "django", "shell", "--settings=settings", "-c", VISIT)
     assert manager.counts().total == 2
+
+
+def test_a_role_that_may_only_read_can_use_the_reading_commands(run, manager, url, sql, schema):
+    dead = fail(manager, OSError("x"), {"n": 7})
+    manager.schedulers.upsert("q", "nightly", every=86_400)
+    due = manager.push("q", delay=0.001)
+    role = f"{schema}_reader"
+    sql(f"create role {role}; grant usage on schema {schema} to {role}")
+    try:
+        sql(f"grant select on all tables in schema {schema} to {role}")
+        options = f"-c%20role%3D{role}%20-c%20default_transaction_read_only%3Don"
+        read = partial(run, "--at", f"{url}&options={options}")
+        assert "no worker runs for queue 'q'" in read("status", "--max-wait", "1h")[2]
+        assert due.id in read("jobs", "--state", "waiting")[1]
+        assert "OSError: x" in read("job", dead.id[-8:])[1]
+        assert "no worker runs" in read("job", due.id)[1]
+        assert "q/nightly" in read("schedules")[1]
+        assert read("health")[:2] == (1, "no worker is running\n")
+        with Worker(Queue("idle", manager), print, name="ann"):
+            assert (read("health")[0], "ann" in read("workers")[1]) == (0, True)
+        assert read("pause", "q")[0] == 3
+    finally:
+        sql(f"drop owned by {role}; drop role {role}")
+
+
+def test_health_and_status_show_a_handler_that_hangs_in_another_process(run, url):
+    released = threading.Event()
+    with (
+        QueueManager(url) as manager,
+        Worker(Queue("q", manager), lambda _: released.wait(TIMEOUT)),
+    ):
+        manager.push("q", timeout=0.1, attempts=1)
+        until(lambda: manager.workers.list()[0].overdue, "the handler is overdue")
+        code, out, _ = run("health", "--at", url)
+        assert (code, "1 handler hung" in out) == (1, True)
+        assert "1 hung / 1" in run("status", "--at", url)[1]
+        released.set()

@@ -1,0 +1,142 @@
+"""The command `add`."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from contextlib import suppress
+from typing import Any, get_type_hints
+
+from bunqueue_py._util.display import counted
+from bunqueue_py._util.json_tags import for_display
+from bunqueue_py._util.models import is_model
+from bunqueue_py.cli.app import App
+from bunqueue_py.cli.commands import job_fields
+from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
+from bunqueue_py.cli.location import find_location
+from bunqueue_py.cli.output import EXIT_OK, print_json, print_lines, say
+from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.client.queue import merged_options
+from bunqueue_py.errors import BulkAddError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.options import MAX_BATCH, JobSpec
+from bunqueue_py.tasks import Task
+
+
+def add_jobs(args: Namespace) -> int:
+    if args.timeout is not None and not args.wait:
+        raise ValidationError("--timeout needs --wait")
+    if args.lines and args.custom_id is not None:
+        raise ValidationError("--custom-id names one job, and cannot be used with --lines")
+    location = find_location(args)
+    task = _find_task(args, location.app)
+    payloads = _read_lines(args, task) if args.lines else [_read_one(args, task)]
+    names = ("delay", "priority", "attempts", "custom_id")
+    options = {name: getattr(args, name) for name in names if getattr(args, name) is not None}
+    options = merged_options({} if task is None else task._options, options)
+    with location.open_for_writing() as manager:
+        if task is None:
+            _warn_of_typos(args, manager.queues())
+        jobs = _add(args, manager, payloads, options)
+        if task is None and args.attempts is None and not jobs[0].duplicate:
+            say(
+                f"{'each' if args.lines else 'the'} job gets "
+                f"{counted(jobs[0].max_attempts, 'attempt')}; to change that, give --attempts, "
+                "or --app for the options of a task"
+            )
+        if args.wait:
+            if not any(args.queue in worker.queues for worker in manager.workers.list()):
+                say(f"{args.queue} has no worker now; job {jobs[0].id} waits for one")
+            _print_results(args, manager, jobs)
+            return EXIT_OK
+    # after the close, when the jobs are on disk
+    if args.json:
+        print_json(list(map(job_fields, jobs)) if args.lines else job_fields(jobs[0]))
+    else:
+        print_lines([job.id for job in jobs])
+    return EXIT_OK
+
+
+def _add(
+    args: Namespace, manager: QueueManager, payloads: list[Any], options: dict[str, Any]
+) -> list[Job]:
+    if not args.lines:
+        job = manager.push(args.queue, payloads[0], name=args.name, **options)
+        if job.duplicate:
+            say(f"nothing was added: job {job.id} has this custom id or key, and is unfinished")
+        return [job]
+    try:
+        return manager.push_batch(args.queue, [JobSpec(args.name, d, **options) for d in payloads])
+    except BulkAddError:
+        say("the jobs of the lines before the refused one were added")
+        raise
+
+
+def _print_results(args: Namespace, manager: QueueManager, jobs: list[Job]) -> None:
+    began = manager.now
+    for job in jobs:
+        waited = (manager.now - began).total_seconds()
+        with for_display():
+            print_json(job.result(None if args.timeout is None else max(0, args.timeout - waited)))
+
+
+def _warn_of_typos(args: Namespace, queues: list[str]) -> None:
+    if args.queue not in queues and (similar := similar_name(args.queue, queues)):
+        say(f"warning: {args.queue!r} is a new queue; did you mean {similar!r}?")
+    if args.name.lstrip().startswith(("{", "[", '"')):
+        say("warning: the job's name looks like JSON; the arguments are QUEUE NAME JSON")
+
+
+def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:
+    """Returns `None` for a queue without tasks, which may have a worker of another kind."""
+    by_queue = {} if app is None or app.tasks is None else app.tasks._by_queue
+    if args.name in by_queue.get(args.queue, ()):
+        return by_queue[args.queue][args.name]
+    homes = [queue for queue, tasks in by_queue.items() if args.name in tasks]
+    if homes:
+        raise ValidationError(
+            f"the task {args.name!r} is in queue {homes[0]!r}, not {args.queue!r}"
+        )
+    if args.queue in by_queue:
+        names = some_of(sorted(by_queue[args.queue]))
+        raise ValidationError(f"queue {args.queue!r} has no task {args.name!r}; it has: {names}")
+    return None
+
+
+def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
+    return _checked(
+        read_text() if args.data == "-" else "null" if args.data is None else args.data, task
+    )
+
+
+def _read_lines(args: Namespace, task: Task[..., Any] | None) -> list[Any]:
+    """Reads all lines first, so that a bad one adds nothing."""
+    payloads = []
+    # not `splitlines`, which also splits at characters that a JSON string may contain
+    for number, line in enumerate(read_text(args.data or "-").split("\n"), 1):
+        if line.strip():
+            try:
+                payloads.append(_checked(line, task))
+            except ValidationError as error:
+                raise ValidationError(f"line {number}: {error}; nothing was added") from None
+    if not 0 < len(payloads) <= MAX_BATCH:
+        raise ValidationError(f"--lines takes 1 to {MAX_BATCH:,} lines, not {len(payloads):,}")
+    return payloads
+
+
+def _checked(text: str, task: Task[..., Any] | None) -> Any:
+    data = parse_json(text)
+    if task is None:
+        return data
+    if not isinstance(data, dict | None):
+        raise ValidationError(f"give the arguments of {task.name!r} by name, as a JSON object")
+    hints = {}
+    with suppress(Exception):  # a hint can be any expression
+        hints = get_type_hints(task._fn)
+    try:
+        arguments = task._parameters.by_name((), data or {})
+        for name, hint in hints.items():
+            if name in arguments and isinstance(hint, type) and is_model(hint):
+                arguments[name] = hint.model_validate(arguments[name])  # type: ignore[attr-defined]
+    except (TypeError, ValueError) as error:
+        raise ValidationError(" ".join(str(error).split())) from None
+    return arguments

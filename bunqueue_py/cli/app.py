@@ -1,0 +1,97 @@
+"""`App`: what `--app` finds in the application's module."""
+
+from __future__ import annotations
+
+import os
+import sys
+from argparse import Namespace
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown
+from bunqueue_py._util.sync import is_inspecting
+from bunqueue_py.client.default_manager import default_source
+from bunqueue_py.client.manager import QueueManager, checked_storage
+from bunqueue_py.client.queue import Queue
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.errors import BunqueueError, ValidationError
+from bunqueue_py.model.import_path import import_object
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.tasks import Tasks, TaskWorkers
+from bunqueue_py.workers.worker import Worker
+
+APP = "BUNQUEUE_APP"
+
+
+class App(NamedTuple):
+    """`storage`: `None` for memory. `tasks`: `None` if the object is not a `Tasks`."""
+
+    path: str
+    storage: Storage | PostgresStorage | None
+    config: ManagerConfig
+    tasks: Tasks | None
+
+
+def app_path(args: Namespace) -> str | None:
+    return args.app or os.environ.get(APP) or None
+
+
+def load_app(args: Namespace) -> App | None:
+    """Imports the application, if one is named. Opens no storage: a command that became the owner
+    of a file would fire its schedules, and so hide that the service is down."""
+    path = app_path(args)
+    if path is None:
+        return None
+    is_inspecting.set()
+    try:
+        target = import_from_here(path)
+    except BunqueueError as error:
+        if isinstance(error, ValidationError):
+            raise
+        raise ValidationError(
+            f"{path} uses its queues or starts workers during the import: move that code under "
+            'if __name__ == "__main__", or name the storage with --at'
+        ) from None
+    finally:
+        is_inspecting.clear()
+    source, config = _source_of(path, target)
+    tasks = target if isinstance(target, Tasks) else None
+    app = App(path, checked_storage(source), config or ManagerConfig(), tasks)
+    if tasks is not None:
+        tasks._allow_classes(app.config.serializer)
+    return app
+
+
+def _source_of(path: str, target: object) -> tuple[object, ManagerConfig | None]:
+    """The arguments `storage` and `config` of the object's manager."""
+    if isinstance(target, TaskWorkers):
+        target = next(iter(target))
+    if isinstance(target, Tasks):
+        if target._lazy_manager is not None:
+            return target._lazy_manager._storage, target._config
+        if target._given_manager is None:
+            return default_source()
+        target = target._given_manager
+    elif isinstance(target, (Queue, Worker)):
+        target = target._manager
+    if not isinstance(target, QueueManager):
+        raise ValidationError(
+            f"{path} must be a Tasks, QueueManager, Queue or Worker, not {shown(target)}"
+        )
+    return target._source, target._config
+
+
+def import_from_here(path: str) -> Any:
+    """Imports `module:name`, also from the current folder, as `python -m` would."""
+    module, _, name = path.partition(":")
+    if not all(part.isidentifier() for part in f"{module}.{name}".split(".")):
+        raise ValidationError(f"{path!r} is not MODULE:NAME, such as shop.jobs:tasks")
+    if os.getcwd() not in sys.path:
+        sys.path.insert(0, os.getcwd())
+    try:
+        return import_object(path)
+    except (ModuleNotFoundError, AttributeError) as error:
+        # an error inside the module keeps its traceback
+        if f".{error.name}." not in f".{module}.{name}.":
+            raise
+        raise ValidationError(f"{path} cannot be imported: {error}") from None

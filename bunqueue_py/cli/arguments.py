@@ -1,0 +1,202 @@
+"""The commands and their arguments."""
+
+from __future__ import annotations
+
+from argparse import SUPPRESS, ArgumentParser, Namespace
+from collections.abc import Callable
+from typing import NoReturn
+
+from bunqueue_py._util.display import visible
+from bunqueue_py._util.version import library_version
+from bunqueue_py.cli import adding, commands, monitoring, schedules, services
+from bunqueue_py.cli.app import APP
+from bunqueue_py.cli.inputs import STATES, number, seconds, state_name
+from bunqueue_py.cli.output import without_password
+from bunqueue_py.client.default_manager import DATA_PATH
+
+_LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
+
+
+def parse(arguments: list[str]) -> Namespace:
+    defaults = {"app": None, "at": None, "json": False, "serializer": None}
+    args, unknown = _parser().parse_known_args(arguments, Namespace(**defaults))
+    if unknown:
+        # options are mixed with positional arguments, which only the subparser can handle
+        arguments.remove(args.command_name)
+        args = args.parser.parse_intermixed_args(arguments, Namespace(**defaults))
+    return args
+
+
+class _Parser(ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        super().error(visible(without_password(message)))
+
+
+def _parser() -> ArgumentParser:
+    # without defaults, so that these options may come before or after the command
+    with_app = _Parser(add_help=False, argument_default=SUPPRESS)
+    with_app.add_argument(
+        "--app",
+        metavar="MODULE:NAME",
+        help=f"a Tasks object, which names the storage and the serializer; by default ${APP}",
+    )
+    common = _Parser(add_help=False, argument_default=SUPPRESS, parents=[with_app])
+    common.add_argument(
+        "--at",
+        metavar="PLACE",
+        help=f"a file, or postgresql://...[?schema=NAME]; by default ${DATA_PATH}",
+    )
+    common.add_argument("--json", action="store_true", help="print JSON")
+    common.add_argument(
+        "--serializer", metavar="MODULE:NAME", help="the application's serializer, if it has one"
+    )
+    parser = _Parser(
+        prog="bunqueue-py",
+        description="Inspect and manage the queues in a file or in PostgreSQL.",
+        epilog="Exit codes: 0 success, 1 negative result, 2 usage error, 3 queue unavailable.",
+        parents=[common],
+    )
+    parser.add_argument("--version", action="version", version=f"%(prog)s {library_version()}")
+    choices = parser.add_subparsers(required=True, metavar="COMMAND")
+
+    def command(
+        name: str, run: Callable[[Namespace], int], text: str, has_file: bool = True
+    ) -> Callable[..., object]:
+        subparser = choices.add_parser(
+            name, help=text, description=text, parents=[common if has_file else with_app]
+        )
+        subparser.set_defaults(command=run, command_name=name, parser=subparser)
+        return subparser.add_argument
+
+    def filters(option: Callable[..., object]) -> None:
+        option("--name", help="only jobs of this name")
+        option("--error", metavar="TEXT", help="only jobs with this text in their last error")
+        option("--find", metavar="TEXT", help="only jobs with this text in id, name, error or data")
+
+    def selection(option: Callable[..., object]) -> None:
+        option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
+        option("--all", metavar="QUEUE", help="all jobs of this queue that match the filters")
+        filters(option)
+        option("--older-than", **time, help="only jobs that have been in their state this long")
+        option("--yes", "-y", action="store_true", help="do not ask for confirmation")
+
+    time = {"type": seconds, "metavar": "TIME"}
+    job_help = "an id, its last 8 characters, or QUEUE/CUSTOM-ID"
+
+    option = command("status", monitoring.show_status, "show one line for each queue")
+    option("queues", nargs="*", metavar="QUEUE")
+    option("--watch", action="store_true", help="refresh every 2 seconds, until Ctrl-C")
+    option("--max-wait", **time, help="exit with 1 if a job or a schedule is later than this")
+    option(
+        "--max-failed",
+        type=number,
+        metavar="N",
+        help="exit with 1 if there are more than N dead letters",
+    )
+
+    command("health", monitoring.show_health, "print problems, and exit with 1 if there are any")
+    command("workers", monitoring.show_workers, "list the running workers")
+
+    option = command("events", monitoring.follow_events, "print events as they happen")
+    option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
+    option("--type", action="append", type=str.lower, help="such as failed; may be repeated")
+
+    option = command("jobs", commands.show_jobs, "list jobs, newest first")
+    option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
+    option("--state", type=state_name, choices=STATES, metavar="STATE", help="%(choices)s")
+    filters(option)
+    option(
+        "--limit",
+        type=number,
+        default=20,
+        metavar="N",
+        help="number of jobs to show (default: 20)",
+    )
+    option(
+        "--look-at",
+        type=number,
+        default=10_000,
+        metavar="N",
+        help="number of jobs to search (default: 10000)",
+    )
+
+    option = command("job", commands.show_job, "show one job with its attempts, log and data")
+    option("job", metavar="JOB", help=job_help)
+
+    option = command("add", adding.add_jobs, "add a job, and print its id")
+    option("queue", metavar="QUEUE")
+    option("name", metavar="NAME")
+    option("data", nargs="?", metavar="JSON", help="the job's data; - reads stdin")
+    option(
+        "--lines",
+        action="store_true",
+        help="add a job for each line of JSON on stdin, or in a file named in place of JSON",
+    )
+    option("--delay", **time, help="wait at least this long before running the job")
+    option("--priority", type=int, metavar="N", help="jobs with a higher priority run first")
+    option("--attempts", type=number, metavar="N", help="maximum number of attempts")
+    option("--custom-id", metavar="ID", help="add nothing while a job with this id is unfinished")
+    option("--wait", action="store_true", help="wait for the job, and print its result instead")
+    option("--timeout", **time, help="maximum time to wait")
+
+    option = command("retry", commands.retry_jobs, "run finished jobs or dead letters again")
+    selection(option)
+    option("--one", action="store_true", help="retry only the newest job, as a trial")
+    option("--spread", **time, help="spread the retries evenly over this duration")
+
+    option = command("remove", commands.remove_jobs, "delete jobs")
+    selection(option)
+    states = [name for name, each in STATES.items() if "active" not in each]
+    option(
+        "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
+    )
+
+    option = command(
+        "cancel", commands.cancel_jobs, "fail unfinished jobs, and stop their handlers"
+    )
+    option("jobs", nargs="+", metavar="JOB", help=job_help + "; - reads them from stdin")
+    option("--reason", metavar="TEXT", help="is stored in the error of a running job")
+
+    option = command("promote", commands.promote_jobs, "make delayed jobs ready now")
+    option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
+    option("--all", metavar="QUEUE", help="all delayed jobs of this queue")
+
+    option = command("pause", commands.pause_queues, "stop starting jobs; running jobs continue")
+    option("queues", nargs="+", metavar="QUEUE")
+    option = command("resume", commands.resume_queues, "resume paused queues")
+    option("queues", nargs="+", metavar="QUEUE")
+
+    option = command(
+        "schedules", schedules.manage_schedules, "list, run, pause or resume schedules"
+    )
+    option("action", nargs="?", default="list", choices=schedules.ACTIONS)
+    option("schedules", nargs="*", metavar="SCHEDULE", help="ID, QUEUE/ID or a periodic task")
+
+    option = command("backup", commands.back_up, "copy the file, also while it is in use")
+    option("target", metavar="TARGET", help="a new file, or an earlier backup")
+
+    option = command(
+        "move", commands.move_queues, "copy a file's queues into PostgreSQL", has_file=False
+    )
+    option("file", nargs="?", metavar="FILE", help="must not be open; is left unchanged")
+    option("address", metavar="ADDRESS", help="postgresql://...[?schema=NAME]")
+    option("--json", action="store_true", default=SUPPRESS, help="print JSON")
+
+    option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
+    option(
+        "target", nargs="?", metavar="MODULE:NAME", help="a Tasks, its workers(...), or a Worker"
+    )
+    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
+    option("--queue", action="append", help="only this queue of the Tasks; may be repeated")
+    option("--concurrency", type=number, metavar="N", help="concurrent jobs per queue (default: 1)")
+    option(
+        "--executor",
+        choices=("thread", "process"),
+        help="for tasks that set no executor (default: thread)",
+    )
+
+    option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")
+    option("--port", type=number, default=0, metavar="N", help="default: a free port")
+    option("--hide", action="append", default=[], metavar="KEY", help="a key or pattern to hide")
+    option("--read-only", action="store_true", help="allow no changes")
+    return parser

@@ -1,0 +1,110 @@
+"""The command `schedules`."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from datetime import datetime
+from typing import Any
+
+from bunqueue_py._util.display import time_span
+from bunqueue_py.cli.inputs import some_of
+from bunqueue_py.cli.location import find_location
+from bunqueue_py.cli.output import (
+    EXIT_NEGATIVE,
+    EXIT_OK,
+    Alert,
+    print_json,
+    print_lines,
+    print_table,
+    say,
+)
+from bunqueue_py.errors import BunqueueError, ValidationError
+from bunqueue_py.model.schedule import Scheduler
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
+
+ACTIONS = ("list", "run", "run-now", "pause", "resume")
+
+
+def manage_schedules(args: Namespace) -> int:
+    if args.action == "list":
+        return _list(args)
+    if not args.schedules:
+        raise ValidationError(f"name the schedule to {args.action}, as ID or QUEUE/ID")
+    with find_location(args).open_for_writing() as manager:
+        schedulers, chosen = manager.schedulers, manager.scheduler_list(with_data=False)
+        chosen = [_find(name, chosen) for name in args.schedules]
+        change = {"pause": schedulers.pause, "resume": schedulers.resume}.get(args.action)
+        jobs = [(change or schedulers.run_now)(each.queue, each.id) for each in chosen]
+    if change is None:
+        ids = [job.id for job in jobs if job is not None]
+        if args.json:
+            print_json({"added": ids})
+        else:
+            print_lines(ids)
+    elif args.json:
+        print_json({f"{args.action}d": list(map(_full_name, chosen))})
+    else:
+        say(f"{args.action}d {', '.join(map(_full_name, chosen))}")
+    return EXIT_OK
+
+
+def _full_name(scheduler: Scheduler) -> str:
+    return f"{scheduler.queue}/{scheduler.id}"
+
+
+def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
+    """Finds a schedule by QUEUE/ID, by its id, or by the name of its periodic task."""
+    matches = [each for each in schedulers if name == _full_name(each)] or [
+        each
+        for each in schedulers
+        if name.removeprefix(f"{each.queue}/") in (each.id, each.id.removeprefix(PERIODIC_PREFIX))
+    ]
+    if len(matches) == 1:
+        return matches[0]
+    names = some_of([_full_name(each) for each in matches or schedulers])
+    if matches:
+        raise BunqueueError(f"several schedules have the name {name!r}; give one of: {names}")
+    raise BunqueueError(f"there is no schedule {name!r}; the schedules are: {names}")
+
+
+def _list(args: Namespace) -> int:
+    location = find_location(args)
+    with location.open_for_reading() as manager:
+        schedulers, now = manager.scheduler_list(with_data=False), manager.now
+    schedulers = [_find(name, schedulers) for name in args.schedules] or schedulers
+    if args.json:
+        print_json(list(map(_fields, schedulers)))
+    elif schedulers:
+        head = ["schedule", "when", "runs", "skipped", "last run", "next run"]
+        print_table(head, [_row(each, now) for each in schedulers], head[2:4])
+    if not schedulers:
+        say("there is no schedule")
+    elif location.why_not_connected is not None:
+        say(f"read from the file: {location.why_not_connected}")
+    return EXIT_OK if schedulers else EXIT_NEGATIVE
+
+
+def _fields(scheduler: Scheduler) -> dict[str, Any]:
+    names = "queue id every cron tz paused runs skipped last_run_at last_job_id next_run_at problem"
+    return {name: getattr(scheduler, name) for name in names.split()}
+
+
+def _row(scheduler: Scheduler, now: datetime) -> list[str]:
+    every, last = scheduler.every, scheduler.last_run_at
+    return [
+        _full_name(scheduler),
+        f"{scheduler.cron} ({scheduler.tz})" if every is None else f"every {time_span(every)}",
+        f"{scheduler.runs:,}",
+        f"{scheduler.skipped:,}",
+        "-" if last is None else f"{time_span((now - last).total_seconds())} ago",
+        _next_run(scheduler, now),
+    ]
+
+
+def _next_run(scheduler: Scheduler, now: datetime) -> str:
+    if scheduler.paused:
+        return "paused"
+    if scheduler.next_run_at is None:
+        return Alert(scheduler.problem) if scheduler.problem else "none"
+    left = (scheduler.next_run_at - now).total_seconds()
+    return f"in {time_span(left)}" if left > -1 else Alert(f"overdue by {time_span(-left)}")

@@ -1,0 +1,318 @@
+"""The commands for someone on call, `--app`, and input as people type it."""
+
+import json
+import shlex
+import sys
+from functools import partial
+from importlib.metadata import version
+
+import pytest
+
+from bunqueue_py import FlowNode, FlowProducer, ManagerConfig, Queue, QueueManager, Worker
+from tests.support.commands import PICKLE, clock_in_the_past, files, run_command
+from tests.support.waiting import TIMEOUT, until
+
+
+@pytest.fixture
+def command(capsys, monkeypatch):
+    return partial(run_command, capsys, monkeypatch)
+
+
+@pytest.fixture
+def run(path, command):
+    return partial(command, "--at", path)
+
+
+@pytest.fixture
+def owner(path):
+    with QueueManager(path, share=True) as manager:
+        yield manager
+
+
+def yesterday(path):
+    clock = clock_in_the_past(days=1)
+    return QueueManager(path, clock=clock, background=False)
+
+
+def test_the_version_is_printed(command):
+    assert command("--version")[:2] == (0, f"bunqueue-py {version('bunqueue-py')}\n")
+
+
+# -- health ----------------------------------------------------------------------------------------
+
+
+def test_max_wait_fails_for_an_overdue_schedule_only(run, path):
+    with yesterday(path) as manager:
+        manager.schedulers.upsert("late", "sync", every=60)
+        manager.schedulers.upsert("fine", "paused", every=60)
+        manager.schedulers.pause("fine", "paused")
+        manager.schedulers.upsert("fine", "weekly", every=7 * 86_400)
+    code, _, err = run("status", "--max-wait", "1h")
+    assert (code, "'sync' is overdue by 23 h" in err, "fine" in err) == (1, True, False)
+    assert run("status", "fine", "--max-wait", "1h")[0] == 0
+    assert run("status", "--max-wait", "2d")[0] == 0
+    assert run("status")[0] == 0
+
+
+def test_a_run_that_is_skipped_on_purpose_is_not_overdue(run, path):
+    clock = clock_in_the_past(hours=3)
+    with QueueManager(path, clock=clock, background=False) as manager:
+        manager.schedulers.upsert("q", "sync", every=3_600, skip_if_no_worker=True)
+        for _ in range(3):
+            clock.advance(hours=1)
+            manager.run_pending()
+    assert json.loads(run("schedules", "--json")[1])[0]["skipped"] == 3
+    assert run("status", "--max-wait", "10min")[0] == 0
+
+
+def test_health_tells_a_closed_file_from_an_unreachable_owner(run, path):
+    with QueueManager(path, share=True):
+        assert run("health")[:2] == (0, "healthy\n")
+    before = files(path)
+    code, out, _ = run("health", "--json")
+    assert (code, json.loads(out)["ok"], files(path)) == (1, False, before)
+    assert (run("workers", "--json")[:2], run("events")[0]) == ((1, "[]\n"), 3)
+    with QueueManager(path):
+        assert (run("health")[0], run("workers")[0]) == (3, 3)
+
+
+def test_the_reason_is_in_the_json_of_a_job_and_of_a_queue_also_from_a_closed_file(run, path):
+    with QueueManager(path) as manager:
+        Queue("q", manager).groups["ann"].pause()
+        held = manager.push("q", group="ann")
+        many = FlowNode("r", "sum", children=[FlowNode("r", "part") for _ in range(40)])
+        parent = FlowProducer(manager).add(many).job
+        manager.pause("r")
+    assert json.loads(run("job", held.id, "--json")[1])["why_waiting"] == (
+        "its group 'ann' is paused"
+    )
+    assert "and 37 more" in run("job", parent.id)[1]
+    assert "no process has it open" in run("job", parent.id)[2]
+    assert json.loads(run("status", "r", "--json")[1])[0]["why_waiting"] == "queue 'r' is paused"
+
+
+# -- commands --------------------------------------------------------------------------------------
+
+
+def test_schedules_are_run_paused_and_resumed_by_any_unambiguous_name(run, owner):
+    assert run("schedules")[0] == 1
+    for queue, name in (("a", "code:sync"), ("a", "both"), ("b", "both")):
+        owner.schedulers.upsert(queue, name, every=3_600)
+    assert run("schedules", "pause", "sync", "b/both", "--json")[1] == (
+        '{"paused": ["a/code:sync", "b/both"]}\n'
+    )
+    assert run("schedules", "resume", "a/sync")[0] == 0
+    assert [each.paused for each in owner.schedulers.list()] == [False, False, True]
+    assert owner.get_job(run("schedules", "run", "code:sync")[1].strip()).queue == "a"
+    code, _, err = run("schedules", "pause", "sync", "both")
+    assert (code, "a/both, b/both" in err, owner.schedulers.list()[1].paused) == (1, True, False)
+    assert (run("schedules", "run", "nothing")[0], run("schedules", "run")[0]) == (1, 2)
+
+
+def test_cancel_ends_running_and_waiting_jobs(run, owner):
+    with Worker(Queue("q", owner), lambda job: job.cancelled.wait(TIMEOUT), name="ann"):
+        running, waiting = owner.push("q"), owner.push("q", delay=60)
+        until(lambda: owner.workers.list()[0].job_ids, "it runs")
+        [worker] = json.loads(run("workers", "--json")[1])
+        assert (worker["name"], worker["job_ids"]) == ("ann", [running.id])
+        assert run("cancel", running.id, waiting.id, "--reason", "a mistake")[0] == 0
+    assert "a mistake" in running.refresh().error
+    assert (running.state, waiting.refresh().state) == ("failed", "failed")
+    assert run("cancel", running.id)[0] == 1
+
+
+def test_promote_makes_one_or_all_delayed_jobs_ready(run, owner):
+    first, *_ = [owner.push("q", delay=60) for _ in range(3)]
+    assert run("promote", first.id, "--json")[1] == '{"promoted": 1}\n'
+    assert run("promote", "--all", "q", "--json")[1] == '{"promoted": 2}\n'
+    assert (owner.counts().waiting, run("promote", "--all", "q")[0]) == (3, 1)
+
+
+@pytest.mark.parametrize("share", [True, False, None])
+def test_backup_copies_a_shared_an_owned_and_a_closed_file(run, path, tmp_path, share):
+    with QueueManager(path, share=bool(share)) as manager:
+        manager.push("q", durable=not share)
+        if share is None:
+            manager.close()
+        assert run("backup", tmp_path / "copy.db")[0] == 0
+    assert QueueManager.open_readonly(tmp_path / "copy.db").counts().waiting == 1
+    assert run("backup", path)[0] == 2
+
+
+def test_jobs_without_a_queue_lists_all_queues(run, owner):
+    ids = [owner.push(queue).id for queue in "aba"]
+    assert {job["id"] for job in json.loads(run("jobs", "--json")[1])} == set(ids)
+    assert run("jobs")[1].split()[:2] == ["id", "queue"]
+
+
+# -- input -----------------------------------------------------------------------------------------
+
+
+def test_states_are_accepted_in_any_case_and_by_the_words_of_status(run, owner):
+    dead = owner.push("q")
+    dead.discard()
+    running = owner.push("q")
+    owner.pull("q")
+    delayed, blocked = owner.push("q", delay=60), owner.push("q", depends_on=[running])
+    for state, jobs in {
+        "DEAD": [dead],
+        "dead letters": [dead],
+        "Failed": [dead],
+        "running": [running],
+        "later": [delayed, blocked],
+        "waiting_children": [blocked],
+    }.items():
+        shown = json.loads(run("jobs", "q", "--state", state, "--json")[1])
+        assert {job["id"] for job in shown} == {job.id for job in jobs}, state
+    assert run("remove", "--all", "q", "--state", "Running", "-y")[0] == 2
+    assert run("remove", "--all", "q", "--state", "dead", "-y")[0] == 0
+
+
+def test_durations_are_accepted_as_people_and_the_command_write_them(run, owner):
+    durations = {"1h30m": 5_400, "10min": 600, "2 h 12 m": 7_920, "1.5 Days": 129_600, "90": 90}
+    for text, seconds in durations.items():
+        job = owner.get_job(run("add", "q", "a", "--delay", text)[1].strip())
+        assert (job.run_at - job.created_at).total_seconds() == seconds, text
+    for text in ("1h30", "h", "", "10 months", "1,5h"):
+        assert run("add", "q", "a", "--delay", text)[0] == 2, text
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_a_job_is_found_by_the_short_id_of_the_dashboard(run, owner, is_open):
+    job, _ = owner.push("q"), owner.push("q")
+    if not is_open:
+        owner.close()
+    for text in (job.id[-8:], job.id[-8:].upper(), f" {job.id.upper()} "):
+        assert json.loads(run("job", text, "--json")[1])["id"] == job.id
+    assert run("job", "00000000")[0] == 1
+
+
+def test_add_warns_of_typos_and_says_how_many_attempts_the_job_gets(run, owner):
+    owner.push("emails")
+    assert "did you mean 'emails'?" in run("add", "Email", "a")[2]
+    assert "looks like JSON" in run("add", "emails", '{"to": "ada"}')[2]
+    assert "gets 3 attempts" in run("add", "emails", "a")[2]
+    assert run("add", "reports", "a", "--attempts", "1")[::2] == (0, "")
+
+
+def test_add_lines_adds_a_job_for_each_line_or_none(run, owner, tmp_path):
+    code, _, err = run("add", "q", "a", "--lines", stdin=b"1\n\n{oops\n")
+    assert (code, "line 3" in err, owner.counts().total) == (2, True, 0)
+    out = run("add", "q", "a", "--lines", "--priority", "2", stdin='1\r\n"a\u2028b"'.encode())[1]
+    jobs = [owner.get_job(job_id) for job_id in out.split()]
+    assert [(job.data, job.priority) for job in jobs] == [(1, 2), ("a\u2028b", 2)]
+    (tmp_path / "jobs.jsonl").write_text("3\n4\n")
+    with Worker(Queue("r", owner), lambda job: job.data * 2):
+        assert run("add", "r", "a", "--lines", tmp_path / "jobs.jsonl", "--wait")[1] == "6\n8\n"
+    for arguments in ([], ["missing.jsonl"], ["--custom-id", "x"]):
+        assert run("add", "q", "a", "--lines", *arguments)[0] == 2
+
+
+@pytest.mark.posix
+def test_the_suggested_retry_works_when_pasted_also_for_a_chain(command, tmp_path):
+    path = tmp_path / "my jobs.db"
+    with QueueManager(path) as manager:
+        first = manager.push("q", attempts=1)
+        last = manager.push("q", depends_on=[manager.push("q", depends_on=[first])])
+        manager.fail(manager.pull("q"), "no")
+    advice = command("job", last.id, "--at", path)[2].removeprefix("again with: bunqueue-py ")
+    assert command(*shlex.split(advice))[::2] == (0, "retried 3 jobs\n")
+
+
+def test_no_retry_is_suggested_that_would_be_refused(run, owner):
+    gone = owner.push("q")
+    orphan, replaced = owner.push("q", depends_on=[gone]), owner.push("q", custom_id="x")
+    gone.remove()
+    replaced.discard()
+    assert run("job", orphan.id)[::2] == (0, "")
+    assert "again with" in run("job", replaced.id)[2]
+
+
+# -- --app -----------------------------------------------------------------------------------------
+
+SHOP = """
+from bunqueue_py import *
+config = ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))
+{}
+@tasks.task(queue="emails", attempts=1, priority=4)
+def welcome(to: str, greeting: str = "hello"): ...
+"""
+WAYS = [
+    'tasks = Tasks("jobs.db", config=config)',
+    'tasks = Tasks(QueueManager("jobs.db", config=config))',
+    'configure("jobs.db", serializer=config.serializer); tasks = Tasks()',
+]
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    """Writes the module `shop`."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr("bunqueue_py.client.default_manager._settings", None)
+    monkeypatch.setattr("bunqueue_py.client.default_manager._manager", None)
+    sys.modules.pop("shop", None)
+    yield (tmp_path / "shop.py").write_text
+    sys.modules.pop("shop", None)
+
+
+def open_pickled(**options):
+    return QueueManager("jobs.db", config=ManagerConfig(serializer=PICKLE), **options)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_app_finds_storage_and_serializer_and_add_applies_the_tasks_options(command, shop, way):
+    shop(SHOP.format(way))
+    with open_pickled(share=True) as manager:
+        add = partial(command, "add", "--app", "shop:tasks", "emails", "welcome")
+        code, out, err = add('{"to": "ada"}', "--priority", "7")
+        job = manager.get_job(out.strip())
+        assert (code, err, job.max_attempts, job.priority) == (0, "", 1, 7)
+        assert '{"to": "ada"}' in command("--app", "shop:tasks", "job", job.id)[1]
+        for data in ('{"too": "ada"}', '"ada"', "null"):
+            assert add(data)[0] == 2
+        assert add("--lines", stdin=b'{"to": "a"}\n{}')[0] == 2
+        for words in (["emails", "welcom"], ["email", "welcome"]):
+            assert command("add", *words, '{"to": "ada"}', "--app", "shop:tasks")[0] == 2
+        assert manager.counts().total == 1
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_importing_the_app_does_not_hide_a_dead_service(command, shop, way, monkeypatch):
+    shop(SHOP.format(way))
+    monkeypatch.setenv("BUNQUEUE_APP", "shop:tasks")
+    clock = clock_in_the_past(days=1)
+    with open_pickled(clock=clock, background=False) as manager:
+        manager.schedulers.upsert("emails", "sync", every=60)
+    assert (command("status", "--max-wait", "1h")[0], command("health")[0]) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    ("source", "text"),
+    [
+        ("tasks = Tasks()", "in memory"),
+        ("tasks = 7", "must be a Tasks"),
+        ('tasks = QueueManager("jobs.db"); tasks.push("q")', "during the import"),
+    ],
+)
+def test_an_unusable_app_is_a_usage_error(command, shop, tmp_path, source, text):
+    shop(f"from bunqueue_py import *\n{source}")
+    code, _, err = command("status", "--app", "shop:tasks")
+    assert (code, text in err, (tmp_path / "jobs.db").exists()) == (2, True, False)
+
+
+def test_add_validates_a_pydantic_model(command, shop):
+    pytest.importorskip("pydantic")
+    shop(
+        "import pydantic, bunqueue_py\n"
+        "tasks = bunqueue_py.Tasks('jobs.db')\n"
+        "class Order(pydantic.BaseModel):\n    items: int\n"
+        "@tasks.task\ndef pack(order: Order): return order.items\n"
+    )
+    QueueManager("jobs.db").close()
+    add = partial(command, "add", "--app", "shop:tasks", "default", "pack")
+    assert add('{"order": {"items": "many"}}')[0] == 2
+    job_id = add('{"order": {"items": 2}}')[1].strip()
+    tasks = sys.modules["shop"].tasks
+    with tasks.manager, tasks.workers():
+        assert tasks.manager.wait_for(job_id, TIMEOUT) == 2
