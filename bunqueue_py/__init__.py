@@ -12,6 +12,7 @@ from bunqueue_py.client.queue import Queue
 from bunqueue_py.client.queue_events import QueueEvents
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import (
+    BacklogFullError,
     BulkAddError,
     BunqueueError,
     CronError,
@@ -98,6 +99,7 @@ __all__ = [
     "ANY",
     "Ack",
     "Attempt",
+    "BacklogFullError",
     "Backoff",
     "BatchOptions",
     "BulkAddError",

@@ -59,6 +59,8 @@ class ManagerConfig:
     - `serializer`: encodes the data and results of jobs.
     - `max_data_bytes` (1 to 1 GiB; with a file, to 1,000,000,000, of which 1,000 are reserved): the
       maximum encoded size of a job's data, and of its result.
+    - `max_backlog_bytes` (at least 1; `None`: no limit): an add raises `BacklogFullError` if the
+      encoded data of all unfinished jobs would exceed this size. PostgreSQL refuses this setting.
 
     Finished jobs:
 
@@ -108,6 +110,8 @@ class ManagerConfig:
     - `listener_backlog_alarm` (1 to 100,000): more events than that are buffered for one listener.
     - `scheduler_late_after` (0.1 s to 1 day): maintenance tasks are late by that much.
     - `handler_overdue_after` (0 to 1 day): a handler still runs that long after its job was ended.
+    - `backlog_alarm_bytes` (at least 1): the encoded data of all unfinished jobs is larger than
+      that. This also logs a warning. It has no effect on PostgreSQL.
 
     Raises `ValidationError` for a bad value, `TypeError` for an unknown setting.
 
@@ -144,6 +148,8 @@ class ManagerConfig:
     listener_backlog_alarm: int = 10_000
     scheduler_late_after: Duration = 5
     handler_overdue_after: Duration = 5
+    backlog_alarm_bytes: int = 1024 * _MIB
+    max_backlog_bytes: int | None = None
 
     def __post_init__(self) -> None:
         if isinstance(self.serializer, type):
@@ -188,6 +194,9 @@ class ManagerConfig:
         checked_int(self.circuit_failures, "circuit_failures", 1, 1_000)
         checked_int(self.queue_size_alarm, "queue_size_alarm", 1, 100_000_000)
         checked_int(self.listener_backlog_alarm, "listener_backlog_alarm", 1, 100_000)
+        checked_int(self.backlog_alarm_bytes, "backlog_alarm_bytes", 1, 1 << 50)
+        if self.max_backlog_bytes is not None:
+            checked_int(self.max_backlog_bytes, "max_backlog_bytes", 1, 1 << 50)
         share = self.stale_share
         if type(share) not in (int, float) or not 0.05 <= share <= 0.9:
             raise ValidationError(

@@ -74,6 +74,11 @@ class GroupFullError(BunqueueError):
     """The group already has as many waiting jobs as `group_limit` allows. Nothing was added."""
 
 
+class BacklogFullError(BunqueueError):
+    """The data of unfinished jobs would exceed `max_backlog_bytes`. Nothing was added, not even a
+    part of a batch or flow."""
+
+
 class BulkAddError(BunqueueError):
     """A batch was only partly added. `accepted` are the jobs that were added, `index` is the
     position of the job that was refused, and `__cause__` says why."""

@@ -25,6 +25,8 @@ BOUNDS = {
     "max_completed_bytes": (0, 1 << 50),
     "keep_results": (0, 100_000_000),
     "shards": (1, 64),
+    "backlog_alarm_bytes": (1, 1 << 50),
+    "max_backlog_bytes": (1, 1 << 50),
 }
 NO_INTS = [True, False, 1.0, 5.5, "5", b"5", math.nan, math.inf, -math.inf, 1e300, [], {}, object()]
 
@@ -37,6 +39,8 @@ def test_the_defaults_are_the_documented_ones() -> None:
     assert config.max_completed_bytes == 256 * MIB
     assert config.keep_results == 10_000
     assert config.shards is None
+    assert config.backlog_alarm_bytes == 1024 * MIB
+    assert config.max_backlog_bytes is None
 
 
 @pytest.mark.parametrize("field", BOUNDS)
@@ -62,7 +66,9 @@ def test_a_non_int_value_is_refused_with_the_name_of_its_field(field: str, value
         ManagerConfig(**{field: value})
 
 
-@pytest.mark.parametrize("field", sorted(set(BOUNDS) - {"keep_completed", "shards"}))
+@pytest.mark.parametrize(
+    "field", sorted(set(BOUNDS) - {"keep_completed", "shards", "max_backlog_bytes"})
+)
 def test_none_is_refused_where_it_has_no_meaning(field: str) -> None:
     with pytest.raises(ValidationError, match=field):
         ManagerConfig(**{field: None})

@@ -15,6 +15,7 @@ from bunqueue_py.engines.memory.ops.locking import check_status
 from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.model.job import ACTIVE
 from bunqueue_py.testing import VirtualClock
 
 
@@ -40,6 +41,8 @@ def _check_shards(state: State, shards: Sequence[Shard]) -> None:
         assert shard.finished == len(completed), "count of finished jobs"
         sizes = sum(len(r.data) + max(0, r.result_size) for r in completed)
         assert shard.finished_bytes == sizes, "bytes of finished jobs"
+        unfinished = [r for q in shard.queues.values() for r in q.records() if r.state <= ACTIVE]
+        assert shard.backlog_bytes == sum(len(r.data) for r in unfinished), "bytes of the backlog"
     state.schedules.check()
     state.logs.check()
     records = sum(q.admitted - q.departed for q in state.queues.values())

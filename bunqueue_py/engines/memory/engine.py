@@ -63,6 +63,15 @@ LAST_FLUSH_MS = 1_000
 """A close waits at least this long for the last jobs to be written."""
 
 
+def _too_large_error(path: str) -> StorageError:
+    size = sum(os.path.getsize(file) for file in (path, f"{path}-wal") if os.path.exists(file))
+    return StorageError(
+        f"there is not enough memory to open {path!r}, which has {size:,} bytes: all its "
+        "unfinished jobs must fit in memory. The file is intact. Open it in a process with more "
+        "memory, and set max_backlog_bytes to limit the backlog"
+    )
+
+
 class MemoryEngine(EngineBase, MemoryOperations):
     """The `Engine` whose jobs are in the memory of this process."""
 
@@ -101,10 +110,15 @@ class MemoryEngine(EngineBase, MemoryOperations):
         self.storage_is_open = storage is not None
         self._writes = False
         self.relay = Relay(state, threaded=threaded)
-        if before_recovery is not None:
-            persist.open_storage(state, partial(before_recovery, self))
-        elif storage is not None:
-            persist.open_storage(state)
+        try:
+            if before_recovery is not None:
+                persist.open_storage(state, partial(before_recovery, self))
+            elif storage is not None:
+                persist.open_storage(state)
+        except MemoryError as error:
+            if not isinstance(storage, SqliteStorage):
+                raise
+            raise _too_large_error(storage.real_path) from error
 
     def _bind(self, **functions: Callable[..., Any]) -> None:
         for name, function in functions.items():
@@ -177,6 +191,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
             if state.queues:
                 # some jobs and keys may have expired while no manager was open
                 clean_up_soon(state)
+            state.backlog.review()
             if state.alarm.needs_start:
                 state.alarm.start()
         # after the webhooks that the file has are loaded

@@ -90,6 +90,23 @@ class MemoryChecks(Checks):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._state = state
+        self.due = state.backlog.due
+
+    def tick(self) -> tuple[int, int | None]:
+        # also without a listener, so that the next large backlog is logged again
+        problem, size = self._state.backlog.review(), self._state.backlog.size()
+        if self._has_listener():
+            if problem is None:
+                self._end("backlog_large", "", count=size)
+            else:
+                self._begin("backlog_large", "", problem, count=size)
+        return super().tick()
+
+    def problems(self) -> list[str]:
+        """Includes a large backlog with its present size, even while there is no listener."""
+        published = self.open.get(("backlog_large", ""))
+        texts = [*super().problems(), self._state.backlog.review()]
+        return [text for text in texts if text is not None and text is not published]
 
     def overdue(self, now: int) -> list[OverdueRun]:
         return overdue_runs(self._state, now, partial(run_lasts, self._state))

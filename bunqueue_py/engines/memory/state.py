@@ -9,6 +9,7 @@ from typing import Any
 from bunqueue_py._util.sync import RECALL, AnyLock, make_lock
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.memory.registries.backlog import Backlog
 from bunqueue_py.engines.memory.registries.dependencies import Dependencies
 from bunqueue_py.engines.memory.registries.outboxes import Outboxes
 from bunqueue_py.engines.memory.registries.results import LogStore, ResultStore, TombstoneStore
@@ -43,6 +44,9 @@ class State(Context):
     dependencies: Dependencies
     schedules: Schedules
     outboxes: Outboxes
+    backlog: Backlog
+    is_replay: Callable[[], bool]
+    """Whether this thread replays a call of a connected process after a takeover."""
     trim_mask: int
     """The limits on completed jobs are checked when the number of a shard's completions has none of
     these bits set, or its completed jobs take more than `trim_bytes`."""
@@ -113,22 +117,23 @@ def build_state(
             else min(config.max_data_bytes, longest_value(storage))
         ),
     )
+    shards = ShardMap(
+        config.shard_count(), context.periods.stall_check_interval, measured=config.measure_times
+    )
     return State(
         **{field.name: getattr(context, field.name) for field in fields(Context)},
         snapshot=snapshot,
         index=_dict_with_hashes(),
         queues={},
-        shards=ShardMap(
-            config.shard_count(),
-            context.periods.stall_check_interval,
-            measured=config.measure_times,
-        ),
+        shards=shards,
         results=ResultStore(config.keep_results, config.max_completed_bytes),
         tombstones=TombstoneStore(),
         logs=LogStore(config.keep_logs_jobs),
         dependencies=Dependencies(),
         schedules=Schedules(clock.wall_ms() - clock.timeline_ms()),
         outboxes=Outboxes(),
+        backlog=Backlog(context, shards.shards),
+        is_replay=lambda: False,
         trim_mask=0 if config.keep_completed is not None and config.keep_completed < 4096 else 63,
         trim_bytes=config.max_completed_bytes // config.shard_count(),
         storage=storage,

@@ -76,6 +76,11 @@ class PostgresEngine(EngineBase, PostgresOperations):
         threaded: bool = True,
         server: Server | None = None,
     ) -> None:
+        if config.max_backlog_bytes is not None:
+            raise ValidationError(
+                "max_backlog_bytes limits the jobs that are held in memory, but PostgreSQL keeps "
+                "them in the database: remove this setting"
+            )
         virtual = getattr(clock, "is_virtual", False)
         if server is None:
             server = prepare(storage, config.serializer.name, virtual_clock=virtual)

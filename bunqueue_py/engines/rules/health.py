@@ -126,6 +126,7 @@ Problem = tuple[str, str]
 ENDS = {
     "queue_idle": "queue_active",
     "queue_large": "queue_normal",
+    "backlog_large": "backlog_normal",
     "worker_saturated": "worker_relieved",
     "listener_behind": "listener_caught_up",
     "handler_overdue": "handler_returned",

@@ -19,6 +19,7 @@ from bunqueue_py.engines.shared.server import UNCHANGED
 from bunqueue_py.engines.shared.takeover import Run
 from bunqueue_py.engines.shared.transport import Disconnected
 from bunqueue_py.errors import (
+    BacklogFullError,
     BunqueueError,
     ManagerClosedError,
     StorageError,
@@ -536,7 +537,14 @@ class OwnerCalls:
                 call.reply = call.reply or (False, error)
                 break
         assert call.reply is not None
-        if not call.reply[0]:
+        if isinstance(call.reply[1], BacklogFullError):
+            # the caller was told that its jobs are accepted, and the limit spares a replay
+            (_, *values), blobs = call.message
+            replay = KeptCall((["replay_unanswered", *values], blobs), adds=True)
+            with self._lock:
+                self._kept[replay] = None
+            self._deliver_later(replay)
+        elif not call.reply[0]:
             _log.error("a call that had waited for the owner has failed: %s", call.reply[1])
 
     def _note_reply(self, link: Link, call: KeptCall, reply: Packed) -> None:

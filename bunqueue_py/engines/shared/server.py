@@ -135,6 +135,8 @@ class _ChosenIds(threading.local):
     order."""
 
     unused: list[str] | None = None
+    #: whether the call is a replay, whose jobs may have been accepted and so must not be refused
+    is_replay = False
 
 
 class Peer:
@@ -165,6 +167,7 @@ class Peer:
             loads=Encoded,
             new_token=lambda: f"{self._prefix}{next(numbers)}",
             new_id=self._next_id,
+            is_replay=lambda: self._ids.is_replay,
             manager=self,
         )
         self._operations = MemoryOperations(self.state)
@@ -348,7 +351,11 @@ class Peer:
             return (jobs[0] if kind == "push" else jobs), self._awaited_commit()
         if kind == "operation" and values[0] in _RUN_ENDINGS:
             return self._replay_endings(*values)
-        return self.replayable(ids, kind, *values)
+        self._ids.is_replay = True
+        try:
+            return self.replayable(ids, kind, *values)
+        finally:
+            self._ids.is_replay = False
 
     def replay_accepted(self, ids: str, kind: str, *values: Any) -> tuple[None, int | None]:
         """Replays a call that an earlier owner has accepted. If it is refused now, it is deferred:

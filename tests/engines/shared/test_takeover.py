@@ -11,21 +11,25 @@ from typing import Any
 import pytest
 
 from bunqueue_py import (
+    BacklogFullError,
     BulkAddError,
     FlowNode,
     FlowProducer,
     JobSpec,
     JobState,
+    ManagerConfig,
     Queue,
     QueueManager,
     StorageError,
 )
+from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.engines.shared.takeover import Takeover
 from bunqueue_py.engines.shared.transport import Disconnected
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
+from tests.support.waiting import until
 
 
 class Survivor(QueueManager):
@@ -44,9 +48,15 @@ class Survivor(QueueManager):
 class NextOwner(QueueManager):
     """Opens the file of a dead owner, and hears the survivors before it judges any run."""
 
-    def __init__(self, path: Path, clock: VirtualClock, survivors: list[Survivor]) -> None:
+    def __init__(
+        self,
+        path: Path,
+        clock: VirtualClock,
+        survivors: list[Survivor],
+        config: ManagerConfig | None = None,
+    ) -> None:
         self._survivors = survivors
-        super().__init__(path, clock=clock, background=False)
+        super().__init__(path, config=config, clock=clock, background=False)
 
     def _make_engine(self, *args: Any, **options: Any) -> Any:
         return super()._make_engine(*args, **options, before_recovery=self._hear)
@@ -92,13 +102,16 @@ class Sharers:
         self.joined._engine.calls.link.peer.step()
         self.joined.run_pending()
 
-    def change_owner(self) -> None:
+    def change_owner(self, config: ManagerConfig | None = None) -> None:
         """The owner dies, and another process takes over."""
         self._owners += 1
         path = self._path(self._owners)
         for file in self._folder.glob("0.db*"):
             shutil.copy(file, f"{path}{file.name[4:]}")
-        dead, self.owner = self.owner, NextOwner(path, self.clock, [self.joined, self.second])
+        dead, self.owner = (
+            self.owner,
+            NextOwner(path, self.clock, [self.joined, self.second], config),
+        )
         dead.close()
 
 
@@ -309,6 +322,35 @@ def test_a_replayed_add_may_depend_on_a_job_that_is_replayed_later(sharers: Shar
     assert (run.id, sharers.owner.pull("q")) == (first.id, None)
     sharers.owner.ack(run)
     assert sharers.owner.pull("q").id == job.id
+
+
+def test_the_backlog_limit_of_the_next_owner_refuses_no_replayed_add(sharers: Sharers) -> None:
+    manager = sharers.joined
+    manager.push("q", "first")
+    manager.push_batch("q", [("job", "second")])
+    FlowProducer(manager).add(FlowNode("q", "job", "third"))
+    sharers.change_owner(ManagerConfig(max_backlog_bytes=1))
+    with pytest.raises(BacklogFullError):
+        manager.push("q", "new")
+    assert sharers.owner.counts("q").waiting == 3
+
+
+def test_the_backlog_limit_spares_an_add_that_was_accepted_while_the_owner_was_frozen(
+    sharers: Sharers,
+) -> None:
+    sharers.change_owner(ManagerConfig(max_backlog_bytes=1))
+    link = sharers.joined._engine.calls.link
+    call = link.call
+
+    def times_out_once(message: Any, *, waits: float) -> Any:
+        link.call = call
+        raise OwnerSilent("the owner does not answer")
+
+    link.call = times_out_once
+    with pytest.raises(StorageError) as caught:
+        sharers.joined.push("q", "accepted")
+    assert caught.value.accepted
+    until(lambda: sharers.owner.counts("q").waiting == 1, "the job is added")
 
 
 def test_the_accepted_part_of_a_refused_batch_survives_a_takeover(sharers: Sharers) -> None:

@@ -23,6 +23,7 @@ from bunqueue_py.engines.memory.shard.unique_keys import key_conflict, key_of
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.repeats import next_run
 from bunqueue_py.errors import (
+    BacklogFullError,
     BunqueueError,
     DuplicateJobError,
     FlowError,
@@ -30,6 +31,8 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, links_of
 from bunqueue_py.model.options import (
+    REPLACE,
+    DedupPolicy,
     PerJobOptions,
 )
 from bunqueue_py.types import JobState
@@ -86,6 +89,10 @@ def admit(
         else:
             # a job with a `run_at` in the past goes before the jobs that are already waiting
             ready = queue.place(record, now, in_order=record.run_at_ms >= now)
+    # `grow_backlog`, inlined because every add passes here
+    shard.backlog_bytes += len(record.data)
+    if shard.backlog_bytes > shard.review_above:
+        state.backlog.review(shard)
     if ready:
         job_state = _PRIORITIZED if record.priority > 0 else _WAITING
     else:
@@ -118,6 +125,14 @@ def admit(
             if due_ms is not None:
                 queue.waiters.due(due_ms)
     return record, job_state
+
+
+def grow_backlog(state: State, queue: QueueState, size: int) -> None:
+    """Counts `size` more bytes of data of unfinished jobs. Called under the shard's lock."""
+    shard = queue.shard
+    shard.backlog_bytes += size
+    if shard.backlog_bytes > shard.review_above:
+        state.backlog.review(shard)
 
 
 def _report_duplicate(state: State, queue: QueueState, holder: JobRecord, now: int) -> JobState:
@@ -187,6 +202,37 @@ def admission_error(
     if refused is None and state.dependencies.dependents:
         refused = irreplaceable_holder_error(state, queue, record, now)
     return refused
+
+
+def refuse_full_backlog(state: State, records: Iterable[JobRecord], now: int) -> None:
+    """Raises `BacklogFullError` if the new records together do not fit in `max_backlog_bytes`.
+    Called under the locks of their shards."""
+    limit = state.config.max_backlog_bytes
+    if limit is None or state.is_replay():
+        return
+    # by custom id or key, what each record adds: several of one batch may become a single job
+    named: dict[tuple[QueueState, str | None, str | None], int] = {}
+    growth = 0
+    for record in records:
+        queue, key, size = record.queue, record.unique_key, len(record.data)
+        if record.custom_id is None and key is None:
+            growth += size
+        elif not _is_duplicate(queue, record, now):
+            prior = None if key is None else queue.unique_keys.holder(key, now)
+            if prior is not None and prior.state < ACTIVE:
+                size -= len(prior.data)  # it is replaced
+            name = (queue, record.custom_id if key is None else None, key)
+            policy = record.dedup_policy
+            if name not in named or (isinstance(policy, DedupPolicy) and policy.mode == REPLACE):
+                named[name] = size
+    growth += sum(named.values())
+    backlog = state.backlog.size()
+    if growth > 0 and backlog + growth > limit:
+        raise BacklogFullError(
+            f"the backlog is full: unfinished jobs hold {backlog:,} bytes of data, this call would "
+            f"add {growth:,}, and max_backlog_bytes is {limit:,}. Nothing was added. Try again "
+            "when jobs have finished, or raise the limit"
+        )
 
 
 def group_full_error(

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.ack import check_token, outcome_or_lock_error, wake_for_job
-from bunqueue_py.engines.memory.ops.admit import refuse_taken_key, take_key
+from bunqueue_py.engines.memory.ops.admit import grow_backlog, refuse_taken_key, take_key
 from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
 from bunqueue_py.engines.memory.ops.dependencies import block_again, failed_dependency
 from bunqueue_py.engines.memory.ops.dependents import in_retry_order, note_effect
@@ -108,6 +108,7 @@ def revive(
         queue.shard.deadlines.count_stale()
     if record.unique_key is not None:
         take_key(state, queue, record, now)
+    grow_backlog(state, queue, len(record.data))
     ready = False
     if links_of(record) is None or not block_again(state, queue, record, now):
         ready = queue.place(record, now)
@@ -326,8 +327,10 @@ def update_data(
                 return False
             before, record.data = record.data, data
             mark_data(queue, record, before)
+            if record.state <= ACTIVE:
+                grow_backlog(state, queue, len(data) - len(before))
     if refused is None:
-        wait_for_writer(state)
+        after_change(state, shard)
         return True
     if refused is not NOT_ISSUED:
         raise LockError(

@@ -50,6 +50,7 @@ def complete(
     else:
         remove_from_place(queue, record, now)
     record.complete(now, size)
+    shard.backlog_bytes -= len(record.data)
     queue.completed_total += 1
     shard.completions += 1
     if record.unique_key is not None:
@@ -107,6 +108,7 @@ def fail_permanently(
     interrupt(queue.shard, record.delivery, cancel_reason(failure))
     remove_from_place(queue, record, now)
     record.fail(failure, now, attempt_row=attempt_row, lost=lost)
+    queue.shard.backlog_bytes -= len(record.data)
     drop_ttl(queue, record)
     if record.unique_key is not None:
         queue.unique_keys.free(record)
@@ -206,6 +208,7 @@ def delete_record(
     else:
         interrupt(shard, record.delivery, LOCK_LOST)
         remove_from_place(queue, record, state.now())
+        shard.backlog_bytes -= len(record.data)
     if queue.counted:
         queue.counted.pop(job_id, None)
     custom_id = record.custom_id

@@ -9,7 +9,12 @@ from typing import Any
 
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.ack import NO_JOB, check_token, outcome_or_lock_error
-from bunqueue_py.engines.memory.ops.admit import admit, first_unknown_error, group_full_error
+from bunqueue_py.engines.memory.ops.admit import (
+    admit,
+    first_unknown_error,
+    group_full_error,
+    refuse_full_backlog,
+)
 from bunqueue_py.engines.memory.ops.archive import missing_job_error
 from bunqueue_py.engines.memory.ops.change import find_record, require_present
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status, settle_blocked
@@ -99,7 +104,9 @@ def add_flows(
             shards.update(state.shards.shards)
 
     def add(held: Sequence[Shard]) -> tuple[list[Job], int]:
-        added = add_drafts(state, flow, parent_record, parent, held, done_on_file)
+        # a job that was accepted may need its children in order to finish
+        limited = parent is None
+        added = add_drafts(state, flow, parent_record, parent, held, done_on_file, limited=limited)
         return added, storage.next_commit if durable and storage is not None else 0
 
     jobs, commit = state.shards.holding(shards, add)
@@ -117,8 +124,11 @@ def add_drafts(
     parent: FlowParent | None,
     held: Sequence[Shard],
     done_on_file: frozenset[str],
+    *,
+    limited: bool = False,
 ) -> list[Job]:
-    """Adds all or none. The locks of all their shards are held, and that of the parent's shard."""
+    """Adds all or none. The locks of all their shards are held, and that of the parent's shard.
+    `limited`: whether `max_backlog_bytes` applies."""
     records = flow.records
     for shard in held:
         check_status(state, shard)
@@ -126,6 +136,8 @@ def add_drafts(
     if parent is not None and parent_record is not None:
         _refuse_parent(state, parent_record, parent, flow)
     _refuse_drafts(state, flow, now, done_on_file)
+    if limited:
+        refuse_full_backlog(state, records, now)
     for shard in held:
         shard.status = BROKEN
     try:

@@ -142,6 +142,8 @@ def open_storage(
             f"max_data_bytes must be at most {storage.max_value_bytes:,} on {storage!r}, not "
             f"{state.config.max_data_bytes:,}"
         )
+    # if the jobs take all other memory, closing the storage and reporting the error need this
+    reserve = bytes(4 * 1024 * 1024)
     recovered = storage.open(state.config.serializer.name, state.options.default, state.clock)
     try:
         for shard in state.shards.shards:
@@ -150,6 +152,7 @@ def open_storage(
             restore(state, recovered, before_recovery)
             age_objects()
     except BaseException:
+        del reserve
         storage.close()
         raise
 
@@ -638,6 +641,7 @@ def _keep_unreadable(state: State, broken: list[StorageError]) -> None:
             queue.shard.status = BROKEN
             record.created_ms = record.run_at_ms = record.entered_ms = now
             queue.admitted += 1
+            queue.shard.backlog_bytes += len(data)
             state.index[job_id] = record
             queue.place(record, now)
             mark_new(queue, record)

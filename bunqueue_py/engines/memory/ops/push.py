@@ -8,7 +8,12 @@ from typing import Any
 
 from bunqueue_py._util.sync import collector_paused
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.admit import NOTHING, admission_error, admit
+from bunqueue_py.engines.memory.ops.admit import (
+    NOTHING,
+    admission_error,
+    admit,
+    refuse_full_backlog,
+)
 from bunqueue_py.engines.memory.ops.counters import begin_counting
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status
 from bunqueue_py.engines.memory.ops.locking import after_change, check_status, refuse_push
@@ -75,6 +80,8 @@ def push(state: State, queue_name: str, data: Any, name: str, options: dict[str,
             refused = admission_error(state, queue, record, per_job, now, done_on_file)
             if refused is not None:
                 raise refused
+        if state.config.max_backlog_bytes is not None:
+            refuse_full_backlog(state, (record,), now)
         shard.status = BROKEN
         admitted, job_state = admit(state, queue, record, per_job, now, done_on_file)
         job = snapshot(admitted, job_state, admitted is not record)
@@ -140,6 +147,8 @@ def _admit_batch(
         if shard.status:
             check_status(state, shard)
         now = state.now()
+        # all or none: a replay ignores the limit, and would add the rest of a partly added batch
+        refuse_full_backlog(state, (record for record, _ in drafts), now)
         shard.status = BROKEN
         for at in order:
             record, per_job = drafts[at]

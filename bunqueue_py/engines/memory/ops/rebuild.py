@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from collections.abc import Iterable
+from itertools import chain
 from operator import attrgetter
 
 from bunqueue_py.engines.memory.ops.dependents import mark_edges, note_effect
@@ -115,7 +117,7 @@ def rebuild_indexes(
             if record.queue.shard is shard:
                 records[record.queue.name].append(record)
     shard.deadlines = Deadlines()
-    shard.finished = shard.finished_bytes = 0
+    shard.finished = shard.finished_bytes = shard.backlog_bytes = 0
     now = state.now()
     for name, queue in shard.queues.items():
         part = None if restored is None else restored.get(name) or RestoredQueue(queue)
@@ -160,9 +162,11 @@ def _rebuild_queue(
         queue.ready.lane.records = restored.line
         strays = [record for record in pending if record.key >= LIMIT]
         queue.admitted = len(restored.line) + len(strays) + len(others)
+        queue.shard.backlog_bytes += _unfinished_bytes(chain(restored.line, strays, others))
         _place_pending(queue, strays, now, numbered=True, lane=False)
     else:
         queue.admitted = len(records)
+        queue.shard.backlog_bytes += _unfinished_bytes(records)
         _place_pending(queue, pending, now, numbered=restored is not None)
     for record in pending:
         if record.options.ttl_ms is not None and record.started_ms is None:
@@ -214,6 +218,10 @@ def _rebuild_queue(
         notify_watchers(queue, record.id, "removed", None)
     queue.waiters.wake(len(queue.waiters))
     queue.wake_if_idle()
+
+
+def _unfinished_bytes(records: Iterable[JobRecord]) -> int:
+    return sum(len(record.data) for record in records if record.state <= ACTIVE)
 
 
 def _place_pending(

@@ -42,6 +42,7 @@ class Shard:
 
     __slots__ = (
         "after",
+        "backlog_bytes",
         "completions",
         "confirm_ms",
         "deadlines",
@@ -57,6 +58,7 @@ class Shard:
         "lock",
         "oldest_completed",
         "queues",
+        "review_above",
         "times",
         "unsaved_counters",
         "watched",
@@ -81,6 +83,10 @@ class Shard:
         #: `None` unless `measure_times` is on
         self.times: RunTimes | None = None
         self.finished_bytes = 0
+        #: the size of the data of the unfinished jobs
+        self.backlog_bytes = 0
+        #: `Backlog.review` sets this, and must be called when `backlog_bytes` exceeds it
+        self.review_above: float = 0
         self.oldest_completed = OldestCompleted()
         #: queues whose counters have changed and are not marked for storage yet
         self.unsaved_counters: dict[QueueState, None] = {}

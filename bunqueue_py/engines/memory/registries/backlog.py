@@ -1,0 +1,65 @@
+"""`Backlog`: notices when the data of unfinished jobs takes too much memory."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from functools import partial
+from math import inf
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.rules.health import NORMAL_SHARE
+from bunqueue_py.engines.runtime.alarms import DueTime
+from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.model.events import log
+
+_log = logging.getLogger("bunqueue_py.manager")
+
+
+class Backlog:
+    """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. Leaf.
+
+    So that an add need not look at other shards, each shard may grow by an equal part of what is
+    left below the threshold. Only a shard that has used up its part calls `review`.
+    """
+
+    def __init__(self, context: Context, shards: Sequence[Shard]) -> None:
+        self._context = context
+        self._shards = shards
+        self._lock = make_lock("backlog", LEAF)
+        self._is_large = False
+        #: when the health checks run. They call `review`, which notices the end of the problem
+        self.due = DueTime(context.alarm)
+
+    def size(self) -> int:
+        """The bytes of data of all unfinished jobs."""
+        return sum(shard.backlog_bytes for shard in self._shards)
+
+    def review(self, held: Shard | None = None) -> str | None:
+        """Returns the problem if the backlog is too large, and logs it when it begins. `held`: the
+        shard whose lock the caller holds."""
+        context = self._context
+        bound = context.config.backlog_alarm_bytes
+        with self._lock:
+            sizes = [shard.backlog_bytes for shard in self._shards]
+            size, was_large = sum(sizes), self._is_large
+            is_large = self._is_large = size > (bound * NORMAL_SHARE if was_large else bound)
+            part = inf if is_large else (bound - size) // len(sizes)
+            for shard, own in zip(self._shards, sizes, strict=True):
+                shard.review_above = own + part
+        if not is_large:
+            return None
+        self.due.arm(context.now() + context.periods.check_interval)
+        problem = (
+            f"the backlog is large: unfinished jobs hold {size:,} bytes of data in memory "
+            f"(backlog_alarm_bytes is {bound:,})"
+        )
+        if not was_large:
+            advice = "Add workers, keep large data outside the jobs, or set max_backlog_bytes"
+            warn = partial(log, _log, logging.WARNING, "%s. %s", problem, advice)
+            if held is None:
+                warn()
+            else:
+                held.after.append(warn)
+        return problem
