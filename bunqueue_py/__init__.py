@@ -3,6 +3,7 @@
 Start with `Tasks` to run decorated functions in the background, or with `Queue` and `Worker`.
 """
 
+from bunqueue_py import steps
 from bunqueue_py._moved import add_former_names as _add_former_names
 from bunqueue_py.client.completion import as_completed
 from bunqueue_py.client.default_manager import configure, get_default_manager
@@ -31,6 +32,7 @@ from bunqueue_py.errors import (
     ResultExpiredError,
     SchemaVersionError,
     SerializationError,
+    StepFailedError,
     StorageCorruptError,
     StorageError,
     StorageFullError,
@@ -62,6 +64,7 @@ from bunqueue_py.model.figures import (
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.options import JobOptions, JobSpec
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.model.steps import Step
 from bunqueue_py.model.timing import Backoff
 from bunqueue_py.model.webhooks import Webhook, WebhookTest
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
@@ -169,6 +172,8 @@ __all__ = [
     "Serializer",
     "SqliteStorage",
     "StallConfig",
+    "Step",
+    "StepFailedError",
     "StorageCorruptError",
     "StorageError",
     "StorageFullError",
@@ -194,6 +199,7 @@ __all__ = [
     "configure",
     "current_job",
     "get_default_manager",
+    "steps",
 ]
 
 _add_former_names()

@@ -175,6 +175,20 @@ class UnrecoverableError(BunqueueError):
     """
 
 
+class StepFailedError(UnrecoverableError):
+    """A step has failed permanently: it raised `UnrecoverableError`, its wait timed out, or its
+    child failed. Every later run of the job raises this again, so a handler may catch it and
+    compensate. Attributes: the step's `name`, and the `reason`."""
+
+    def __init__(self, name: str, reason: str) -> None:
+        super().__init__(f"step {name!r} failed: {reason}")
+        self.name = name
+        self.reason = reason
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.name, self.reason)
+
+
 class WaitForChildren(BunqueueError):
     """Raised by a handler: the job waits in the state `waiting-children` until its children
     (`job.add_child`) have finished. Then the handler is called again, and

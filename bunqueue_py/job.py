@@ -15,11 +15,13 @@ from bunqueue_py.errors import BunqueueError, JobNotFoundError, JobStateError, S
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import undecodable_of
 from bunqueue_py.model.flow_node import FlowNode
-from bunqueue_py.model.job import AttemptRow, plain_timeline
+from bunqueue_py.model.job import AttemptRow, forgiven_attempts, plain_timeline
 from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
+from bunqueue_py.model.steps import Step, StepKey, StepRow, StepStatus
 from bunqueue_py.types import Attempt, Duration, JobState, LogPage, TimelineEntry
 
 R = TypeVar("R", default=Any, covariant=True)
+T = TypeVar("T")
 
 
 class CancellationSource(Protocol):
@@ -45,6 +47,14 @@ class RunManager(Protocol):
     def failed_children(self, job_id: str, /) -> dict[str, str]: ...
     def ignored_failures(self, job_id: str, /) -> dict[str, str]: ...
     def unprocessed_children(self, job_id: str, /) -> list[str]: ...
+    def job_steps(self, job_id: str, /) -> list[Step]: ...
+    def _begin_steps(self, job: Job, /) -> list[StepRow]: ...
+    def _save_step(
+        self, job: Job, key: StepKey, status: StepStatus, value: bytes | None, /
+    ) -> StepRow | None: ...
+    def _start_step(self, job: Job, name: str, node: FlowNode, /) -> str: ...
+    def _encode(self, value: Any, what: str, /) -> bytes: ...
+    async def _call_async(self, call: Callable[[], T], /) -> T: ...
 
 
 class JobManager(RunManager, Protocol):
@@ -57,7 +67,8 @@ class JobManager(RunManager, Protocol):
     async def wait_for_async(self, job_id: str, /) -> Any: ...
     def job_logs(self, job_id: str, offset: int, limit: int, /) -> LogPage: ...
     def remove(self, job_id: str, /) -> bool: ...
-    def retry(self, job_id: str, /) -> bool: ...
+    def retry(self, job_id: str, /, *, fresh: bool) -> bool: ...
+    def signal(self, job_id: str, name: str, value: Any, /) -> bool: ...
     def promote(self, job_id: str, /) -> bool: ...
     def discard(self, job_id: str, /) -> bool: ...
     def change_priority(self, job_id: str, priority: int, lifo: bool | None, /) -> bool: ...
@@ -194,8 +205,9 @@ class Job(JobSnapshot, Generic[R]):
 
     @property
     def max_attempts(self) -> int:
-        """The maximum number of attempts."""
-        return self._options.attempts
+        """The maximum number of attempts. It grows by the attempts that had failed when a step was
+        last stored, since `attempts` counts only failures without progress."""
+        return self._options.attempts + forgiven_attempts(self._extras)
 
     @property
     def progress(self) -> float:
@@ -361,9 +373,24 @@ class Job(JobSnapshot, Generic[R]):
         """Removes the job; see `Queue.remove`."""
         return self._manager.remove(self._id)
 
-    def retry(self) -> bool:
+    def retry(self, *, fresh: bool = False) -> bool:
         """Runs a finished job again; see `Queue.retry`."""
-        return self._manager.retry(self._id)
+        return self._manager.retry(self._id, fresh=fresh)
+
+    def signal(self, name: str, value: Any = None) -> bool:
+        """Sends the job a signal, whose value `steps.wait(name, ...)` returns. It may come before
+        the wait, and is on disk when this call returns.
+
+        Returns False, and changes nothing, if the job has finished, the wait has timed out, or the
+        signal was sent before with another value. Raises `JobNotFoundError`, and
+        `SerializationError` or `ValidationError` beyond the limits of steps.
+        """
+        return self._manager.signal(self._id, name, value)
+
+    def steps(self) -> list[Step]:
+        """Returns the job's steps and signals, in the order in which they were stored. Raises
+        `JobNotFoundError`."""
+        return self._manager.job_steps(self._id)
 
     def promote(self) -> bool:
         """Makes a delayed job ready at once; see `Queue.promote`."""

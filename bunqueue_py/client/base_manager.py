@@ -4,7 +4,7 @@ engine, and converts the result."""
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -18,7 +18,14 @@ from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.queue_operations import QueueOperations, identify, name_of_queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
 from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
-from bunqueue_py.errors import LockError, StorageError, UnrecoverableError, ValidationError
+from bunqueue_py.errors import (
+    DuplicateJobError,
+    JobStateError,
+    LockError,
+    StorageError,
+    UnrecoverableError,
+    ValidationError,
+)
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
 from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
 from bunqueue_py.model.failure import bounded, describe, type_of_error
@@ -36,6 +43,7 @@ from bunqueue_py.model.options import (
     checked_queue_name,
 )
 from bunqueue_py.model.search import SearchTerms, job_filter
+from bunqueue_py.model.steps import Step, StepKey, StepRow, StepStatus, step_view
 from bunqueue_py.types import (
     ANY,
     Deduplication,
@@ -601,9 +609,9 @@ class BaseManager(QueueOperations):
         self._engine.remove_job(identify(job, None)[0], queue)
         return True
 
-    def retry(self, job: Job | str, queue: str | None = None) -> bool:
+    def retry(self, job: Job | str, queue: str | None = None, *, fresh: bool = False) -> bool:
         """See `Queue.retry`."""
-        self._engine.retry_job(identify(job, None)[0], queue)
+        self._engine.retry_job(identify(job, None)[0], queue, checked_bool(fresh, "fresh"))
         return True
 
     def clean(
@@ -700,7 +708,7 @@ class BaseManager(QueueOperations):
         checked_int(look_at, "look_at", 1, 1_000_000)
         return SearchResult(*self._engine.recent_flows(limit, look_at))
 
-    def add_child(self, job: Job | str, node: FlowNode) -> Job:
+    def add_child(self, job: Job | str, node: FlowNode, *, _step: str | None = None) -> Job:
         """See `Job.add_child`."""
         self._engine.check_open()
         if self._transaction():
@@ -709,7 +717,7 @@ class BaseManager(QueueOperations):
                 "call it outside of joining(), after the commit"
             )
         job_id, token = identify(job, None)
-        parent = FlowParent(job_id, token, token is not None)
+        parent = FlowParent(job_id, token, token is not None, _step)
         jobs = self._engine.add_flows(plan_flow([node], "node"), parent=parent)
         return jobs[-1]
 
@@ -741,6 +749,53 @@ class BaseManager(QueueOperations):
     def remove_unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.remove_unprocessed_children`."""
         return self._engine.remove_unprocessed_children(identify(job, None)[0])
+
+    # -- steps: called by `Job` and `bunqueue_py.steps` ----------------------------------------
+
+    def signal(
+        self, job: Job | str, name: str, value: Any = None, queue: str | None = None
+    ) -> bool:
+        """See `Job.signal`."""
+        job_id, name = identify(job, None)[0], checked_name(name, "name")
+        self._engine.check_open()
+        if self._transaction():
+            raise ValidationError(
+                "signal changes a job that is in the queue, which no rollback could undo: call it "
+                "outside of joining(), after the commit"
+            )
+        encoded = None if value is None else self._encode(value, "the signal's value")
+        return self._engine.signal(job_id, queue, name, encoded)
+
+    def job_steps(self, job: Job | str) -> list[Step]:
+        """See `Job.steps`."""
+        rows = self._engine.read_steps(identify(job, None)[0])
+        return [step_view(row, self.decode) for row in rows]
+
+    def _begin_steps(self, job: Job) -> list[StepRow]:
+        rows = self._engine.read_steps(job._id)
+        if not rows:
+            # or a step could act, the job be lost in a crash, and be added again under another id
+            self._engine.flush(None)
+        return rows
+
+    def _save_step(
+        self, job: Job, key: StepKey, status: StepStatus, value: bytes | None
+    ) -> StepRow | None:
+        return self._engine.save_step(job._id, job.token, *key, status, value)
+
+    def _start_step(self, job: Job, name: str, node: FlowNode) -> str:
+        """Returns the id of the step's child, which an earlier call may have added."""
+        try:
+            with suppress(DuplicateJobError):
+                # after a takeover, a child that has been deleted already comes back as `None`
+                if child := self.add_child(job, node, _step=name):
+                    return child._id
+        except JobStateError as error:
+            raise LockError(str(error), job_id=job._id) from None
+        return next(s.value for s in self.job_steps(job) if (s.kind, s.name) == ("start", name))  # type: ignore[no-any-return]
+
+    def _encode(self, value: Any, what: str) -> bytes:
+        return self._engine.encode(value, what)
 
 
 if TYPE_CHECKING:

@@ -574,6 +574,7 @@ class AsyncCalls:
     get_state = _off_loop(BaseManager.get_state)
     get_result = _off_loop(BaseManager.get_result)
     flush = _off_loop(BaseManager.flush)
+    signal = _off_loop(BaseManager.signal)
 
     @contextlib.asynccontextmanager
     async def joining(self, connection: Any) -> AsyncIterator[None]:

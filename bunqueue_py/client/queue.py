@@ -649,11 +649,17 @@ class Queue:
         """Removes a job. Raises `JobNotFoundError`, and `JobStateError` if it is active."""
         return self._manager.remove(job, self._name)
 
-    def retry(self, job: Job | str) -> bool:
-        """Runs a failed or completed job again with a fresh set of attempts. Raises
-        `JobNotFoundError`, `JobStateError` for a job that is pending or active, and
+    def retry(self, job: Job | str, *, fresh: bool = False) -> bool:
+        """Runs a failed or completed job again with a fresh set of attempts. A dead letter resumes
+        after its stored steps, unless `fresh` is set; a completed job starts over.
+
+        Raises `JobNotFoundError`, `JobStateError` for a job that is pending or active, and
         `DuplicateJobError` if another unfinished job owns its deduplication key."""
-        return self._manager.retry(job, self._name)
+        return self._manager.retry(job, self._name, fresh=fresh)
+
+    def signal(self, job: Job | str, name: str, value: Any = None) -> bool:
+        """Sends a job of this queue a signal; see `Job.signal`."""
+        return self._manager.signal(job, name, value, self._name)
 
     def retry_all(
         self, state: JobState | StateName = JobState.FAILED, limit: int | None = None

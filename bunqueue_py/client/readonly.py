@@ -108,9 +108,9 @@ class ReadonlyManager(BaseManager):
 READS = frozenset(
     """
     close counts counts_per_priority cron decode dlq_causes dlq_entries dlq_len dlq_stats find_jobs
-    get_job get_jobs get_result get_state is_paused iter_jobs job_logs known_queue minute_counts now
-    overview queues recent_flows scheduler_get scheduler_history scheduler_list scheduler_preview
-    schedulers why_waiting
+    get_job get_jobs get_result get_state is_paused iter_jobs job_logs job_steps known_queue
+    minute_counts now overview queues recent_flows scheduler_get scheduler_history scheduler_list
+    scheduler_preview schedulers why_waiting
     """.split()
 )
 """The calls that a read-only view supports. All others raise `StorageError`."""

@@ -33,6 +33,7 @@ from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
 from bunqueue_py.model.search import CauseCount, JobFilter
 from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
+from bunqueue_py.model.steps import StepKind, StepRow, StepStatus
 from bunqueue_py.model.timing import Timing
 from bunqueue_py.types import FailureReason, GroupChoice, JobCounts, JobState, Outcome
 
@@ -71,6 +72,11 @@ class Queries(ABC):
     @abstractmethod
     def ids_ending_with(self, suffix: str, limit: int, /) -> list[str]:
         """Up to `limit` ids of jobs with that ending. May look at every job."""
+
+    @abstractmethod
+    def read_steps(self, job_id: str, /) -> list[StepRow]:
+        """The job's steps, in the order in which they were first stored. Raises
+        `JobNotFoundError`."""
 
     @abstractmethod
     def log_page(self, job_id: str, offset: int, limit: int, /) -> tuple[list[LogLine], int]:
@@ -223,7 +229,11 @@ class Operations(Queries):
         self, plan: FlowPlan, /, *, chain: bool = False, parent: FlowParent | None = None
     ) -> list[Job]:
         """Adds all jobs of the plan or none, and returns them in its order. `chain`: each root
-        waits for the one before. Raises `FlowError` and the errors of `push`."""
+        waits for the one before. Raises `FlowError` and the errors of `push`.
+
+        With `parent.step`, also saves that start step, like `save_step` and in the same commit.
+        Raises `DuplicateJobError` if the step exists.
+        """
 
     # -- running -------------------------------------------------------------------------------
 
@@ -273,7 +283,8 @@ class Operations(Queries):
         reason if the handler gave none. `work_done`: the handler had finished, and only its result
         could not be used. Then even a run that was declared lost fails its job while that is
         pending, so that the work is not done twice. Raises `StorageError` with `accepted` if a
-        durable job has failed permanently and that could not be written yet.
+        durable job has failed permanently and that could not be written yet. A dead letter keeps
+        `steps_to_redo(error)` for its retry.
         """
 
     @abstractmethod
@@ -322,11 +333,43 @@ class Operations(Queries):
     def cancel(self, job_id: str, queue: str | None, why: str | None, /) -> bool:
         """Permanently fails an active job, with the reason `cancelled`, and signals its handler.
         Returns False if the job has finished. Raises `JobNotFoundError`, and `JobStateError` for a
-        job that has not started."""
+        job that is not active, unless it has steps."""
 
     @abstractmethod
     def announce_closing(self, job_id: str, token: str | None, /) -> None:
         """Signals the handler of this run that its worker is closing. The run keeps its lease."""
+
+    # -- steps ---------------------------------------------------------------------------------
+    # Each returns when the row is on disk. When a run stores a row, the job has begun (see
+    # `StepState`), its failed attempts so far are forgiven, and its stalls are reset.
+
+    @abstractmethod
+    def save_step(
+        self,
+        job_id: str,
+        token: str | None,
+        kind: StepKind,
+        name: str,
+        status: StepStatus,
+        value: bytes | None,
+        /,
+    ) -> StepRow | None:
+        """Writes the row, and returns `None`. Instead returns the existing row if that is not open,
+        or is a sleep or signal that is not due yet. Raises `LockError` for any token but the
+        current one or if the job is gone, `too_many_error` and `too_large_steps_error`."""
+
+    @abstractmethod
+    def suspend(
+        self, job_id: str, token: str | None, kind: StepKind, name: str, delay_ms: int, /
+    ) -> bool:
+        """Ends a run like `release`, until that sleep or signal is due; at once if its row is not
+        open. If there is no row, writes an open one that is due after `delay_ms`."""
+
+    @abstractmethod
+    def signal(self, job_id: str, queue: str | None, name: str, value: bytes | None, /) -> bool:
+        """Writes a done row, unless the job has finished or the row exists and is not open. Makes
+        the job ready if it awaits this signal. Returns whether the row is now done with this value.
+        Raises `JobNotFoundError`, `too_many_error` and `too_large_steps_error`."""
 
     # -- waiting -------------------------------------------------------------------------------
 
@@ -354,15 +397,20 @@ class Operations(Queries):
         """Deletes a job. Raises `JobNotFoundError`, and `JobStateError` if the job is active."""
 
     @abstractmethod
-    def retry_job(self, job_id: str, queue: str | None, /) -> None:
+    def retry_job(self, job_id: str, queue: str | None, fresh: bool, /) -> None:
         """Runs a failed or completed job again, with all its attempts. Raises `JobNotFoundError`;
         `JobStateError` if the job has not finished or an unfinished job has its custom id; and
-        `DuplicateJobError` if an unfinished job has its deduplication key."""
+        `DuplicateJobError` if an unfinished job has its deduplication key.
+
+        A completed job, and any job with `fresh`, loses all steps. Other retries delete the steps
+        in `StepState.redo`, and wait again for started children that have no result step.
+        """
 
     @abstractmethod
     def promote(self, job_id: str, queue: str | None, /) -> bool:
         """Makes a delayed job ready, behind the jobs that are ready already. Returns False if the
-        job is ready. Raises `JobNotFoundError`, and `JobStateError` in any other state."""
+        job is ready. Ends a sleep. Raises `JobNotFoundError`, and `JobStateError` in any other
+        state or if the job awaits a signal."""
 
     @abstractmethod
     def discard(self, job_id: str, queue: str | None, /) -> bool:
@@ -387,10 +435,12 @@ class Operations(Queries):
 
     @abstractmethod
     def change_delay(self, job_id: str, queue: str | None, delay_ms: int, /) -> bool:
-        """Schedules a ready or delayed job to run `delay_ms` from now. Returns False if nothing
-        changes. Raises `JobNotFoundError`, and `JobStateError` in any other state."""
+        """Schedules a ready or delayed job to run `delay_ms` from now, and moves the end of the
+        sleep or signal that it awaits. Returns False if nothing changes. Raises `JobNotFoundError`,
+        and `JobStateError` in any other state."""
 
     # -- changing many jobs --------------------------------------------------------------------
+    # `promote_all`, `drain` and `clean` skip unfinished jobs that have begun their steps.
 
     @abstractmethod
     def retry_all(self, queue: str, state: JobState, limit: int | None, /) -> int:

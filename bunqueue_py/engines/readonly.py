@@ -88,6 +88,7 @@ from bunqueue_py.model.search import (
     flow_roots,
 )
 from bunqueue_py.model.settings import DeadLetterFilter
+from bunqueue_py.model.steps import STEP_KIND, JobSteps, StepRow, read_step
 from bunqueue_py.storage.sqlite.connection import Connection
 from bunqueue_py.storage.sqlite.reader import (
     Reader,
@@ -264,7 +265,7 @@ class ReadonlyEngine(Queries):
             paused = [name for name in self._read(_paused_groups)[job.queue] if name == job.group]
             group = explain.GroupFacts(paused[0], True, explain.NO_LIMIT) if paused else None
             facts = explain.QueueFacts(job.queue, now, self.is_paused(job.queue))
-            return explain.job_obstacles(facts, group)
+            return explain.job_obstacles(job.state, facts, group)
 
         description = explain.describe_job(record, job.state, now, now, place_of)
         return explain.why_waiting(record, job.state, description, obstacles)
@@ -457,6 +458,14 @@ class ReadonlyEngine(Queries):
             else:
                 matches.append((name, stored_id, definition, runs))
         return matches
+
+    def read_steps(self, job_id: str) -> list[StepRow]:
+        def read(connection: Connection) -> list[tuple[Any, Any]]:
+            if find_job(connection, job_id) is None:
+                raise not_found_error(job_id)
+            return list_metadata_of(connection, STEP_KIND, job_id)
+
+        return JobSteps(self._parsed(self._read(read), read_step)).all()
 
     def log_page(self, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
         rows = self._read(lambda connection: list_metadata_of(connection, LOG_KIND, job_id))

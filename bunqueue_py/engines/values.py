@@ -97,11 +97,12 @@ searched, and the total number of jobs."""
 
 class FlowParent(NamedTuple):
     """The existing job to which a flow is added as a child. `held`: the job's own handler adds the
-    flow, with the token of its run."""
+    flow, with the token of its run. `step`: the name of the `steps.start` that adds it."""
 
     job_id: str
     token: str | None
     held: bool
+    step: str | None = None
 
 
 class MetricsSnapshot(NamedTuple):

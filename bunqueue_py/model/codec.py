@@ -19,6 +19,7 @@ from bunqueue_py.model.job import STILL_BLOCKED, AttemptRow, DeadLetterRow, Extr
 from bunqueue_py.model.links import INLINE_EDGES, WAIT, LinksRow, check_edges
 from bunqueue_py.model.options import CHECKS, OPTION_FIELDS, REPLACE, SKIP, Keep, Options
 from bunqueue_py.model.rows import CUSTOM_ID, DEDUP, EXTRAS, OPTIONS, RESULT_SIZE, DedupRow, JobRow
+from bunqueue_py.model.steps import StepState, read_key
 from bunqueue_py.model.timing import DEFAULT_BACKOFF, Backoff, Plan, plan_from
 from bunqueue_py.serializers import _make_encode
 from bunqueue_py.types import FailureReason
@@ -108,6 +109,7 @@ _EXTRAS_NAMES = (
     "timeline",
     "trace",
     "links",
+    "steps",
 )
 """The names of the fields of `ExtrasRow` in JSON, without the last field."""
 
@@ -199,6 +201,7 @@ def read_extras(parts: Any) -> ExtrasRow:
         _timeline(get("timeline", None)),
         _text_or_none(get("trace", None)),
         _links(get("links", None)),
+        _step_state(get("steps", None)),
         tuple(parts.items()),
     )
     return extras
@@ -282,6 +285,14 @@ def _links(parts: Any) -> LinksRow | None:
     else:
         _time(edges)
     return LinksRow(_text_or_none(parent_id), on_failure, edges)
+
+
+def _step_state(parts: Any) -> StepState | None:
+    if parts is None:
+        return None
+    forgiven, awaits, redo = _checked(parts, list)
+    keys = tuple(map(read_key, _checked(redo, list)))
+    return StepState(_time(forgiven), None if awaits is None else read_key(awaits), keys)
 
 
 def _read_backoff(parts: Any) -> Backoff:

@@ -5,15 +5,17 @@ flow in order.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from typing import Any, Generic
 
-from typing_extensions import Unpack
+from typing_extensions import TypeVar, Unpack
 
 from bunqueue_py._util.durations import shown
 from bunqueue_py.errors import FlowError, ValidationError
 from bunqueue_py.model.checks import checked_queue_name, read_past
 from bunqueue_py.model.links import checked_policy
 from bunqueue_py.model.options import JobOptions, check_known
+
+R = TypeVar("R", default=Any, covariant=True)
 
 MAX_NODES = 10_000
 MAX_LEVELS = 100
@@ -22,12 +24,13 @@ _REFUSED = ("deduplication", "repeat")
 _DEFAULT_POLICY = "fail_parent"
 
 
-class FlowNode:
+class FlowNode(Generic[R]):
     """A job for `queue` (a name or a `Queue`) that a flow will add, and the children that it waits
     for.
 
     The children may be in any queues, and have children of their own. The options are those of a
-    job, except for `deduplication` and `repeat`.
+    job, except for `deduplication` and `repeat`. For type checkers, `FlowNode[str]` is a job whose
+    result is a `str`.
 
     `on_failure` says what happens to the parent if this job fails permanently:
 

@@ -18,6 +18,7 @@ from bunqueue_py.model.links import (
     links_from,
 )
 from bunqueue_py.model.options import AnyDedupPolicy, Options
+from bunqueue_py.model.steps import JobSteps, StepState
 
 PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
 STATE_NAMES = ("pending", "blocked", "active", "completed", "failed", "removed")
@@ -348,6 +349,8 @@ class JobRecord:
         if self.delivery is not None:
             kept = extras.retired[-(MAX_RETIRED - 1) :]
             extras.retired = (*kept, (self.delivery.token, lost))
+        if extras.step_state is not None:
+            extras.step_state = extras.step_state._replace(awaits=None)
 
     def _add_step(self, step: str, now: int) -> JobExtras:
         """Adds `step` to the timeline and returns the extras.
@@ -448,6 +451,9 @@ class JobExtras:
     timeline: tuple[tuple[str, int], ...] | int | None = None
     #: the trace context in which the job was added, if tracing is on
     trace: str | None = None
+    step_state: StepState | None = None
+    #: not in `ExtrasRow`: steps are stored in rows of their own
+    steps: JobSteps | None = None
     #: fields in the file that a newer release has written: kept unchanged
     unknown: tuple[tuple[str, Any], ...] = ()
 
@@ -475,6 +481,7 @@ class ExtrasRow(NamedTuple):
     timeline: tuple[tuple[str, int], ...] | int | None = None
     trace: str | None = None
     links: LinksRow | None = None
+    step_state: StepState | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
 
 
@@ -511,6 +518,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.timeline,
             extras.trace,
             None if links is None else links.row(),
+            extras.step_state,
             extras.unknown,
         ),
     )
@@ -537,6 +545,22 @@ def links_of(record: JobRecord) -> Links | None:
     """The record's links to other jobs; `None` if it has none."""
     extras = record.extras
     return None if extras is None else extras.links
+
+
+def has_begun(record: JobRecord) -> bool:
+    """Whether the job is active, has finished, or has stored a step. Calls that sweep away waiting
+    jobs leave it alone."""
+    extras = record.extras
+    return record.state >= ACTIVE or (extras is not None and extras.step_state is not None)
+
+
+def forgiven_attempts(extras: JobExtras | ExtrasRow | None) -> int:
+    """The failed attempts that do not count, because a step was stored after them."""
+    return 0 if extras is None or extras.step_state is None else extras.step_state.forgiven
+
+
+def max_attempts(record: JobRecord) -> int:
+    return record.options.attempts + forgiven_attempts(record.extras)
 
 
 def dead_letter_info(record: JobRecord) -> DeadLetterInfo:

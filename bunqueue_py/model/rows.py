@@ -22,6 +22,7 @@ from bunqueue_py.model.job import (
     extras_row,
 )
 from bunqueue_py.model.options import SKIP, AnyDedupPolicy, DedupPolicy, Options
+from bunqueue_py.model.steps import RunNote
 from bunqueue_py.types import JobState
 
 INLINE_BYTES = 4096
@@ -254,7 +255,17 @@ def current_snapshot() -> JobSnapshot | None:
 class JobSnapshot:
     """A copy of a job: its row, and its state as users see it. The base class of `Job`."""
 
-    __slots__ = ("_cancelled", "_id", "_manager", "_row", "_state", "_value", "duplicate", "token")
+    __slots__ = (
+        "_cancelled",
+        "_id",
+        "_manager",
+        "_row",
+        "_state",
+        "_steps",
+        "_value",
+        "duplicate",
+        "token",
+    )
 
     _queue: str = _place(QUEUE)
     _name: str = _place(NAME)
@@ -274,6 +285,8 @@ class JobSnapshot:
     _row: JobRow
     _id: str
     _state: JobState
+    #: set when the run of this snapshot uses steps
+    _steps: RunNote | None
     token: str | None
     #: true if a call that adds a job found this one, and added none
     duplicate: bool
@@ -294,6 +307,7 @@ class JobSnapshot:
         view = cls()
         view._manager = manager
         view._value = UNREAD
+        view._steps = None
         view.duplicate = duplicate
         view._id = row[0]
         view.token = token

@@ -19,6 +19,7 @@ from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.options import MAX_TRACE, TRACE, JobSpec
+from bunqueue_py.model.steps import RunEnded, Suspension
 
 try:
     from opentelemetry import context as otel_context
@@ -150,12 +151,12 @@ def _traced_add_flows(tracer: Tracer, call: Callable[..., Any]) -> Callable[...,
 
 
 def _traced_add_child(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
-    def add_child(job: Any, node: Any) -> Any:
+    def add_child(job: Any, node: Any, **options: Any) -> Any:
         if not isinstance(node, FlowNode):
             return call(job, node)  # it refuses the node
         with _add_span(tracer, node.queue) as span:
             context = _current_context()
-            child = call(job, node if context is None else _traced_tree(node, context))
+            child = call(job, node if context is None else _traced_tree(node, context), **options)
             span.set_attribute("messaging.message.id", child.id)
             return child
 
@@ -285,7 +286,7 @@ async def _run_in_context(result: Awaitable[Any], context: Context) -> Any:
 
 
 def _end(span: Span, error: BaseException | None) -> None:
-    if issubclass(type(error), (DelayJob, RateLimited, WaitForChildren)):
+    if issubclass(type(error), (DelayJob, RateLimited, WaitForChildren, RunEnded, Suspension)):
         span.set_attribute("bunqueue.job.given_back", type(error).__name__)  # no failure
     elif error is not None:
         span.set_attribute("error.type", _error_type(error))

@@ -175,6 +175,11 @@ class Storage(Protocol):
         `read_job`."""
         ...
 
+    def read_metadata(self, kind: str, owner: str) -> list[tuple[Any, ...]]:
+        """Returns the key and JSON text of each row on disk of that kind whose key begins with
+        `owner` and a NUL. Leaves out unwritten changes. See `read_job`."""
+        ...
+
     def health(self) -> StorageHealth: ...
 
     def close(self, timeout_ms: int | None = None) -> None:

@@ -169,7 +169,7 @@ class Task(Generic[P, R, Called]):
         self._tasks._prepare_given_manager()
         return JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
 
-    def node(self, /, *args: P.args, **kwargs: P.kwargs) -> FlowNode:
+    def node(self, /, *args: P.args, **kwargs: P.kwargs) -> FlowNode[R]:
         """Returns the job without adding it, as a part of a flow."""
         self._tasks._prepare_given_manager()
         data = self._parameters.by_name(args, kwargs)

@@ -118,8 +118,8 @@ class SteppedManager(QueueManager):
         self._simulation.jobs_added(jobs)
         return jobs
 
-    def add_child(self, job: Job | str, node: FlowNode) -> Job:
-        child = super().add_child(job, node)
+    def add_child(self, job: Job | str, node: FlowNode, *, _step: str | None = None) -> Job:
+        child = super().add_child(job, node, _step=_step)
         self._simulation.jobs_added([child])
         return child
 

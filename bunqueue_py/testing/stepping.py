@@ -6,7 +6,9 @@ from __future__ import annotations
 import asyncio
 from abc import abstractmethod
 from collections.abc import Callable, Coroutine
+from contextvars import copy_context
 from dataclasses import replace
+from functools import partial
 from inspect import iscoroutine
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -45,7 +47,7 @@ def run_coroutine(coroutine: Coroutine[Any, Any, Any]) -> Any:
         except BaseException as error:  # a handler may raise anything
             outcome.extend((False, error))
 
-    join_thread(spawn("harness-loop", run), None)
+    join_thread(spawn("harness-loop", partial(copy_context().run, run)), None)
     returned, value = outcome
     if not returned:
         raise value

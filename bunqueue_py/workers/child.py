@@ -22,8 +22,9 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextvars import Context
 from datetime import datetime
 from inspect import iscoroutine
+from itertools import accumulate, pairwise
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar
 
 from bunqueue_py import errors
 from bunqueue_py._util import logs, windows
@@ -38,6 +39,7 @@ from bunqueue_py._util.sync import (
 )
 from bunqueue_py.client.default_manager import files_of_parent
 from bunqueue_py.clock import Clock, SystemClock
+from bunqueue_py.engines.shared.codec import Codec
 from bunqueue_py.errors import (
     BunqueueError,
     DelayJob,
@@ -62,9 +64,21 @@ from bunqueue_py.model.failure import (
     remote_of,
     undecodable_of,
 )
+from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
 from bunqueue_py.model.job import ExtrasRow
 from bunqueue_py.model.rows import CURRENT_JOB, DATA, EXTRAS
+from bunqueue_py.model.steps import (
+    IN_BATCH,
+    Step,
+    StepKey,
+    StepRow,
+    StepStatus,
+    Suspension,
+    read_key,
+    step_view,
+    steps_to_redo,
+)
 from bunqueue_py.serializers import (
     JsonSerializer,
     PickleSerializer,
@@ -82,6 +96,8 @@ if sys.platform == "win32":
 else:
     from multiprocessing.connection import Connection
 
+T = TypeVar("T")
+
 NO_BLOB = b""
 
 Notification = Literal["update_progress", "add_log"]
@@ -93,6 +109,9 @@ Request = Literal[
     "failed_children",
     "ignored_failures",
     "unprocessed_children",
+    "begin_steps",
+    "save_step",
+    "start_step",
 ]
 """The calls of `RunManager` that the parent replies to."""
 
@@ -180,12 +199,14 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any],
     classes = [
         _class_path(cls) for cls in type(error).__mro__ if cls not in (BaseException, object)
     ]
-    attribute: float | str | None = None
+    attribute: Any = None
     if issubclass(type(error), (DelayJob, RateLimited)):
         delay_ms = plain_attribute(error, "delay_ms")
         attribute = None if delay_ms is None else delay_ms / 1000
     elif issubclass(type(error), JobInterrupted):
         attribute = plain_attribute(error, "reason")
+    elif type(error) is Suspension:
+        attribute = error.args
     arguments = None
     if type(error) is getattr(builtins, type(error).__name__, None):
         plain = all(isinstance(a, (str, int, float, type(None))) for a in error.args)
@@ -204,13 +225,14 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any],
         attribute,
         arguments,
         undecodable_of(error),
+        steps_to_redo(error),
     ], blob
 
 
 def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> BaseException:
     """Unpacks the exception of `pack_error`: of the same class if possible, otherwise a
     `HandlerError` with its text."""
-    text, stack, classes, attribute, arguments, undecodable = values
+    text, stack, classes, attribute, arguments, undecodable, redo = values
     error = _decoded_error(blob, serializer)
     if error is None:
         error = _library_error(classes, attribute, text)
@@ -226,6 +248,8 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
     remote_of(error, RemoteError(text, tuple(stack), tuple(classes)))
     if undecodable is not None:
         undecodable_of(error, undecodable)
+    if redo:
+        steps_to_redo(error, list(map(read_key, redo)))
     return error
 
 
@@ -243,6 +267,8 @@ def _library_error(classes: list[str], attribute: Any, text: str) -> BaseExcepti
     for cls in (DelayJob, RateLimited, JobInterrupted):
         if attribute is not None and _class_path(cls) in classes:
             return cls(attribute)
+    if _class_path(Suspension) in classes:
+        return Suspension(*attribute)
     if _class_path(WaitForChildren) in classes:
         return WaitForChildren(text)
     if _class_path(UnrecoverableError) in classes:
@@ -258,8 +284,23 @@ def _valid_unicode(text: str) -> str:
     return text.encode("utf-8", "backslashreplace").decode()
 
 
-# -- outcomes
-# ----------------------------------------------------------------------------------------
+# -- steps -----------------------------------------------------------------------------------------
+
+
+def pack_value(value: Any, serializer: Serializer) -> tuple[list[Any], bytes]:
+    """Packs one of the library's own values, such as steps or a `FlowNode`."""
+    values, blobs = Codec(None, serializer.dumps).pack([value])
+    return [values, list(map(len, blobs))], NO_BLOB.join(blobs)
+
+
+def unpack_value(packed: Sequence[Any], blob: bytes, serializer: Serializer) -> Any:
+    """Unpacks the value of `pack_value`."""
+    values, sizes = packed
+    blobs = [blob[start:end] for start, end in pairwise([0, *accumulate(sizes)])]
+    return Codec(None, None, serializer.loads).unpack(values, blobs)[0]
+
+
+# -- outcomes --------------------------------------------------------------------------------------
 
 
 def pack_outcomes(
@@ -464,6 +505,8 @@ class HandlerProcess:
             self.send(kind, values, blob)
             reply = self._replies.get()
         ok, *payload = reply.values
+        if ok and len(payload) == 2:
+            return unpack_value(payload, reply.blob, self._serializer)
         if ok:
             return self._serializer.loads(reply.blob) if reply.blob else payload[0]
         name, text = payload
@@ -522,11 +565,15 @@ class HandlerProcess:
         # a new context, so that handlers do not see each other's context variables
         context = Context()
         context.run(CURRENT_JOB.set, jobs[0])
+        if self._takes_batches:
+            jobs[0]._steps = IN_BATCH
         try:
             result = context.run(self._result, argument)
             outcomes = self._outcomes(result, len(jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the process
             outcomes = [RunError(error)]
+        if (note := jobs[0]._steps) is not None and note.ending is not None:
+            outcomes = [RunError(note.ending)]
         for job in jobs:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
@@ -551,13 +598,13 @@ class HandlerProcess:
         first = outcomes[0]  # if the batch failed as a whole, all outcomes are one object
         return [first] if isinstance(first, RunError) and first is outcomes[-1] else outcomes
 
-    def encode(self, value: Any) -> bytes:
+    def encode(self, value: Any, what: str = "the result") -> bytes:
         """Encodes data or a result. Raises an error if it is larger than `max_data_bytes`."""
         data = bounded_dumps(self._serializer, self._max_bytes)(value)
         if data.__class__ is not bytes:
             raise SerializationError("the serializer returned no bytes")
         if len(data) > self._max_bytes:
-            raise too_large_error("the result", len(data), self._max_bytes)
+            raise too_large_error(what, len(data), self._max_bytes)
         return data
 
 
@@ -631,6 +678,31 @@ class ChildManager:
     def unprocessed_children(self, job_id: str) -> list[str]:
         """See `Job.unprocessed_children`."""
         return list(self._process.request("unprocessed_children", [None, job_id]))
+
+    def job_steps(self, job_id: str) -> list[Step]:
+        """See `Job.steps`."""
+        rows = self._process.request("begin_steps", [None])
+        return [step_view(row, self.decode) for row in rows]
+
+    def _begin_steps(self, job: Job) -> list[StepRow]:
+        return list(self._process.request("begin_steps", [job.token]))
+
+    def _save_step(
+        self, job: Job, key: StepKey, status: StepStatus, value: bytes | None
+    ) -> StepRow | None:
+        values = [job.token, key, status, value is not None]
+        row: StepRow | None = self._process.request("save_step", values, value or NO_BLOB)
+        return row
+
+    def _start_step(self, job: Job, name: str, node: FlowNode) -> str:
+        packed, blob = pack_value(node, self._process._serializer)
+        return str(self._process.request("start_step", [job.token, name, packed], blob))
+
+    def _encode(self, value: Any, what: str) -> bytes:
+        return self._process.encode(value, what)
+
+    async def _call_async(self, call: Callable[[], T]) -> T:
+        return await asyncio.to_thread(call)
 
     if not TYPE_CHECKING:  # otherwise mypy would accept any missing method
 

@@ -25,6 +25,7 @@ from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.executor import (
     AsyncExecutorStatus,
     Executor,
@@ -473,8 +474,11 @@ class AsyncExecutor(Executor):
         try:
             with ExitForkedChild():
                 if self._batch is None:
-                    result = await self._handler(call.jobs[0])
+                    result = await self._handler(job := call.jobs[0])
+                    if job._steps is not None:
+                        job._steps.raise_ending()
                 else:
+                    call.jobs[0]._steps = IN_BATCH
                     result = await self._handler(list(call.jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the loop
             call.returned = True
@@ -570,7 +574,8 @@ class AsyncExecutor(Executor):
             end()
 
     def _end_may_block(self, job: Job) -> bool:
-        return self._engine.may_block and (job._options.durable or self._engine.is_remote)
+        waits_for_disk = job._options.durable or job._steps is not None
+        return self._engine.may_block and (waits_for_disk or self._engine.is_remote)
 
     def _take_unfinished(self, call: HandlerCall, token: str) -> bool:
         """Returns whether the caller must report the outcome of the run with that token: True

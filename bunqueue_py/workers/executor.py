@@ -39,6 +39,7 @@ from bunqueue_py.model.failure import (
 )
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
 from bunqueue_py.workers.options import Errors, WorkerOptions
 
@@ -451,6 +452,8 @@ class Executor:
     def _send_failure(
         self, job: Job, error: BaseException, work_done: bool, cause: FailureReason | None
     ) -> None:
+        if job._steps is not None and job._steps.ending is not None:
+            error = job._steps.ending
         if not work_done and self._postpone(job, error):
             return
         unrecoverable = work_done or not self._is_retryable(error)
@@ -472,7 +475,7 @@ class Executor:
             # file
             is_final = unrecoverable or undecodable_of(error) == job.id
             outcome = APPLIED
-            will_retry = not is_final and job.attempts_made + 1 < job._options.attempts
+            will_retry = not is_final and job.attempts_made + 1 < job.max_attempts
             self._report(problem)
         if outcome.applied:
             self.status.count(0, 1)
@@ -498,6 +501,8 @@ class Executor:
             self._release_run(job)
         elif issubclass(cls, WaitForChildren):
             self._send(lambda engine: engine.wait_for_children(job._id, job.token))
+        elif cls is Suspension:
+            self._send(lambda engine: engine.suspend(job._id, job.token, *error.args))
         elif _is_interpreter_shutdown(error):
             self._report(error)
             self._release_run(job, SHUTDOWN_DELAY_MS)

@@ -26,6 +26,7 @@ from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
+from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
 from bunqueue_py.workers.child import (
     NO_BLOB,
@@ -36,10 +37,12 @@ from bunqueue_py.workers.child import (
     is_writable,
     pack_jobs,
     pack_serializer,
+    pack_value,
     receive,
     run_process,
     send,
     unpack_outcomes,
+    unpack_value,
 )
 from bunqueue_py.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.workers.options import Handler
@@ -177,7 +180,8 @@ class ChildProcess:
 
 Reply = tuple[list[Any], bytes]
 """The values and the blob of a reply. The values are `[True, result]`, `[True]` if the result is
-encoded in the blob, or `[False, class name, text]` for an error."""
+encoded in the blob, `True` and the two values of `pack_value`, or `[False, class name, text]` for
+an error."""
 
 
 def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Reply | None:
@@ -223,8 +227,23 @@ def _call_manager(
             return [True], engine.encode(manager.ignored_failures(arguments[0]))
         case "unprocessed_children":
             return [True], engine.encode(manager.unprocessed_children(arguments[0]))
+        case "begin_steps":
+            return _packed_reply(engine, manager._begin_steps(job))
+        case "save_step":
+            key, status, has_value = arguments
+            row = manager._save_step(job, read_key(key), status, blob if has_value else None)
+            return _packed_reply(engine, row)
+        case "start_step":
+            name, packed = arguments
+            node = unpack_value(packed, blob, engine.serializer)
+            return [True, manager._start_step(job, name, node)], NO_BLOB
         case _:
             assert_never(kind)
+
+
+def _packed_reply(engine: Engine, value: Any) -> Reply:
+    packed, blob = pack_value(value, engine.serializer)
+    return [True, *packed], blob
 
 
 CANCEL_GRACE_MS = 5_000

@@ -23,6 +23,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import OPTIONS
+from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
     Executor,
@@ -468,6 +469,8 @@ class ThreadExecutor(Executor):
             self._emit("active", job)
         try:
             result = slot.call(self._handler, job)
+            if job._steps is not None:
+                job._steps.raise_ending()
         except BaseException as error:  # also SystemExit: it fails the job, not the worker
             self._handler_failed(job, error)
         else:
@@ -707,6 +710,7 @@ class ThreadBatchExecutor(ThreadExecutor):
 
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
         slot.current = jobs[0]
+        jobs[0]._steps = IN_BATCH
         self._emit_active(jobs)
         outcomes: list[RunOutcome]
         try:

@@ -362,7 +362,7 @@ READS = frozenset(
     close counts counts_per_priority cron dlq_entries dlq_len dlq_stats get_job get_jobs get_result
     get_state is_paused iter_jobs job_logs known_queue minute_counts now queues scheduler_get
     scheduler_list scheduler_preview schedulers
-    dlq_causes find_jobs overview recent_flows scheduler_history why_waiting
+    dlq_causes find_jobs overview recent_flows scheduler_history why_waiting job_steps
     """.split()
 )
 

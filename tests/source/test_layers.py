@@ -32,7 +32,7 @@ LAYERS = [
     "cli",
     "web",
     "__init__",
-    "tasks  _moved",
+    "tasks  steps  _moved",
     "workers",
     "client",
     "observe",

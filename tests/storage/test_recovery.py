@@ -579,7 +579,7 @@ def test_a_failed_recovery_changes_nothing_and_frees_the_file(
             raise MemoryError
 
         patched.setattr("bunqueue_py.engines.memory.ops.persist._remember_starts", fails)
-        with pytest.raises(MemoryError):
+        with pytest.raises(StorageError, match="not enough memory"):
             bench.open()
     again = bench.open()
     found = again.get_job(job.id)

@@ -48,6 +48,7 @@ from bunqueue_py.model.schedule import (
     definition_body,
     schedule_name,
 )
+from bunqueue_py.model.steps import STEP_KIND, step_body, step_name
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
 
 
@@ -104,6 +105,12 @@ def check_storage(manager: QueueManager, path: str) -> None:
         assert come is not None, "a scheduler without progress"
         assert come[2:] == list(schedule.progress), "how far a scheduler has come"
         assert rest.pop((HISTORY_KIND, name), {}) == _as_json(schedule.history), "its last jobs"
+    for record in state.index.values():
+        steps = record.extras and record.extras.steps
+        for key, numbered in steps.rows.items() if steps else ():
+            assert rest.pop((STEP_KIND, step_name(record.id, key))) == step_body(*numbered), (
+                "a step"
+            )
     _ties(state, rest)
     rest.pop(("last_commit", ""), None)  # the owner of a shared file counts its commits
     assert not rest, f"something on disk of which memory knows nothing: {rest}"

@@ -20,6 +20,7 @@ from bunqueue_py.engines.memory.ops import (
     reasons,
     schedule,
     search,
+    steps,
     wait,
     workers,
 )
@@ -66,6 +67,7 @@ class MemoryOperations(Operations, OutboxOperations):
     get_result = if_open(query.get_result)
     why_waiting = if_open(reasons.why_waiting)
     ids_ending_with = if_open(query.ids_ending_with)
+    read_steps = with_state(steps.read_steps)
     log_page = with_state(workers.log_page)
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
@@ -115,6 +117,11 @@ class MemoryOperations(Operations, OutboxOperations):
     add_log = with_state(workers.add_log)
     cancel = with_state(workers.cancel)
     announce_closing = with_state(workers.announce_closing)
+
+    # steps
+    save_step = with_state(steps.save_step)
+    suspend = with_state(steps.suspend)
+    signal = with_state(steps.signal)
 
     # waiting
     wait_for_result = if_open(wait.wait_for_result)

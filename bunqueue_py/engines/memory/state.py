@@ -94,6 +94,7 @@ def build_state(
         view = Job()
         view._manager = manager
         view._value = UNREAD
+        view._steps = None
         view.duplicate = duplicate
         view._id = record.id
         delivery = record.delivery

@@ -84,7 +84,8 @@ def job_obstacles(engine: PostgresEngine, job: Job) -> list[str]:
         group = explain.GroupFacts(
             job.group, query.group_of(engine, job.queue, job.group).paused, limit
         )
-    return explain.job_obstacles(_facts(engine, row, workers_by_queue(engine)[job.queue]), group)
+    facts = _facts(engine, row, workers_by_queue(engine)[job.queue])
+    return explain.job_obstacles(job.state, facts, group)
 
 
 def queue_obstacles(engine: PostgresEngine, queue: str) -> list[str]:

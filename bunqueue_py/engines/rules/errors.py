@@ -24,6 +24,14 @@ CHILDLESS = Failure(
 )
 
 
+def awaits_signal_error(job_id: str, name: str) -> JobStateError:
+    return JobStateError(
+        f"job {job_id} waits for the signal {name!r}, and cannot be promoted: signal() lets it "
+        "continue, cancel() ends it",
+        job_id=job_id,
+    )
+
+
 def cancel_text(why: str | None) -> str:
     return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
 

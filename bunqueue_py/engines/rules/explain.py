@@ -11,7 +11,7 @@ from bunqueue_py._util.sync import running_loop
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.model.failure import one_line
-from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord, links_of
+from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord, links_of, max_attempts
 from bunqueue_py.model.rows import JobSnapshot, current_snapshot
 from bunqueue_py.types import JobCounts, JobState
 
@@ -131,14 +131,20 @@ def describe_job(
         started = record.started_ms
         since = "" if started is None else f" for {_duration(now - started)}"
         attempt = record.attempts_made + 1
-        return f"it has been active{since}, attempt {attempt} of {record.options.attempts}"
+        return f"it has been active{since}, attempt {attempt} of {max_attempts(record)}"
+    step_state = record.extras and record.extras.step_state
+    if job_state is JobState.DELAYED and step_state and step_state.awaits:
+        (kind, name), left = step_state.awaits, _duration(record.run_at_ms - now)
+        if kind == "sleep":
+            return f"it sleeps in step {name!r} for another {left}"
+        return f"it waits for the signal {name!r}, for at most {left}"
     text = f"it is {job_state}"
     if job_state is JobState.DELAYED:
         by_wall_clock = record.extras is not None and record.extras.by_wall_clock
         text += f", due in {_duration(record.run_at_ms - (wall if by_wall_clock else now))}"
     if record.extras is not None and record.extras.attempts:
         last = record.extras.attempts[-1]
-        text += f", after attempt {last.attempt} of {record.options.attempts} failed with "
+        text += f", after attempt {last.attempt} of {max_attempts(record)} failed with "
         text += one_line(last.failure.error)
     return text
 
@@ -158,9 +164,10 @@ def why_waiting(
     return "; ".join([description] * (job_state is JobState.DELAYED) + obstacles()) or None
 
 
-def job_obstacles(queue: QueueFacts, group: GroupFacts | None) -> list[str]:
+def job_obstacles(job_state: JobState, queue: QueueFacts, group: GroupFacts | None) -> list[str]:
     """What keeps a pending job from being started."""
-    return _obstacles(queue, [] if group is None else _describe_group("its", group, queue.now))
+    of_group = [] if group is None else _describe_group("its", group, queue.now)
+    return _obstacles(queue, of_group, is_ready=job_state is not JobState.DELAYED)
 
 
 def queue_obstacles(queue: QueueFacts, groups: Sequence[GroupFacts]) -> list[str]:
@@ -174,7 +181,7 @@ def queue_obstacles(queue: QueueFacts, groups: Sequence[GroupFacts]) -> list[str
     return _obstacles(queue, texts)
 
 
-def _obstacles(queue: QueueFacts, of_groups: list[str]) -> list[str]:
+def _obstacles(queue: QueueFacts, of_groups: list[str], *, is_ready: bool = True) -> list[str]:
     obstacles, workers, now = [], queue.workers or (), queue.now
     if queue.workers is not None and not workers and not queue.pulled:
         text = f"no worker runs for queue {queue.name!r}"
@@ -195,8 +202,8 @@ def _obstacles(queue: QueueFacts, of_groups: list[str]) -> list[str]:
         obstacles.append(f"{subject} limited, and nothing starts for {_duration(wait)}")
     if running and not with_room:
         overdue = sum(worker.overdue for worker in running)
-        # busy slots are normal, and not worth naming beside another obstacle
-        if overdue or not obstacles:
+        # busy slots are normal, and not worth naming beside a delay or another obstacle
+        if overdue or (is_ready and not obstacles):
             obstacles.append(_describe_slots(running, overdue, now))
     return obstacles
 

@@ -58,6 +58,7 @@ from bunqueue_py.model import (
     schedule,
     search,
     settings,
+    steps,
     timing,
     webhooks,
 )
@@ -86,6 +87,7 @@ _MODULES = (
     schedule,
     search,
     settings,
+    steps,
     timing,
     webhooks,
 )

@@ -73,6 +73,7 @@ class ForwardedOperations(Operations, OutboxOperations):
     get_result = repeatable(Operations.get_result)
     why_waiting = repeatable(Operations.why_waiting)
     ids_ending_with = repeatable(Operations.ids_ending_with)
+    read_steps = repeatable(Operations.read_steps)
     log_page = repeatable(Operations.log_page)
     get_jobs = repeatable(Operations.get_jobs)
     find_jobs = repeatable(Operations.find_jobs)
@@ -112,6 +113,11 @@ class ForwardedOperations(Operations, OutboxOperations):
     update_progress = repeatable(Operations.update_progress)
     add_log = repeatable(Operations.add_log)
     cancel = replayed(Operations.cancel)
+
+    # steps: a second call finds the row of the first, which is on disk before the reply
+    save_step = repeatable(Operations.save_step)
+    suspend = ends_run(Operations.suspend)
+    signal = repeatable(Operations.signal)
 
     # waiting
     flush = repeatable(Operations.flush)

@@ -759,6 +759,7 @@ _RUN_ENDINGS: dict[str, Any] = {
     "fail": FailResult(APPLIED, will_retry=True),
     "wait_for_children": True,
     "release": True,
+    "suspend": True,
     "release_unstarted": None,
 }
 """The operations that end runs, and what a replay returns if the run has ended already."""

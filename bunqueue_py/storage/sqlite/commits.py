@@ -11,6 +11,7 @@ from itertools import chain, islice
 from typing import Any
 
 from bunqueue_py.model.rows import DATA, RESULT, Marks
+from bunqueue_py.model.steps import STEP_KIND
 from bunqueue_py.storage.sqlite.connection import Connection, code_of, sqlite3
 from bunqueue_py.storage.sqlite.rows import (
     RowEncoder,
@@ -257,6 +258,9 @@ def _estimated_size(marks: Marks) -> int:
     size = step * sum(len(row[DATA] or b"") + len(row[RESULT] or b"") + 300 for row in sample)
     for blobs in (marks.payloads, marks.results):
         size += sum(len(data) for data in blobs.values() if data is not None)
+    for (kind, _), body in marks.metadata.items():
+        if kind == STEP_KIND and body is not None:
+            size += len(body[-1] or "")
     return size + 300 * len(marks.metadata)
 
 

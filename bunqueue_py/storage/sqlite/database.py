@@ -47,7 +47,7 @@ _log = logging.getLogger("bunqueue_py.storage")
 APPLICATION_ID = 0x62717079
 """The letters "bqpy"."""
 
-VERSION = 3
+VERSION = 4
 READABLE = range(2, VERSION + 1)
 """The versions whose rows can be read as they are, without a migration."""
 
@@ -99,9 +99,15 @@ def _add_attempt_details(connection: Connection) -> None:
     but releases that only know version 2 would report such rows as damaged."""
 
 
+def _add_steps(connection: Connection) -> None:
+    """Jobs have steps, in `rest`. No table changes, but releases that only know version 3 would
+    keep stale steps at a retry, and drop them in a move."""
+
+
 MIGRATIONS: tuple[tuple[int, MigrationStep], ...] = (
     (2, _add_dependencies),
     (3, _add_attempt_details),
+    (4, _add_steps),
 )
 """(version, function that brings the file there from the version before), without gaps, newest
 last. All steps run in one transaction, so a step neither begins nor ends one. Never change a step

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -10,6 +11,7 @@ from bunqueue_py._util.durations import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
 from bunqueue_py.model.job import COMPLETED, FAILED
+from bunqueue_py.model.steps import STEP_KIND, read_step
 from bunqueue_py.storage.sqlite import database
 from bunqueue_py.storage.sqlite.connection import (
     BUSY,
@@ -55,6 +57,12 @@ _INCONSISTENCIES = (
         "jobs that have their result twice",
         "SELECT COUNT(*), MIN(id) FROM results "
         "WHERE id IN (SELECT id FROM jobs WHERE typeof(result) = 'blob')",
+    ),
+    (
+        "steps that belong to no job",
+        "SELECT COUNT(*), MIN(job) FROM ("
+        " SELECT CAST(substr(CAST(key AS BLOB), 1, instr(CAST(key AS BLOB), x'00') - 1) AS TEXT)"
+        f" job FROM rest WHERE kind = '{STEP_KIND}') WHERE job NOT IN (SELECT id FROM jobs)",
     ),
     (
         "jobs in a state that does not exist",
@@ -145,6 +153,12 @@ def _check_rows(connection: Connection, decode: Callable[[StoredRow], object]) -
             raise
         except Exception as error:  # a damaged row can cause any error
             yield f"the row of job {row[0]} cannot be read: {type(error).__name__}: {error}"
+    query = "SELECT CAST(key AS BLOB), CAST(body AS BLOB) FROM rest WHERE kind = ?"
+    for key, body in connection.execute(query, (STEP_KIND,)):
+        try:
+            read_step(key.decode(), json.loads(body))
+        except (ValueError, TypeError, RecursionError) as error:
+            yield f"the step {shown(key)} cannot be read: {type(error).__name__}: {error}"
 
 
 def _total(counts: dict[str, JobCounts]) -> JobCounts:

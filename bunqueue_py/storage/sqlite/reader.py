@@ -257,10 +257,14 @@ def list_metadata(connection: Connection, kind: str) -> list[tuple[Any, Any]]:
 
 def list_metadata_of(connection: Connection, kind: str, owner: str) -> list[tuple[Any, Any]]:
     """Like `list_metadata`, but only keys that begin with `owner` and a NUL."""
-    return connection.execute(
-        "SELECT key, body FROM rest WHERE kind = ? AND key > ? AND key < ? ORDER BY key",
-        (kind, bindable(f"{owner}\0"), bindable(f"{owner}\1")),
-    ).fetchall()
+    return connection.execute(_METADATA_OF, (kind, *_keys_of(owner))).fetchall()
+
+
+_METADATA_OF = "SELECT key, body FROM rest WHERE kind = ? AND key > ? AND key < ? ORDER BY key"
+
+
+def _keys_of(owner: str) -> tuple[Any, Any]:
+    return bindable(f"{owner}\0"), bindable(f"{owner}\1")
 
 
 def find_metadata(connection: Connection, kind: str, key: str) -> list[tuple[Any, Any]]:
@@ -348,6 +352,11 @@ class OwnerReader:
         """See `Storage.completed_ids`."""
         with self._lock:
             return self._query(_COMPLETED, bindable(queue), until_ms, *after, limit)
+
+    def read_metadata(self, kind: str, owner: str) -> list[tuple[Any, ...]]:
+        """See `Storage.read_metadata`."""
+        with self._lock:
+            return self._query(_METADATA_OF, kind, *_keys_of(owner))
 
     def _query_one(self, query: str, job_id: str) -> tuple[Any, ...] | None:
         rows = self._query(query, bindable(job_id))

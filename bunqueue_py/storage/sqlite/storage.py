@@ -334,6 +334,10 @@ class SqliteStorage:
         """See `Storage.completed_ids`."""
         return self._reader().completed_ids(queue, until_ms, after, limit)
 
+    def read_metadata(self, kind: str, owner: str) -> list[tuple[Any, ...]]:
+        """See `Storage.read_metadata`."""
+        return self._reader().read_metadata(kind, owner)
+
     def _reader(self) -> OwnerReader:
         session = self._session
         if session is None:

@@ -44,8 +44,11 @@ from bunqueue_py.model.job import (
     REMOVED,
     AttemptRow,
     JobRecord,
+    forgiven_attempts,
     links_of,
+    max_attempts,
 )
+from bunqueue_py.model.steps import steps_to_redo
 from bunqueue_py.model.tracebacks import trimmed
 from bunqueue_py.types import FailureReason, Outcome
 
@@ -239,6 +242,10 @@ def fail(
                 decision = fail_run(
                     state, queue, record, failure, wait_ms, now, error_type=error_type
                 )
+            extras = record.extras
+            if record.state == FAILED and extras is not None and extras.step_state is not None:
+                extras.step_state = extras.step_state._replace(redo=tuple(steps_to_redo(error)))
+                mark(queue, record)
             commit = -1
             if shard.dirty is not None:
                 commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
@@ -253,7 +260,7 @@ def fail(
 def wait_before_retry(state: State, record: JobRecord, error: BaseException | str) -> int:
     """The back-off after the current run, in milliseconds. It may call application code, so no lock
     may be held. The number of the attempt cannot change while the delivery lasts."""
-    attempt = record.attempts_made + 1
+    attempt = record.attempts_made + 1 - forgiven_attempts(record.extras)
     if attempt >= record.options.attempts:
         return 0
     return record.options.backoff.wait_ms(attempt, error, state.ids.random)
@@ -266,7 +273,7 @@ def decide_retry(
     cause = row.failure.reason
     if cause in (FailureReason.UNRECOVERABLE, FailureReason.UNDECODABLE):
         return RetryDecision(None, cause)
-    if row.attempt >= record.options.attempts:
+    if row.attempt >= max_attempts(record):
         # a timeout or a lost run stays the reason; after a plain error the reason is that no
         # attempts are left
         plain = cause is FailureReason.UNKNOWN

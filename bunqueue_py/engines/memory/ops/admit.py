@@ -29,7 +29,7 @@ from bunqueue_py.errors import (
     FlowError,
     GroupFullError,
 )
-from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, links_of
+from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, has_begun, links_of
 from bunqueue_py.model.options import (
     REPLACE,
     DedupPolicy,
@@ -219,7 +219,7 @@ def refuse_full_backlog(state: State, records: Iterable[JobRecord], now: int) ->
             growth += size
         elif not _is_duplicate(queue, record, now):
             prior = None if key is None else queue.unique_keys.holder(key, now)
-            if prior is not None and prior.state < ACTIVE:
+            if prior is not None and not has_begun(prior):
                 size -= len(prior.data)  # it is replaced
             name = (queue, record.custom_id if key is None else None, key)
             policy = record.dedup_policy
@@ -249,7 +249,7 @@ def group_full_error(
         return None
     if record.unique_key is not None:
         prior = queue.unique_keys.holder(record.unique_key, now)
-        if prior is not None and prior.state < ACTIVE and _group_name(prior) == per_job.group:
+        if prior is not None and not has_begun(prior) and _group_name(prior) == per_job.group:
             return None
     return GroupFullError(
         f"group {per_job.group!r} of queue {queue.name!r} has {group.pending_total} waiting jobs; "
@@ -292,7 +292,7 @@ def irreplaceable_holder_error(
     if record.unique_key is None or _is_duplicate(queue, record, now):
         return None
     prior = queue.unique_keys.holder(record.unique_key, now)
-    if prior is None or prior.state >= ACTIVE:
+    if prior is None or has_begun(prior):
         return None
     links = links_of(prior)
     waits = links is not None and links.unmet

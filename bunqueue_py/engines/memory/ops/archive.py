@@ -6,7 +6,9 @@ Functions that read the disk are called without a lock.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
+from contextlib import suppress
 
 from bunqueue_py.engines.memory.ops.marks import mark_held_key
 from bunqueue_py.engines.memory.shard.dirty import Dirty
@@ -34,6 +36,7 @@ from bunqueue_py.model.rows import (
     row_of,
     with_data,
 )
+from bunqueue_py.model.steps import STEP_KIND, JobSteps, read_step
 from bunqueue_py.types import JobState
 
 
@@ -124,7 +127,19 @@ def fetch_archived_job(
     if row is None or (queue_name is not None and row[QUEUE] != queue_name):
         return None
     record = _archived_record(state, row)
+    if steps := archived_steps(state, job_id):
+        record.need_extras().steps = steps
     return record, record.queue
+
+
+def archived_steps(state: State, job_id: str) -> JobSteps | None:
+    """The steps of a job that is only in the file. `verify()` reports the damaged ones."""
+    assert state.storage is not None
+    numbered = []
+    for key, text in state.storage.read_metadata(STEP_KIND, job_id):
+        with suppress(ValueError, TypeError):
+            numbered.append(read_step(key, json.loads(text)))
+    return JobSteps(numbered) if numbered else None
 
 
 def return_to_memory(state: State, queue: QueueState, record: JobRecord) -> None:

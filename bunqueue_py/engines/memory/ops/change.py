@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.ack import check_token, outcome_or_lock_error, wake_for_job
@@ -30,16 +31,26 @@ from bunqueue_py.engines.memory.ops.marks import mark, mark_data, mark_revived
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.rebuild import ttl_due
+from bunqueue_py.engines.memory.ops.step_rows import awaited_step, prepare_retry, put_step
 from bunqueue_py.engines.memory.registries.dependencies import RETRIED, Effect
 from bunqueue_py.engines.memory.shard.deadlines import TTL
-from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
 from bunqueue_py.engines.memory.shard.unique_keys import begin_policy, key_conflict
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.rules.errors import awaits_signal_error, not_found_error
 from bunqueue_py.engines.values import NOT_ISSUED
 from bunqueue_py.errors import JobStateError, LockError
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING, JobRecord, links_of
+from bunqueue_py.model.job import (
+    ACTIVE,
+    BLOCKED,
+    COMPLETED,
+    FAILED,
+    PENDING,
+    JobRecord,
+    has_begun,
+    links_of,
+)
 from bunqueue_py.types import FailureReason, JobState
 
 _BATCH = 250
@@ -84,6 +95,7 @@ def revive(
     *,
     automatic: bool = False,
     delay_ms: int = 0,
+    fresh: bool = False,
 ) -> None:
     """Makes a finished job pending again. The shard's lock is held, and `refusal_of_retry` has
     found no reason against it. `automatic`: a retry that the queue's dead-letter settings ask for;
@@ -96,10 +108,11 @@ def revive(
     else:
         if queue.completed.discard(record):
             queue.shard.finished -= 1
-            queue.shard.finished_bytes -= len(record.data) + max(0, record.result_size)
+            queue.shard.finished_bytes -= finished_size(record)
         if record.result_size >= 0:
             state.results.drop(record.id)
     queue.counted.pop(record.id, None)
+    prepare_retry(record, fresh=fresh or not failed)
     # before `revive`, so that a rebuild finds the live job entitled to its key
     begin_policy(record, now)
     record.revive(now, automatic=automatic, delay_ms=delay_ms)
@@ -151,11 +164,13 @@ def _remove_record(state: State, queue: QueueState, record: JobRecord, *, fetche
     return True
 
 
-def retry(state: State, job_id: str, queue_name: str | None = None) -> None:
-    _do_with_record(state, job_id, queue_name, _retry_record)
+def retry(state: State, job_id: str, queue_name: str | None = None, fresh: bool = False) -> None:
+    _do_with_record(state, job_id, queue_name, partial(_retry_record, fresh=fresh))
 
 
-def _retry_record(state: State, queue: QueueState, record: JobRecord, *, fetched: bool) -> bool:
+def _retry_record(
+    state: State, queue: QueueState, record: JobRecord, *, fetched: bool, fresh: bool
+) -> bool:
     job_id, shard = record.id, queue.shard
     with queue.lock, changing(state, shard):
         if not fetched and state.index.get(job_id) is not record:
@@ -170,7 +185,7 @@ def _retry_record(state: State, queue: QueueState, record: JobRecord, *, fetched
         refuse_retry(state, queue, record, now)
         if fetched:
             archive.return_to_memory(state, queue, record)
-        revive(state, queue, record, now)
+        revive(state, queue, record, now, fresh=fresh)
     after_lock(state, shard)
     return True
 
@@ -261,7 +276,11 @@ def promote(state: State, job_id: str, queue_name: str | None) -> bool:
         _require_state(state, queue, record, PENDING, "promoted: only a job that is delayed can be")
         if queue.state_of(record, now, state.wall()) is not JobState.DELAYED:
             return False
-        _make_ready(state, queue, record, now)
+        if (awaited := awaited_step(record)) is not None:
+            if awaited.kind == "signal":
+                raise awaits_signal_error(job_id, awaited.name)
+            put_step(record, awaited._replace(at_ms=now), by_run=False)
+        make_ready(state, queue, record, now)
         wake_for_job(state, queue, record, now, ready=True)
     wait_for_writer(state)
     return True
@@ -279,9 +298,9 @@ def promote_all(state: State, queue_name: str, limit: int | None) -> int:
                 delayed = queue.counts(now, wall).delayed
                 left = delayed if left is None else min(left, delayed)
             assert left is not None
-            batch = queue.not_due(now, wall, min(_BATCH, left - done))
+            batch = _promotable(queue, now, wall, min(_BATCH, left - done))
             for record in batch:
-                _make_ready(state, queue, record, now)
+                make_ready(state, queue, record, now)
             if batch:
                 queue.wake(len(batch), now)
         wait_for_writer(state)
@@ -290,7 +309,18 @@ def promote_all(state: State, queue_name: str, limit: int | None) -> int:
             return done
 
 
-def _make_ready(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+def _promotable(queue: QueueState, now: int, wall: int, limit: int) -> list[JobRecord]:
+    """Up to `limit` delayed jobs that have not begun their steps, soonest first."""
+    asked = limit
+    while True:
+        delayed = queue.not_due(now, wall, asked)
+        batch = [record for record in delayed if not has_begun(record)][:limit]
+        if len(batch) == limit or len(delayed) < asked:
+            return batch
+        asked *= 4
+
+
+def make_ready(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
     queue.move_to(record, now, now, "promoted")
     mark(queue, record)
     if state.events.any:
@@ -377,6 +407,8 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
         by_wall_clock = queue.by_wall_clock.holds(record)
         if (due == record.run_at_ms and not by_wall_clock) or not (delayed or delay_ms):
             return False
+        if (awaited := awaited_step(record)) is not None:
+            put_step(record, awaited._replace(at_ms=due), by_run=False)
         ready = queue.move_to(record, due, now, "delayed" if delay_ms else "promoted")
         mark(queue, record)
         if ready and state.events.any:

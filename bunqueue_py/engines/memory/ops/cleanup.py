@@ -11,12 +11,17 @@ from collections.abc import Callable, Sequence
 from heapq import heapify, heappop
 from typing import NamedTuple
 
-from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, is_written, newest_mark
+from bunqueue_py.engines.memory.ops.archive import (
+    archived_steps,
+    file_keeps_completed,
+    is_written,
+    newest_mark,
+)
 from bunqueue_py.engines.memory.ops.counters import keep_counters
 from bunqueue_py.engines.memory.ops.dependents import pin_tombstone
 from bunqueue_py.engines.memory.ops.finish import delete_oldest_completed
 from bunqueue_py.engines.memory.ops.locking import changing, check_status
-from bunqueue_py.engines.memory.ops.marks import mark_queue
+from bunqueue_py.engines.memory.ops.marks import mark_queue, mark_steps_deleted
 from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.shard.deadlines import SWEEP_AT
 from bunqueue_py.engines.memory.shard.groups import Groups
@@ -358,6 +363,7 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
             if not rows:
                 return gone
             at = rows[-1][:2]
+            steps = {job_id: archived_steps(state, job_id) for _, _, job_id in rows}
             with queue.lock:
                 check_status(state, shard)
                 dirty = shard.dirty
@@ -376,6 +382,8 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
                         # their sizes are unknown here: large enough to delete the rows of long
                         # values too
                         dirty.delete(job_id, INLINE_BYTES + 1, INLINE_BYTES + 1)
+                        if (found := steps[job_id]) is not None:
+                            mark_steps_deleted(queue, job_id, found.rows)
                         gone.append(job_id)
         for _, _, job_id in rows:
             if job_id not in state.index and job_id not in state.dependencies.dependents:

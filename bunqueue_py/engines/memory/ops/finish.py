@@ -25,6 +25,7 @@ from bunqueue_py.model.job import (
     AttemptRow,
     JobRecord,
     links_of,
+    max_attempts,
 )
 from bunqueue_py.model.options import Keep
 from bunqueue_py.model.tracebacks import trimmed
@@ -68,6 +69,8 @@ def complete(
             shard.oldest_completed.push(queue)
         shard.finished += 1
         shard.finished_bytes += len(record.data) + (size if size > 0 else 0)
+        if extras is not None and extras.steps is not None:
+            shard.finished_bytes += extras.steps.size
         if shard.dirty is not None:
             if data is not None:
                 shard.dirty.set_result(job_id, data, -1)
@@ -157,7 +160,7 @@ def log_failure(
 ) -> None:
     """Logs the failure once the shard's lock is released. `wait_ms`: until the next attempt; `None`
     if there is none."""
-    attempt = None if attempt_row is None else (attempt_row.attempt, record.options.attempts)
+    attempt = None if attempt_row is None else (attempt_row.attempt, max_attempts(record))
     details = queue.name, record.name, record.id, attempt, failure, wait_ms
     queue.shard.after.append(partial(state.failures.failed, *details))
 

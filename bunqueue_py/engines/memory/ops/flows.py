@@ -31,6 +31,7 @@ from bunqueue_py.engines.memory.ops.locking import (
 )
 from bunqueue_py.engines.memory.ops.marks import mark
 from bunqueue_py.engines.memory.ops.push import completed_on_file, ensure_queue
+from bunqueue_py.engines.memory.ops.step_rows import check_room, find_step, put_step
 from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, Shard
@@ -46,6 +47,7 @@ from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import (
     BunqueueError,
+    DuplicateJobError,
     FlowError,
     GroupFullError,
     JobStateError,
@@ -73,6 +75,7 @@ from bunqueue_py.model.links import (
     status_of,
 )
 from bunqueue_py.model.options import PerJobOptions
+from bunqueue_py.model.steps import StepRow
 
 
 def add_flows(
@@ -84,7 +87,8 @@ def add_flows(
     done_on_file = completed_on_file(state, named)
     storage = state.storage
     records = flow.records
-    durable = any(records[i].options.durable for i in flow.special)
+    is_step = parent is not None and parent.step is not None
+    durable = is_step or any(records[i].options.durable for i in flow.special)
     if storage is not None and (durable or storage.troubled):
         refuse_push(state, durable=durable)
     parent_record = None if parent is None else look_up(state, parent.job_id)
@@ -132,9 +136,14 @@ def add_drafts(
     records = flow.records
     for shard in held:
         check_status(state, shard)
-    now = state.now()
+    now, step = state.now(), None
     if parent is not None and parent_record is not None:
         _refuse_parent(state, parent_record, parent, flow)
+        if parent.step is not None:
+            step = StepRow("start", parent.step, "done", now, records[-1].id.encode())
+            if find_step(parent_record, ("start", parent.step)) is not None:
+                raise DuplicateJobError(f"step {parent.step!r} has started its child already")
+            check_room(state, parent_record, step)
     _refuse_drafts(state, flow, now, done_on_file)
     if limited:
         refuse_full_backlog(state, records, now)
@@ -144,6 +153,8 @@ def add_drafts(
         if parent_record is not None:
             _adopt_child(state, parent_record, records[-1], now)
         jobs = _admit_all(state, flow, now, done_on_file)
+        if parent_record is not None and step is not None:
+            put_step(parent_record, step, by_run=True)
     except BaseException:
         _remove_all(parent_record, records)
         raise

@@ -80,6 +80,11 @@ def commit_to_await(state: State, record: JobRecord) -> int:
     return storage.next_commit if storage is not None and record.options.durable else 0
 
 
+def next_commit(state: State) -> int:
+    """`commit_to_await` for a change that must be on disk even if its job is not durable."""
+    return 0 if state.storage is None else state.storage.next_commit
+
+
 def wait_for_commit(state: State, commit: int, job_id: str | None) -> None:
     """Waits until that commit is on disk; for 0, does the same as `wait_for_writer`. Raises
     `StorageError` with `accepted` if the commit fails."""

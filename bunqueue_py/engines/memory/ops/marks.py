@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from bunqueue_py.engines.memory.registries.results import LINES
 from bunqueue_py.engines.memory.registries.schedules import Schedule
 from bunqueue_py.engines.memory.shard.dirty import (
@@ -28,6 +30,7 @@ from bunqueue_py.model.schedule import (
     progress_body,
     schedule_name,
 )
+from bunqueue_py.model.steps import STEP_KIND, JobSteps, StepKey, step_body, step_name
 
 # -- marks of jobs and queues ----------------------------------------------------------------------
 
@@ -78,6 +81,22 @@ def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = Tr
         dirty.delete(record.id, INLINE_BYTES + 1, INLINE_BYTES + 1)
     if record.unique_key is not None:
         mark_held_key(queue, record)
+    if record.extras is not None and record.extras.steps is not None:
+        mark_steps_deleted(queue, record.id, record.extras.steps.rows)
+
+
+def mark_step(record: JobRecord, steps: JobSteps, key: StepKey) -> None:
+    """Marks a step that is new or has changed."""
+    dirty = record.queue.shard.dirty
+    if dirty is not None:
+        dirty.mark_metadata(STEP_KIND, step_name(record.id, key), step_body(*steps.rows[key]))
+
+
+def mark_steps_deleted(queue: QueueState, job_id: str, keys: Iterable[StepKey]) -> None:
+    dirty = queue.shard.dirty
+    if dirty is not None:
+        for key in keys:
+            dirty.mark_metadata(STEP_KIND, step_name(job_id, key), None)
 
 
 def mark_held_key(queue: QueueState, record: JobRecord) -> None:
@@ -120,6 +139,9 @@ def mark_rewritten(state: State, queue: QueueState, record: JobRecord) -> None:
     if dirty is not None:
         result = state.results.get(record.id) if record.state == COMPLETED else None
         dirty.rewrite(stored_row(record, seq_of(record) or 0, result), result)
+        if record.extras is not None and (steps := record.extras.steps) is not None:
+            for key in steps.rows:
+                mark_step(record, steps, key)
 
 
 # -- marks of job logs -----------------------------------------------------------------------------

@@ -35,6 +35,7 @@ from bunqueue_py.engines.memory.ops.marks import (
     mark_history,
     mark_new,
     mark_queue,
+    mark_step,
     restore_logs,
 )
 from bunqueue_py.engines.memory.ops.rebuild import (
@@ -85,6 +86,7 @@ from bunqueue_py.model.schedule import (
     SCHEDULE_KINDS,
     history_from,
 )
+from bunqueue_py.model.steps import STEP_KIND, JobSteps, StepRow, read_step, step_name
 from bunqueue_py.storage.base import BeginCommit, Recovered
 from bunqueue_py.types import FailureReason
 
@@ -220,6 +222,7 @@ def restore(
     now = state.now()
     held: list[tuple[str, Any]] = []
     logs: dict[str, list[LogLine]] = {}
+    steps: dict[str, list[tuple[int, StepRow]]] = {}
     schedules: dict[str, dict[str, Any]] = {kind: {} for kind in SCHEDULE_KINDS}
     dependencies = StoredDependencies()
     for kind, key, body in recovered.metadata:
@@ -239,6 +242,10 @@ def restore(
             with _skip_unreadable(kind, key):
                 job_id, line = read_log_line(key, body)
                 logs.setdefault(job_id, []).append(line)
+        elif kind == STEP_KIND:
+            with _skip_unreadable(kind, key):
+                step = read_step(key, body)
+                steps.setdefault(key.partition("\0")[0], []).append(step)
         elif kind == WEBHOOK_KIND:
             with _skip_unreadable(kind, key):
                 state.webhooks.restore(key, body)
@@ -264,6 +271,7 @@ def restore(
     shift = max(0, max(latest, *progress_timestamps(schedules[PROGRESS_KIND]), 0) - now)
     if shift:
         _shift_timestamps_back(state, shift)
+    _restore_steps(state, steps, shift)
     for key, body in held:
         with _skip_unreadable(HELD_KEY_KIND, key):
             queue_name, _, name = key.partition("\0")
@@ -293,6 +301,21 @@ def restore(
     trim_completed(state)
     if state.index:
         _log.info("recovered %d jobs, %d runs were in progress", len(state.index), len(lost))
+
+
+def _restore_steps(state: State, by_job: dict[str, list[tuple[int, StepRow]]], shift: int) -> None:
+    """Gives the records their steps, and deletes the steps of jobs that are gone."""
+    dirty = state.shards.shards[0].dirty
+    for job_id, numbered in by_job.items():
+        steps = JobSteps((n, row._replace(at_ms=max(0, row.at_ms - shift))) for n, row in numbered)
+        record = state.index.get(job_id)
+        if record is None:
+            for key in steps.rows:
+                _delete_row(dirty, STEP_KIND, step_name(job_id, key))
+            continue
+        record.need_extras().steps = steps
+        for key in steps.rows if shift else ():
+            mark_step(record, steps, key)
 
 
 def hold_keys(records: Iterable[JobRecord], now: int) -> None:

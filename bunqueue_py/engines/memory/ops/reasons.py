@@ -151,7 +151,8 @@ def _job_obstacles(state: State, record: JobRecord, workers: list[explain.Worker
     name = None if record.extras is None else record.extras.group
     group = None if name is None or queue.groups is None else queue.groups.by_name.get(name)
     of_group = None if group is None else group_facts(queue, group, state.now())
-    return explain.job_obstacles(queue_facts(state, queue, workers), of_group)
+    job_state = queue.state_of(record, state.now(), state.wall())
+    return explain.job_obstacles(job_state, queue_facts(state, queue, workers), of_group)
 
 
 def _describe(state: State, record: JobRecord) -> tuple[JobState, str]:

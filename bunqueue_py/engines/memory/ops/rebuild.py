@@ -156,6 +156,8 @@ def _rebuild_queue(
         (pending if record.state == PENDING else others).append(record)
         if record.state != ACTIVE:
             record.delivery = None
+        if record.extras is not None and record.extras.steps is not None:
+            record.extras.steps.recount()
     deadlines = queue.shard.deadlines
     queue.departed = 0
     if restored is not None and restored.line:

@@ -282,7 +282,8 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
         require_present(state, record)
         if record.state in (COMPLETED, FAILED):
             return False
-        if record.state != ACTIVE:
+        # a caller cannot know whether a job with steps is running or waiting just now
+        if record.state != ACTIVE and not (record.extras and record.extras.steps):
             raise JobStateError(
                 f"job {job_id} does not run, so there is nothing to cancel; discard() ends a job "
                 "that waits",
@@ -290,7 +291,7 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
             )
         now = state.now()
         failure = Failure(FailureReason.CANCELLED, text)
-        row = record.attempt_row(failure, now)
+        row = record.attempt_row(failure, now) if record.state == ACTIVE else None
         if state.events.any:
             emit(state, queue, "cancelled", job_id, now, {"error": text})
         fail_permanently(state, queue, record, failure, now, attempt_row=row)

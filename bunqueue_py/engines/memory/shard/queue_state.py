@@ -617,8 +617,9 @@ def _first_item(entry: tuple[int, JobRecord]) -> int:
 
 def finished_size(record: JobRecord) -> int:
     """How many bytes a finished job counts against `max_completed_bytes`."""
-    size = record.result_size
-    return len(record.data) + (size if size > 0 else 0)
+    size, extras = record.result_size, record.extras
+    steps_size = 0 if extras is None or extras.steps is None else extras.steps.size
+    return len(record.data) + (size if size > 0 else 0) + steps_size
 
 
 # -- settings as they are stored -------------------------------------------------------------------

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING
 
-from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord
+from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, has_begun
 from bunqueue_py.model.options import EXTEND, LOST, REPLACE, DedupPolicy, is_held
 
 if TYPE_CHECKING:
@@ -72,8 +72,8 @@ class UniqueKeys:
     def take(self, record: JobRecord, now: int) -> JobRecord | None:
         """Gives the record its key, after `find_duplicate` has allowed it, and starts its ttl.
 
-        Returns the pending job that had the key, which the caller removes. An active one goes on
-        without it.
+        Returns the pending job that had the key, which the caller removes. One that has begun
+        goes on without it.
         """
         prior = self.holders.get(key_of(record))
         if prior is not None:
@@ -84,7 +84,7 @@ class UniqueKeys:
             self._hold(record, now)
         if prior is None or prior is record or not policy_applies(prior, now):
             return None
-        if prior.state < ACTIVE:
+        if not has_begun(prior):
             # it keeps its policy: if an exception prevents its removal, the rebuild finds two jobs
             # that want the key, and removes it
             return prior
@@ -153,7 +153,7 @@ class UniqueKeys:
             holders[key] = record
             if prior is None:
                 continue
-            if prior.state < ACTIVE:
+            if not has_begun(prior):
                 replaced.append(prior)
             else:
                 _end_policy(prior)

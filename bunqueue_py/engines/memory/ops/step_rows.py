@@ -1,0 +1,72 @@
+"""What happens to a job's steps when the job changes. Called under the shard's lock."""
+
+from __future__ import annotations
+
+from bunqueue_py.engines.memory.ops.marks import mark, mark_step, mark_steps_deleted
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.links import IGNORED, STATUS, status_of
+from bunqueue_py.model.steps import (
+    MAX_STEPS,
+    JobSteps,
+    StepKey,
+    StepRow,
+    StepState,
+    too_large_steps_error,
+    too_many_error,
+)
+
+
+def find_step(record: JobRecord, key: StepKey) -> StepRow | None:
+    steps = record.extras and record.extras.steps
+    return steps.get(key) if steps else None
+
+
+def awaited_step(record: JobRecord) -> StepRow | None:
+    """The open sleep or signal for which the job was suspended."""
+    step_state = record.extras and record.extras.step_state
+    row = find_step(record, step_state.awaits) if step_state and step_state.awaits else None
+    return row if row is not None and row.status == "open" else None
+
+
+def check_room(state: State, record: JobRecord, row: StepRow) -> None:
+    steps = (record.extras and record.extras.steps) or JobSteps()
+    if len(steps.rows) >= MAX_STEPS and (row.kind, row.name) not in steps.rows:
+        raise too_many_error(record.id)
+    if (size := steps.size_with(row)) > state.max_data_bytes:
+        raise too_large_steps_error(record.id, size, state.max_data_bytes)
+
+
+def put_step(record: JobRecord, row: StepRow, *, by_run: bool) -> None:
+    extras = record.need_extras()
+    if extras.steps is None:
+        extras.steps = JobSteps()
+    # the job's own row is written only if it changes, so that most steps are one statement
+    if by_run and (extras.step_state is None or extras.step_state.forgiven != record.attempts_made):
+        extras.step_state, extras.stall_count = StepState(record.attempts_made), 0
+        mark(record.queue, record)
+    extras.steps.put(row)
+    mark_step(record, extras.steps, (row.kind, row.name))
+
+
+def prepare_retry(record: JobRecord, *, fresh: bool) -> None:
+    """Deletes the steps that a retry runs again."""
+    extras = record.extras
+    if extras is None or extras.steps is None:
+        return
+    steps, step_state = extras.steps, extras.step_state
+    keys = list(steps.rows) if fresh else [*(step_state.redo if step_state else ())]
+    mark_steps_deleted(record.queue, record.id, keys)
+    for key in keys:
+        steps.rows.pop(key, None)
+    steps.recount()
+    extras.steps = steps if steps.rows else None
+    extras.step_state = StepState() if steps.rows and step_state else None
+    links = extras.links
+    for row in steps.all():
+        if row.kind == "start" and ("result", row.name) not in steps.rows and links is not None:
+            child_id = (row.value or b"").decode()
+            # the child may have been retried too
+            if status_of(links.edges.get(child_id, 0)) == IGNORED:
+                links.edges[child_id] &= ~STATUS
+                links.unmet += 1

@@ -1,0 +1,220 @@
+"""Steps as they are stored, and what a run that uses steps tells its worker.
+
+A job has one row for each kind and name. An open row may be replaced; a done or failed row never
+is. That rule settles every race between runs and signals.
+"""
+
+from __future__ import annotations
+
+import json
+from binascii import a2b_base64, b2a_base64
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Literal, NamedTuple, get_args
+
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.errors import SerializationError, ValidationError
+from bunqueue_py.model.failure import plain_attribute
+
+StepKind = Literal["run", "loop", "sleep", "signal", "start", "result"]
+StepStatus = Literal["open", "done", "failed"]
+StepKey = tuple[StepKind, str]
+
+MAX_STEPS = 10_000
+STEP_KIND = "step"
+"""The kind of their rows in a file."""
+
+
+class StepRow(NamedTuple):
+    """`at_ms`: when the row was written; for an open sleep or signal, when the wait ends. `value`:
+    a `failure_value` if the step has failed, the child's id for a start, and otherwise the encoded
+    value, if that is not `None`."""
+
+    kind: StepKind
+    name: str
+    status: StepStatus
+    at_ms: int
+    value: bytes | None
+
+
+class StepState(NamedTuple):
+    """The part of a job's extras that exists once a run has stored a step: the job has begun.
+
+    `forgiven`: its `attempts_made` when it last stored one. `awaits`: the sleep or signal for
+    which it was suspended, until its next run has ended. `redo`: the failed steps that a retry of
+    this dead letter deletes.
+    """
+
+    forgiven: int = 0
+    awaits: StepKey | None = None
+    redo: tuple[StepKey, ...] = ()
+
+
+class JobSteps:
+    """The rows of one job with their numbers, in the order in which they were first stored.
+    `size`: the bytes of all values."""
+
+    __slots__ = ("last_number", "rows", "size")
+
+    def __init__(self, numbered: Iterable[tuple[int, StepRow]] = ()) -> None:
+        self.rows = {(row.kind, row.name): (number, row) for number, row in sorted(numbered)}
+        self.recount()
+
+    def recount(self) -> None:
+        self.size = sum(len(row.value or b"") for row in self.all())
+        self.last_number = max((number for number, _ in self.rows.values()), default=0)
+
+    def all(self) -> list[StepRow]:
+        return [row for _, row in self.rows.values()]
+
+    def get(self, key: StepKey) -> StepRow | None:
+        return self.rows[key][1] if key in self.rows else None
+
+    def size_with(self, row: StepRow) -> int:
+        """What `size` would be after `put(row)`."""
+        old = self.get((row.kind, row.name))
+        return self.size + len(row.value or b"") - len((old and old.value) or b"")
+
+    def put(self, row: StepRow) -> None:
+        key, size = (row.kind, row.name), self.size_with(row)
+        self.last_number += key not in self.rows
+        self.rows[key] = self.rows[key][0] if key in self.rows else self.last_number, row
+        self.size = size
+
+
+def too_many_error(job_id: str) -> ValidationError:
+    return ValidationError(
+        f"job {job_id} has {MAX_STEPS:,} steps and signals, which is the limit: use steps.loop, "
+        "which is one step however many turns it has"
+    )
+
+
+def too_large_steps_error(job_id: str, size: int, bound: int) -> SerializationError:
+    return SerializationError(
+        f"the steps and signals of job {job_id} would take {size:,} bytes together; the limit "
+        f"max_data_bytes is {bound:,}. Keep large data elsewhere and pass its name"
+    )
+
+
+# -- in a file -------------------------------------------------------------------------------------
+
+
+def step_name(job_id: str, key: StepKey) -> str:
+    """The key of a row in the storage."""
+    return f"{job_id}\0{key[0]}\0{key[1]}"
+
+
+def step_body(number: int, row: StepRow) -> list[Any]:
+    text = None if row.value is None else b2a_base64(row.value, newline=False).decode()
+    return [number, row.status, row.at_ms, text]
+
+
+def read_step(key: str, body: Any) -> tuple[int, StepRow]:
+    """Reverses `step_name` and `step_body`. Raises `ValueError` or `TypeError` if the row is
+    damaged."""
+    _, kind, name = key.split("\0")
+    number, status, at_ms, text = body
+    if status not in get_args(StepStatus) or {number.__class__, at_ms.__class__} != {int}:
+        raise ValueError("a step has a number, a status and a time")
+    row = StepRow(
+        *read_key([kind, name]), status, at_ms, None if text is None else a2b_base64(text)
+    )
+    if status == "failed":
+        read_failure(row)
+    return number, row
+
+
+def read_key(parts: Any) -> StepKey:
+    kind, name = parts
+    if kind not in get_args(StepKind) or name.__class__ is not str:
+        raise ValueError("a step has a kind and a name")
+    return kind, name
+
+
+def failure_value(reason: str, nested: Sequence[StepKey] = ()) -> bytes:
+    """`nested`: the steps that failed inside this one, and that a retry must redo with it."""
+    return json.dumps([reason, nested]).encode()
+
+
+def read_failure(row: StepRow) -> tuple[str, list[StepKey]]:
+    reason, nested = json.loads(row.value or b"")
+    return str(reason), list(map(read_key, nested))
+
+
+# -- for users -------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class Step:
+    """A stored step of a job, or a signal to it; see `Job.steps`.
+
+    `kind`: "run", "loop", "sleep", "signal", "start" or "result" (of a child). `status`: "open",
+    "done" or "failed". `at`: when it was stored, or when an open sleep or signal is due.
+    """
+
+    name: str
+    kind: StepKind
+    status: StepStatus
+    at: datetime
+    _load: Callable[[], Any] = field(repr=False, compare=False)
+
+    @property
+    def value(self) -> Any:
+        """The result, a loop's cursor, a signal's value, the id of a child that was started, or
+        the reason of a failure. Raises `SerializationError` if it cannot be decoded."""
+        return self._load()
+
+
+def step_view(row: StepRow, decode: Callable[[bytes], Any]) -> Step:
+    at = ms_to_datetime(row.at_ms)
+    return Step(row.name, row.kind, row.status, at, lambda: value_of(row, decode))
+
+
+def value_of(row: StepRow, decode: Callable[[bytes], Any]) -> Any:
+    if row.value is None:
+        return None
+    if row.status == "failed":
+        return read_failure(row)[0]
+    if row.kind == "start":
+        return row.value.decode()
+    try:
+        return decode(row.value)
+    except (SerializationError, MemoryError):
+        raise
+    except Exception as error:  # the application's own serializer may raise anything
+        raise SerializationError(f"step {row.name!r} cannot be decoded: {error!r}") from error
+
+
+# -- for workers -----------------------------------------------------------------------------------
+
+
+class RunNote:
+    """`Job._steps` of a run. `ending`: what the worker treats as the handler's exception, whatever
+    the handler has returned or raised. So a bare `except:` cannot undo a wait."""
+
+    ending: BaseException | None = None
+
+    def raise_ending(self) -> None:
+        if self.ending is not None:
+            raise self.ending
+
+
+IN_BATCH = RunNote()
+"""The note of a batch's first job, which may use no steps."""
+
+
+class Suspension(BaseException):
+    """The ending of a run that waits. Its `args`: a kind, a name and the delay in ms."""
+
+
+class RunEnded(BaseException):
+    """Unwinds a handler whose run has an ending."""
+
+
+def steps_to_redo(error: BaseException | str, keys: list[StepKey] | None = None) -> list[StepKey]:
+    """The failed steps that a retry deletes if this error fails the job. With `keys`, sets them
+    first."""
+    if keys is not None:
+        object.__setattr__(error, "_bunqueue_redo", keys)
+    return plain_attribute(error, "_bunqueue_redo") or []

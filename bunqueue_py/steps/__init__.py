@@ -1,0 +1,109 @@
+"""Steps let a job resume where it stopped.
+
+Each run calls the handler from its first line. A step that is stored returns its value at once. A
+step that has to wait ends the run, which frees the worker and does not count as an attempt. Steps
+are found by name, so a deployment may add, remove or reorder them. `steps.aio` has the same calls
+for coroutines.
+
+>>> from bunqueue_py import steps
+>>> from bunqueue_py.testing import Harness
+>>> def order(job):
+...     price = steps.run("quote", max, 3, 7)
+...     return price if steps.wait("approval", timeout=3600) else None
+>>> with Harness() as harness:
+...     worker = harness.worker("orders", order)
+...     job = harness.queue("orders").add("order")
+...     report = harness.run_until_idle()
+...     job.signal("approval", True), job.result()
+(True, 7)
+
+All calls raise `JobStateError` outside of a handler and in a batch handler. Misuse, such as a
+repeated name or a result that cannot be stored, makes the job a dead letter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from inspect import iscoroutinefunction
+from typing import Any, ParamSpec, TypeVar
+
+from bunqueue_py.errors import UnrecoverableError
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.steps import aio
+from bunqueue_py.steps.tracking import StepCall
+from bunqueue_py.steps.waiting import Child, pass_time, start_child
+from bunqueue_py.types import Duration
+
+__all__ = ["Child", "aio", "loop", "run", "sleep", "start", "wait"]
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
+    """Calls `fn(*args, **kwargs)` and stores its result, unless that is stored already. Returns a
+    decoded copy of the result.
+
+    If the process dies before the result is on disk, `fn` runs again. An exception passes
+    unchanged and is not stored, except for `UnrecoverableError`: that becomes a `StepFailedError`,
+    in this run and in all later ones.
+    """
+    with StepCall("run", name) as call:
+        _check_function(call, fn)
+        call.load()
+        if not call.is_finished:
+            try:
+                with call.function:
+                    result = fn(*args, **kwargs)
+            except UnrecoverableError as error:
+                call.save("failed", call.failure(error))
+            else:
+                call.save("done", call.encoded(result))
+    return call.value()  # type: ignore[no-any-return]
+
+
+def loop(name: str, fn: Callable[[_R], _R | None], start: _R) -> _R:
+    """Calls `fn(cursor)`, first with `start`, and stores what it returns as the next cursor, until
+    it returns `None`. Returns the last cursor. A later run continues with the stored cursor. Errors
+    are treated as in `run`."""
+    with StepCall("loop", name) as call:
+        _check_function(call, fn)
+        call.load()
+        while not call.is_finished:
+            cursor = call.cursor(start)
+            try:
+                with call.function:
+                    following = fn(cursor)
+            except UnrecoverableError as error:
+                call.save("failed", call.failure(error))
+            else:
+                call.save(*call.after_turn(following, start))
+    return call.value()  # type: ignore[no-any-return]
+
+
+def _check_function(call: StepCall, fn: object) -> None:
+    if iscoroutinefunction(fn):
+        call.refuse(f"step {call.name!r} has a coroutine function: await it with steps.aio")
+
+
+def sleep(name: str, duration: Duration) -> None:
+    """Continues after `duration`, counted from the first time that the job reached this step. The
+    job is delayed meanwhile. `job.promote()` ends the sleep."""
+    with StepCall("sleep", name, waits=True) as call:
+        pass_time(call, call.duration_ms(duration, "duration"))
+
+
+def wait(name: str, timeout: Duration) -> Any:
+    """Returns the value of the signal of that name; see `Job.signal`. The job is delayed until the
+    signal comes. Raises `StepFailedError` if it has not come within `timeout`."""
+    with StepCall("signal", name, waits=True) as call:
+        pass_time(call, call.duration_ms(timeout, "timeout"))
+    return call.value()
+
+
+def start(name: str, node: FlowNode[_R]) -> Child[_R]:
+    """Adds a child job, once, and returns at once. The child has its own queue, attempts and
+    timeout. Its `on_failure` is replaced, since `Child.result` reports a failure."""
+    with StepCall("start", name) as call:
+        start_child(call, node)
+    return Child(name, call.value())

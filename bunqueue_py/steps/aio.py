@@ -1,0 +1,90 @@
+"""The steps for coroutines. They wait for the storage without blocking the event loop, and may run
+side by side, as in `asyncio.gather`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from inspect import isawaitable
+from typing import Any, ParamSpec, TypeVar, overload
+
+from bunqueue_py.errors import UnrecoverableError
+from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.steps.tracking import StepCall
+from bunqueue_py.steps.waiting import Child, pass_time, start_child
+from bunqueue_py.types import Duration
+
+__all__ = ["loop", "run", "sleep", "start", "wait"]
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+async def _off_loop(call: StepCall, fn: Callable[..., None], *args: Any) -> None:
+    await call.manager._call_async(partial(fn, *args))
+
+
+async def _load(call: StepCall) -> None:
+    if call.run.rows is None:
+        await _off_loop(call, call.load)
+
+
+async def _awaited(result: Any) -> Any:
+    return await result if isawaitable(result) else result
+
+
+@overload
+async def run(
+    name: str, fn: Callable[_P, Awaitable[_R]], /, *args: _P.args, **kwargs: _P.kwargs
+) -> _R: ...
+@overload
+async def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs) -> _R: ...
+async def run(name: str, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """See `steps.run`. A plain function is called on the event loop."""
+    with StepCall("run", name) as call:
+        await _load(call)
+        if not call.is_finished:
+            try:
+                with call.function:
+                    result = await _awaited(fn(*args, **kwargs))
+            except UnrecoverableError as error:
+                await _off_loop(call, call.save, "failed", call.failure(error))
+            else:
+                await _off_loop(call, call.save, "done", call.encoded(result))
+    return call.value()
+
+
+async def loop(name: str, fn: Callable[[_R], Awaitable[_R | None] | _R | None], start: _R) -> _R:
+    """See `steps.loop`."""
+    with StepCall("loop", name) as call:
+        await _load(call)
+        while not call.is_finished:
+            cursor = call.cursor(start)
+            try:
+                with call.function:
+                    following = await _awaited(fn(cursor))
+            except UnrecoverableError as error:
+                await _off_loop(call, call.save, "failed", call.failure(error))
+            else:
+                await _off_loop(call, call.save, *call.after_turn(following, start))
+    return call.value()  # type: ignore[no-any-return]
+
+
+async def sleep(name: str, duration: Duration) -> None:
+    """See `steps.sleep`."""
+    with StepCall("sleep", name, waits=True) as call:
+        await _off_loop(call, pass_time, call, call.duration_ms(duration, "duration"))
+
+
+async def wait(name: str, timeout: Duration) -> Any:
+    """See `steps.wait`."""
+    with StepCall("signal", name, waits=True) as call:
+        await _off_loop(call, pass_time, call, call.duration_ms(timeout, "timeout"))
+    return call.value()
+
+
+async def start(name: str, node: FlowNode[_R]) -> Child[_R]:
+    """See `steps.start`. `await child` returns the child's result."""
+    with StepCall("start", name) as call:
+        await _off_loop(call, start_child, call, node)
+    return Child(name, call.value())

@@ -1,0 +1,288 @@
+"""What one run of a job knows about its steps, and the rules for the order of step calls."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from inspect import iscoroutine
+from types import TracebackType
+from typing import Any, NoReturn
+
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py.errors import (
+    JobInterrupted,
+    JobStateError,
+    LockError,
+    SerializationError,
+    StepFailedError,
+    UnrecoverableError,
+    ValidationError,
+)
+from bunqueue_py.job import Job, RunManager, current_job
+from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.checks import checked_name
+from bunqueue_py.model.failure import bounded, describe
+from bunqueue_py.model.steps import (
+    IN_BATCH,
+    MAX_STEPS,
+    RunEnded,
+    RunNote,
+    StepKey,
+    StepKind,
+    StepRow,
+    StepStatus,
+    failure_value,
+    read_failure,
+    steps_to_redo,
+    too_many_error,
+    value_of,
+)
+from bunqueue_py.types import Duration
+
+# Context variables, so that coroutines which run side by side do not affect each other.
+_ENCLOSING: ContextVar[tuple[StepCall, ...]] = ContextVar("bunqueue_py steps", default=())
+"""The steps whose functions the caller is in."""
+_UNSTORED: ContextVar[StepCall | None] = ContextVar("bunqueue_py unstored step", default=None)
+"""The last step, if it has raised an exception that is not stored."""
+
+_FIRST_CALL = threading.Lock()
+
+
+class StepRun(RunNote):
+    """The steps of one run. `rows`: `None` until they are read."""
+
+    def __init__(self) -> None:
+        self.rows: dict[StepKey, StepRow] | None = None
+        #: the steps that were called in this run
+        self.called: dict[StepKey, StepCall] = {}
+        #: the steps whose functions are running
+        self.under_way: set[StepCall] = set()
+        #: the failed steps whose errors were raised since the last step call
+        self.failed: list[StepKey] = []
+        #: the unfinished children, the results and the errors, when they were last read
+        self.children: tuple[set[str], dict[str, Any], dict[str, str]] = set(), {}, {}
+
+
+def _current_run() -> tuple[Job, StepRun]:
+    job = current_job()
+    if job is None:
+        raise JobStateError(
+            "steps need a running job: this code was called directly, or on a thread that the "
+            "handler has started without its context"
+        )
+    if job._steps is IN_BATCH:
+        raise JobStateError("steps belong to one job, so a batch handler cannot use them")
+    if job._steps is None:
+        with _FIRST_CALL:
+            job._steps = job._steps or StepRun()
+    assert isinstance(job._steps, StepRun)
+    return job, job._steps
+
+
+class StepCall:
+    """One call of a step, as a context manager around all that the call does.
+
+    The constructor and the `with` block need the caller's context. `load` and `save` may wait
+    for the storage, and may run on another thread.
+    """
+
+    def __init__(self, kind: StepKind, name: str, *, waits: bool = False) -> None:
+        self.job, self.run = _current_run()
+        self.manager: RunManager = self.job._manager
+        self._enclosing = tuple(call for call in _ENCLOSING.get() if call.run is self.run)
+        #: set if the run was ended inside this step, which then stores nothing
+        self._is_void = False
+        #: the steps that were called inside this one
+        self._nested: list[StepKey] = []
+        #: the error that made this step fail in this run
+        self._cause: BaseException | None = None
+        if self.run.ending is not None:
+            self.end_run(self.run.ending)
+        with self.refusing():
+            self.key: StepKey = kind, checked_name(name, "the name of a step")
+        self.name = name
+        self._check_order(waits)
+
+    def _check_order(self, waits: bool) -> None:
+        run, unstored = self.run, _UNSTORED.get()
+        if unstored is not None and unstored.run is run and unstored.key != self.key:
+            self.refuse(
+                f"step {self.name!r} was called after step {unstored.name!r} had raised an error "
+                "that is not stored, so a retry would run that step after this one. Raise "
+                "UnrecoverableError in that step, or catch the error there and return a value"
+            )
+        if waits and self._enclosing:
+            self._refuse_wait("inside", self._enclosing[-1])
+        if self.key[0] != "result" and run.called.setdefault(self.key, self) is not self:
+            self.refuse(
+                f"the step name {self.name!r} was used twice in one run: add an id to it, as in "
+                'f"page {n}"'
+            )
+        for call in self._enclosing:
+            call._nested.append(self.key)
+        # this step may compensate for those failures, which must then stand
+        run.failed.clear()
+        run.failed = []
+
+    def __enter__(self) -> StepCall:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> None:
+        _UNSTORED.set(None if error is None else self)
+        if error is not None:
+            # the handler may try this step again
+            for key in (self.key, *self._nested):
+                self.run.called.pop(key, None)
+
+    # -- ending the run ------------------------------------------------------------------------
+
+    def end_run(self, ending: BaseException) -> NoReturn:
+        """Notes how the run ends, unless that is decided already, and unwinds the handler."""
+        if self.run.ending is None:
+            self.run.ending = ending
+        for call in (self, *self._enclosing):
+            call._is_void = True
+        if isinstance(self.run.ending, UnrecoverableError):
+            raise self.run.ending
+        raise RunEnded("the run ends here, and the job continues in a later run")
+
+    def refuse(self, text: str) -> NoReturn:
+        """Makes the job a dead letter. Misuse is not stored, so it triggers no compensation."""
+        self.end_run(UnrecoverableError(text))
+
+    @contextmanager
+    def refusing(self) -> Iterator[None]:
+        """Treats invalid arguments, and values that cannot be stored, as misuse."""
+        try:
+            yield
+        except (ValidationError, SerializationError) as error:
+            self.refuse(str(error))
+
+    def _refuse_wait(self, where: str, other: StepCall) -> NoReturn:
+        self.refuse(
+            f"step {self.name!r} waits {where} step {other.name!r}, which the end of the run would "
+            "interrupt: wait before or after that step"
+        )
+
+    def suspend(self, ending: BaseException) -> NoReturn:
+        for other in list(self.run.under_way):
+            self._refuse_wait("beside", other)
+        self.end_run(ending)
+
+    def duration_ms(self, duration: Duration, what: str) -> int:
+        with self.refusing():
+            return to_ms(duration, f"the {what} of step {self.name!r}")
+
+    # -- the row -------------------------------------------------------------------------------
+
+    def load(self) -> None:
+        """Reads the job's rows, once for each run."""
+        if self.run.rows is None:
+            rows = {(row.kind, row.name): row for row in self.manager._begin_steps(self.job)}
+            _ = self.job.cancelled  # its first use may ask the storage too
+            with _FIRST_CALL:
+                if self.run.rows is None:
+                    self.run.rows = rows
+
+    @property
+    def _rows(self) -> dict[StepKey, StepRow]:
+        assert self.run.rows is not None
+        return self.run.rows
+
+    @property
+    def row(self) -> StepRow | None:
+        return self._rows.get(self.key)
+
+    @property
+    def is_finished(self) -> bool:
+        return self.row is not None and self.row.status != "open"
+
+    def check_may_begin(self) -> None:
+        """Called before a new step, and before each turn of a loop."""
+        if (reason := self.job.cancelled.reason) is not None:
+            self.end_run(JobInterrupted(reason))
+        if self.row is None and len(self._rows) >= MAX_STEPS:
+            self.refuse(str(too_many_error(self.job.id)))
+
+    def keep(self, status: StepStatus, value: bytes | None) -> None:
+        """Remembers a row that the engine has written."""
+        self._rows[self.key] = StepRow(*self.key, status, 0, value)
+
+    def save(self, status: StepStatus, value: bytes | None) -> None:
+        if self._is_void:
+            assert self.run.ending is not None
+            self.end_run(self.run.ending)
+        try:
+            stands = self.manager._save_step(self.job, self.key, status, value)
+        except (ValidationError, SerializationError) as error:
+            self.refuse(str(error))
+        except LockError:
+            # `job.cancelled` may learn of it only later
+            self.run.ending = self.run.ending or JobInterrupted(LOCK_LOST)
+            raise
+        self._rows[self.key] = stands or StepRow(*self.key, status, 0, value)
+
+    # -- the function --------------------------------------------------------------------------
+
+    @property
+    def function(self) -> AbstractContextManager[None]:
+        """The block in which the step's function runs."""
+        self.check_may_begin()
+        return _InFunction(self)
+
+    def cursor(self, start: Any) -> Any:
+        return start if self.row is None else self.value()
+
+    def after_turn(self, following: Any, start: Any) -> tuple[StepStatus, bytes | None]:
+        """What to save after a turn of a loop. Not the cursor itself, which the turn may have
+        changed."""
+        if following is not None:
+            return "open", self.encoded(following)
+        return "done", self.encoded(start) if self.row is None else self.row.value
+
+    def encoded(self, value: Any) -> bytes | None:
+        if value is None:
+            return None
+        if iscoroutine(value):
+            value.close()
+            self.refuse(
+                f"step {self.name!r} has returned a coroutine: use await steps.aio.run(...)"
+            )
+        try:
+            return self.manager._encode(value, "it")
+        except Exception as error:  # the application's own serializer may raise anything
+            self.refuse(f"the result of step {self.name!r} cannot be stored: {describe(error)[0]}")
+
+    def failure(self, error: UnrecoverableError) -> bytes:
+        self._cause = error
+        return failure_value(bounded(str(error)), self.run.failed)
+
+    def value(self) -> Any:
+        """The stored value. Raises `StepFailedError`, so call it outside of the `with` block."""
+        row = self._rows[self.key]
+        if row.status != "failed":
+            return value_of(row, self.manager.decode)
+        reason, nested = read_failure(row)
+        self.run.failed += [key for key in (self.key, *nested) if key not in self.run.failed]
+        error = StepFailedError(self.name, reason)
+        steps_to_redo(error, self.run.failed)
+        raise error from self._cause
+
+
+class _InFunction:
+    """A class, since `contextmanager` may change the exceptions that pass through it."""
+
+    def __init__(self, call: StepCall) -> None:
+        self._call = call
+
+    def __enter__(self) -> None:
+        call = self._call
+        call.run.under_way.add(call)
+        _ENCLOSING.set((*call._enclosing, call))
+        _UNSTORED.set(None)  # this may be the second try
+
+    def __exit__(self, *_: object) -> None:
+        _ENCLOSING.set(self._call._enclosing)
+        self._call.run.under_way.discard(self._call)
