@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from argparse import Namespace
-from contextlib import suppress
-from typing import Any, get_type_hints
+from functools import lru_cache
+from importlib import import_module
+from typing import Any
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py._util.models import is_model
 from bunqueue_py.cli.app import App
 from bunqueue_py.cli.commands import job_fields
 from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
-from bunqueue_py.cli.location import find_location
+from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, print_json, print_lines, say
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import merged_options
@@ -20,6 +20,7 @@ from bunqueue_py.errors import BulkAddError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.options import MAX_BATCH, JobSpec
 from bunqueue_py.tasks import Task
+from bunqueue_py.tasks.hints import hints_with_classes
 
 
 def add_jobs(args: Namespace) -> int:
@@ -35,13 +36,14 @@ def add_jobs(args: Namespace) -> int:
     options = merged_options({} if task is None else task._options, options)
     with location.open_for_writing() as manager:
         if task is None:
-            _warn_of_typos(args, manager.queues())
+            _warn_of_typos(args, known_queues(location, manager))
         jobs = _add(args, manager, payloads, options)
         if task is None and args.attempts is None and not jobs[0].duplicate:
             say(
                 f"{'each' if args.lines else 'the'} job gets "
-                f"{counted(jobs[0].max_attempts, 'attempt')}; to change that, give --attempts, "
-                "or --app for the options of a task"
+                f"{counted(jobs[0].max_attempts, 'attempt')}; to change that, give --attempts"
+                + ", or --app for the options of a task"
+                * (location.app is None)
             )
         if args.wait:
             if not any(args.queue in worker.queues for worker in manager.workers.list()):
@@ -129,14 +131,19 @@ def _checked(text: str, task: Task[..., Any] | None) -> Any:
         return data
     if not isinstance(data, dict | None):
         raise ValidationError(f"give the arguments of {task.name!r} by name, as a JSON object")
-    hints = {}
-    with suppress(Exception):  # a hint can be any expression
-        hints = get_type_hints(task._fn)
     try:
         arguments = task._parameters.by_name((), data or {})
-        for name, hint in hints.items():
-            if name in arguments and isinstance(hint, type) and is_model(hint):
-                arguments[name] = hint.model_validate(arguments[name])  # type: ignore[attr-defined]
+        for name, hint in hints_with_classes(task._fn).items():
+            if name in arguments:
+                arguments[name] = _type_adapter(hint).validate_python(arguments[name])
     except (TypeError, ValueError) as error:
         raise ValidationError(" ".join(str(error).split())) from None
     return arguments
+
+
+@lru_cache
+def _type_adapter(hint: Any) -> Any:
+    try:
+        return import_module("pydantic").TypeAdapter(hint)
+    except (ImportError, AttributeError):
+        raise ValidationError(f"install pydantic 2 to make a {hint} from JSON") from None

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
+import traceback
 from argparse import Namespace
+from contextlib import redirect_stdout
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import shown
@@ -13,7 +15,8 @@ from bunqueue_py.client.default_manager import default_source
 from bunqueue_py.client.manager import QueueManager, checked_storage
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.errors import BunqueueError, ValidationError
+from bunqueue_py.errors import ForkedManagerError, ValidationError
+from bunqueue_py.model.failure import describe
 from bunqueue_py.model.import_path import import_object
 from bunqueue_py.storage.base import Storage
 from bunqueue_py.storage.postgres import PostgresStorage
@@ -31,6 +34,11 @@ class App(NamedTuple):
     config: ManagerConfig
     tasks: Tasks | None
 
+    @property
+    def queues(self) -> list[str]:
+        """The queues of its tasks, which may not exist yet."""
+        return [] if self.tasks is None else list(self.tasks._by_queue)
+
 
 def app_path(args: Namespace) -> str | None:
     return args.app or os.environ.get(APP) or None
@@ -44,14 +52,18 @@ def load_app(args: Namespace) -> App | None:
         return None
     is_inspecting.set()
     try:
-        target = import_from_here(path)
-    except BunqueueError as error:
-        if isinstance(error, ValidationError):
-            raise
+        with redirect_stdout(sys.stderr):  # stdout is for the command's data
+            target = import_from_here(path)
+    except ValidationError:
+        raise
+    except ForkedManagerError:  # what an inert manager raises
         raise ValidationError(
             f"{path} uses its queues or starts workers during the import: move that code under "
             'if __name__ == "__main__", or name the storage with --at'
         ) from None
+    except Exception as error:  # not exit code 1, which means that a check has failed
+        traceback.print_exc()
+        raise ValidationError(f"{path} cannot be imported: {describe(error)[0]}") from None
     finally:
         is_inspecting.clear()
     source, config = _source_of(path, target)

@@ -14,7 +14,7 @@ from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli.app import load_app
 from bunqueue_py.cli.inputs import STATES, look_up, read_text, require_queues
-from bunqueue_py.cli.location import FileLocation, database_at, file_of, find_location
+from bunqueue_py.cli.location import FileLocation, database_at, file_of, find_location, known_queues
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
     EXIT_OK,
@@ -347,8 +347,9 @@ def resume_queues(args: Namespace) -> int:
 
 
 def _change_queues(args: Namespace, change: Callable[[BaseManager, str], None], action: str) -> int:
-    with find_location(args).open_for_writing() as manager:
-        require_queues(args.queues, manager.queues())
+    location = find_location(args)
+    with location.open_for_writing() as manager:
+        require_queues(args.queues, known_queues(location, manager))
         for name in args.queues:
             change(manager, name)
     if args.json:

@@ -11,6 +11,7 @@ from typing import NoReturn
 
 from bunqueue_py.cli.app import App, import_from_here, load_app
 from bunqueue_py.cli.output import say
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.default_manager import DATA_PATH
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.readonly import ReadonlyManager
@@ -83,6 +84,10 @@ def find_location(args: Namespace) -> Location:
     if is_postgres_address(where):
         return DatabaseLocation(database_at(where), args, app)
     return FileLocation(where, args, app)
+
+
+def known_queues(location: Location, manager: BaseManager) -> list[str]:
+    return sorted({*manager.queues(), *(location.app.queues if location.app else ())})
 
 
 def file_of(app: App) -> str:
@@ -207,6 +212,7 @@ class FileLocation:
     def open_for_writing(self) -> QueueManager:
         """Connects to the owner, or becomes the owner, so that a service can still start."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
+        storage._leaves_schedules = True
         manager = QueueManager(storage, config=self._config, share=True)
         if self._version < VERSION:
             say(f"the file was migrated; older releases need {self.path}.v{self._version}.bak")

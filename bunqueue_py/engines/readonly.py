@@ -207,7 +207,9 @@ class ReadonlyEngine(Queries):
                         else None,
                         None,
                         minutes_of(connection, name),
-                        obstacles=explain.queue_obstacles(facts, []),
+                        obstacles=explain.queue_obstacles(
+                            facts, _with_ready_jobs(connection, name, paused_groups[name], now)
+                        ),
                         paused_groups=paused_groups[name],
                     )
                 )
@@ -602,6 +604,22 @@ def _paused_groups(connection: Connection) -> dict[str, list[str]]:
             queue, _, group = key.partition("\0")
             by_queue[queue].append(group)
     return by_queue
+
+
+def _with_ready_jobs(
+    connection: Connection, queue: str, paused_groups: list[str], now: int
+) -> list[explain.GroupFacts]:
+    """Looks at only the first groups, since each one needs a search."""
+    return [
+        explain.GroupFacts(name, True, explain.NO_LIMIT)
+        for name in paused_groups[:10]
+        if any(
+            record.state == PENDING
+            and record.run_at_ms <= now
+            and record.need_extras().group == name
+            for record in _records(jobs_with_text(connection, queue, name))
+        )
+    ]
 
 
 def _settings(connection: Connection, kind: str = "queue") -> dict[str, Any]:

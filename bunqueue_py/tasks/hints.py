@@ -20,7 +20,21 @@ _Hint = tuple[Any, dict[str, Any]]
 def classes_in_hints(fn: Callable[..., Any]) -> list[type]:
     """Goes through containers, unions, aliases and fields. Skips what cannot be resolved."""
     inner = inspect.unwrap(fn)
-    pending = _hints_of(inner, getattr(inner, "__globals__", {}))
+    return _classes_in(_hints_of(inner, getattr(inner, "__globals__", {})))
+
+
+def hints_with_classes(fn: Callable[..., Any]) -> dict[str, Any]:
+    """The resolved hints that contain such a class, by parameter."""
+    inner = inspect.unwrap(fn)
+    names = getattr(inner, "__globals__", {})
+    return {
+        parameter: eval(hint, {}, _Names(names)) if isinstance(hint, str) else hint
+        for parameter, hint in _annotations_of(inner).items()
+        if _classes_in([(hint, names)])
+    }
+
+
+def _classes_in(pending: list[_Hint]) -> list[type]:
     found: list[type] = []
     seen: dict[object, Any] = {}  # it keeps each hint alive, so that no id is used twice
     while pending:
@@ -66,16 +80,19 @@ def _globals_of(module: str | None) -> dict[str, Any]:
 
 
 def _hints_of(owner: Any, names: dict[str, Any]) -> list[_Hint]:
+    return [(hint, names) for hint in _annotations_of(owner).values()]
+
+
+def _annotations_of(owner: Any) -> dict[str, Any]:
     try:
-        hints = inspect.get_annotations(owner)
+        return inspect.get_annotations(owner)
     except Exception:  # since Python 3.14, this evaluates them
         if sys.version_info < (3, 14):
-            return []
+            return {}
         else:
             from annotationlib import Format, get_annotations
 
-            hints = get_annotations(owner, format=Format.STRING)
-    return [(hint, names) for hint in hints.values()]
+            return get_annotations(owner, format=Format.STRING)
 
 
 class _Names(dict[str, Any]):

@@ -15,6 +15,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
+    LockError,
     ManagerClosedError,
     RateLimited,
     StorageError,
@@ -294,8 +295,10 @@ class ThreadExecutor(Executor):
         self._resend_at_close()
         self._flush(slot)
         job = slot.current
-        if job is not None and self._engine.release(job.id, job.token, 0):
-            return [job.id]
+        # the new owner of a shared file does not know a run that had timed out
+        with suppress(LockError):
+            if job is not None and self._engine.release(job.id, job.token, 0):
+                return [job.id]
         return []
 
     @property

@@ -54,6 +54,13 @@ def test_max_wait_fails_for_an_overdue_schedule_only(run, path):
     assert run("status")[0] == 0
 
 
+def test_a_command_that_changes_the_file_does_not_hide_an_overdue_schedule(run, path):
+    with yesterday(path) as manager:
+        manager.schedulers.upsert("q", "sync", every=60, catch_up=True)
+    assert run("add", "other", "a", "--delay", "1d", "--wait", "--timeout", "0.2")[0] == 1
+    assert run("status", "--max-wait", "1h")[0] == 1
+
+
 def test_a_run_that_is_skipped_on_purpose_is_not_overdue(run, path):
     clock = clock_in_the_past(hours=3)
     with QueueManager(path, clock=clock, background=False) as manager:
@@ -66,8 +73,9 @@ def test_a_run_that_is_skipped_on_purpose_is_not_overdue(run, path):
 
 
 def test_health_tells_a_closed_file_from_an_unreachable_owner(run, path):
-    with QueueManager(path, share=True):
+    with QueueManager(path, share=True) as first, QueueManager(path, share="join"):
         assert run("health")[:2] == (0, "healthy\n")
+        first.close()  # this process lives on, and the lock file stays for the connected one
     before = files(path)
     code, out, _ = run("health", "--json")
     assert (code, json.loads(out)["ok"], files(path)) == (1, False, before)
@@ -86,6 +94,7 @@ def test_the_reason_is_in_the_json_of_a_job_and_of_a_queue_also_from_a_closed_fi
     assert json.loads(run("job", held.id, "--json")[1])["why_waiting"] == (
         "its group 'ann' is paused"
     )
+    assert "q: the group 'ann' is paused" in run("status")[2]
     assert "and 37 more" in run("job", parent.id)[1]
     assert "no process has it open" in run("job", parent.id)[2]
     assert json.loads(run("status", "r", "--json")[1])[0]["why_waiting"] == "queue 'r' is paused"
@@ -236,6 +245,8 @@ config = ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))
 {}
 @tasks.task(queue="emails", attempts=1, priority=4)
 def welcome(to: str, greeting: str = "hello"): ...
+@tasks.task(queue="sms")
+def text(): ...
 """
 WAYS = [
     'tasks = Tasks("jobs.db", config=config)',
@@ -262,12 +273,12 @@ def open_pickled(**options):
 
 @pytest.mark.parametrize("way", WAYS)
 def test_app_finds_storage_and_serializer_and_add_applies_the_tasks_options(command, shop, way):
-    shop(SHOP.format(way))
+    shop(SHOP.format(way) + "print('loading')")
     with open_pickled(share=True) as manager:
         add = partial(command, "add", "--app", "shop:tasks", "emails", "welcome")
         code, out, err = add('{"to": "ada"}', "--priority", "7")
         job = manager.get_job(out.strip())
-        assert (code, err, job.max_attempts, job.priority) == (0, "", 1, 7)
+        assert (code, err, job.max_attempts, job.priority) == (0, "loading\n", 1, 7)
         assert '{"to": "ada"}' in command("--app", "shop:tasks", "job", job.id)[1]
         for data in ('{"too": "ada"}', '"ada"', "null"):
             assert add(data)[0] == 2
@@ -275,6 +286,8 @@ def test_app_finds_storage_and_serializer_and_add_applies_the_tasks_options(comm
         for words in (["emails", "welcom"], ["email", "welcome"]):
             assert command("add", *words, '{"to": "ada"}', "--app", "shop:tasks")[0] == 2
         assert manager.counts().total == 1
+        assert "did you mean 'sms'" in command("add", "smss", "x", "--app", "shop:tasks")[2]
+        assert command("pause", "sms", "--app", "shop:tasks")[0] == 0
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -293,6 +306,7 @@ def test_importing_the_app_does_not_hide_a_dead_service(command, shop, way, monk
         ("tasks = Tasks()", "in memory"),
         ("tasks = 7", "must be a Tasks"),
         ('tasks = QueueManager("jobs.db"); tasks.push("q")', "during the import"),
+        ("import os; os.environ['NO_SUCH_VARIABLE']", "KeyError"),
     ],
 )
 def test_an_unusable_app_is_a_usage_error(command, shop, tmp_path, source, text):
@@ -307,7 +321,7 @@ def test_add_validates_a_pydantic_model(command, shop):
         "import pydantic, bunqueue_py\n"
         "tasks = bunqueue_py.Tasks('jobs.db')\n"
         "class Order(pydantic.BaseModel):\n    items: int\n"
-        "@tasks.task\ndef pack(order: Order): return order.items\n"
+        "@tasks.task\ndef pack(order: Order | None): return order.items\n"
     )
     QueueManager("jobs.db").close()
     add = partial(command, "add", "--app", "shop:tasks", "default", "pack")

@@ -16,7 +16,7 @@ import pytest
 
 from bunqueue_py import Queue, QueueManager, Worker
 from tests.support import ROOT
-from tests.support.commands import COMMAND, lasting_lines, running, steps_of
+from tests.support.commands import COMMAND, clock_in_the_past, lasting_lines, running, steps_of
 from tests.support.manual import blocks_of
 from tests.support.waiting import TIMEOUT, until
 
@@ -114,6 +114,16 @@ def test_watching_ends_quietly(dead_letter, end):
             process.stdout.close()
         assert process.wait(TIMEOUT) == 0
         assert not re.search(b"Traceback|Error", process.stderr.read())
+
+
+def test_a_command_that_owns_the_file_fires_schedules_once_a_worker_connects():
+    with QueueManager("jobs.db", clock=clock_in_the_past(days=1), background=False) as manager:
+        manager.schedulers.upsert("r", "sync", every=3_600, catch_up=True)
+    arguments = ["add", "q", "a", "--wait", "--attempts", "1"]
+    with running(*COMMAND, *arguments, stderr=subprocess.PIPE) as process:
+        assert b"no worker" in process.stderr.readline()
+        with QueueManager("jobs.db", share="join") as manager, Worker(Queue("r", manager), id):
+            until(lambda: manager.counts("r").completed, "the schedule has caught up")
 
 
 def test_a_service_started_during_a_command_connects_to_it_and_takes_over_the_file(dead_letter):

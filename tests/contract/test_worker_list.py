@@ -214,3 +214,12 @@ def test_closing_a_worker_does_not_release_jobs_of_a_worker_with_the_same_name(
         assert manager.heartbeat(held)
     assert [info.id for info in manager.workers.list()] == [other_id]
     assert manager.ack(held).applied
+
+
+def test_a_silent_worker_is_not_taken_for_a_busy_one(manager, clock):
+    status = FakeStatus()
+    status.active, status.last_seen_ms = 2, clock.timeline_ms()
+    join(manager, status)
+    job = manager.push("q")
+    clock.advance(minutes=1)
+    assert job.why_waiting() == "no worker runs for queue 'q'"

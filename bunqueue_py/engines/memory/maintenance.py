@@ -139,6 +139,8 @@ _tuple = tuple.__new__
 def next_firing(state: State) -> int | None:
     """When a scheduler fires next, or now if jobs of schedulers are on their way to the disk."""
     now = state.now()
+    if state.schedules.is_dormant:
+        return None
     return now if state.schedules.staged else state.schedules.next_ms(now, state.wall())
 
 
@@ -148,7 +150,7 @@ def run_schedulers(
     """Publishes the jobs of schedulers whose firing is on disk, and fires up to 256 schedulers that
     are due. If there is a writer thread it never waits for the disk; otherwise it writes itself."""
     schedules, storage = state.schedules, state.storage
-    if not schedules.of_queue and not schedules.staged:
+    if schedules.is_dormant or not (schedules.of_queue or schedules.staged):
         return PassResult(0, None)
     if late_ms or state.wall() - state.now() != schedules.offset_ms:
         check_clocks(state, late_ms)

@@ -119,7 +119,7 @@ def _worker_status(engine: PostgresEngine, entry: WorkerEntry, now: int) -> dict
         **{name: getattr(status, name) for name in _STATUS},
         "silent_ms": now - entry.seen_ms(now),
         "opens_ms": status.opens_ms(now),
-        "job_ids": [handler.job_id for handler in status.running()],
+        "job_ids": [run.job_id for run in status.running() if run.token in engine.runs],
         "busy_since_ms": entry.busy_since_ms(),
         "overdue": len(overdue_of(entry, now, lambda run: run.token in engine.runs)),
     }

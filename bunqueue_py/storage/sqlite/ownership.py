@@ -240,7 +240,9 @@ class Ownership:
             # Deleted before it is unlocked, so that only an owner ever deletes one. A process that
             # waits for the lock on this file then notices that the file is gone. The file stays if
             # processes are connected, so that the next owner knows their number.
-            if not self._peers and _identity(self._lock_path) == _identity_of(descriptor):
+            if self._peers:
+                _write_owner(descriptor, self._shared, self._peers, is_gone=True)
+            elif _identity(self._lock_path) == _identity_of(descriptor):
                 with suppress(OSError):
                     if sys.platform == "win32":
                         os.ftruncate(descriptor, 0)  # names no owner if it cannot be deleted below
@@ -317,8 +319,9 @@ def _open_lock_file(lock_path: str) -> int:
     return os.open(lock_path, flags, 0o666)
 
 
-def _write_owner(descriptor: int, shared: bool, peers: int) -> None:
-    text = f"{os.getpid()}\n{_host()}\n{_SHARED if shared else ''}\n{peers}\n".encode()
+def _write_owner(descriptor: int, shared: bool, peers: int, *, is_gone: bool = False) -> None:
+    pid = "" if is_gone else os.getpid()
+    text = f"{pid}\n{_host()}\n{_SHARED if shared else ''}\n{peers}\n".encode()
     # On a full disk the database can still be opened. Error messages then lack the process id.
     with suppress(OSError):
         os.lseek(descriptor, 0, os.SEEK_SET)
@@ -381,7 +384,7 @@ def read_owner(lock_path: str) -> Owner:
     try:
         with open(lock_path, encoding="utf-8", errors="replace") as file:
             pid, host, shared, peers, *_ = [*file.read(1000).split("\n"), "", "", ""]
-        return Owner(int(pid), host, shared == _SHARED, int(peers or 0))
+        return Owner(int(pid) if pid else None, host, shared == _SHARED, int(peers or 0))
     except (OSError, ValueError):
         return Owner(None, "", False, 0)
 

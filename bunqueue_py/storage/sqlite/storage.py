@@ -99,6 +99,7 @@ class SqliteStorage:
         "__weakref__",
         "_disowned",
         "_given_path",
+        "_leaves_schedules",
         "_lock",
         "_path",
         "_session",
@@ -136,6 +137,8 @@ class SqliteStorage:
         )
         # protects `_in_use` and `_session`; not held while the file is opened or closed
         self._lock = make_lock("storage", LEAF)
+        #: for a command: moving the schedules on would hide that the service is down
+        self._leaves_schedules = False
         self._in_use = False
         self._session: StorageSession | None = None
         # Stays after the close, for calls that wait for a change made before.

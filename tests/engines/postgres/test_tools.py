@@ -311,5 +311,6 @@ def test_health_and_status_show_a_handler_that_hangs_in_another_process(run, url
         until(lambda: manager.workers.list()[0].overdue, "the handler is overdue")
         code, out, _ = run("health", "--at", url)
         assert (code, "1 handler hung" in out) == (1, True)
-        assert "1 hung / 1" in run("status", "--at", url)[1]
+        for command in ("status", "workers"):
+            assert "0 + 1 hung / 1" in run(command, "--at", url)[1]
         released.set()

@@ -210,6 +210,15 @@ def arm_schedule(state: State, schedule: Schedule, at_ms: int | None) -> None:
         state.alarm.set(max(due, state.now()))
 
 
+def wake_schedules(state: State) -> None:
+    """Lets dormant schedulers fire, since the application is running."""
+    if state.schedules.is_dormant:
+        state.schedules.is_dormant = False
+        state.alarm.set(state.now())
+        if state.alarm.needs_start:
+            state.alarm.start()
+
+
 def mark_schedule(state: State, queue: QueueState, schedule: Schedule) -> None:
     """Marks a scheduler that is new or was changed."""
     dirty = queue.shard.dirty

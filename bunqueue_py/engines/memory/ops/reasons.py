@@ -111,8 +111,17 @@ def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
 
 
 def _workers_of(state: State, queue: QueueState) -> list[explain.WorkerLoad]:
-    entries = state.workers.of_queue(queue.name)
-    return [load_of(state, entry) for entry in entries if entry.status.alive]
+    return living(state, state.workers.of_queue(queue.name))
+
+
+def living(state: State, entries: list[WorkerEntry]) -> list[explain.WorkerLoad]:
+    """The workers that have neither died nor been silent for too long."""
+    now = state.now()
+    return [
+        load_of(state, entry)
+        for entry in entries
+        if entry.status.alive and now - entry.seen_ms(now) < state.periods.worker_stale_after
+    ]
 
 
 # -- with the shard's lock held --------------------------------------------------------------------

@@ -28,6 +28,7 @@ from bunqueue_py.engines.memory.ops.marks import (
     mark_progress,
     mark_schedule,
     mark_schedule_gone,
+    wake_schedules,
 )
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
@@ -92,6 +93,7 @@ def upsert_schedule(
     check_open(state)
     bound = None if state.storage is None else longest_in_json(state.storage)
     definition, template = define_schedule(state, timing, limit, flags, job, bound)
+    wake_schedules(state)
     if state.storage is not None and state.storage.troubled:
         refuse_push(state, durable=False)
     queue = ensure_queue(state, queue_name)

@@ -39,7 +39,7 @@ def overview(state: State) -> list[QueueOverview]:
 
 
 def _overview_of(state: State, queue: QueueState, workers: list[WorkerEntry]) -> QueueOverview:
-    loads = [reasons.load_of(state, entry) for entry in workers if entry.status.alive]
+    loads = reasons.living(state, workers)
     with queue.lock:
         check_status(state, queue.shard)
         now, wall = state.now(), state.wall()

@@ -21,7 +21,12 @@ from bunqueue_py.engines.memory.ops.locking import (
     commit_to_await,
     wait_for_writer,
 )
-from bunqueue_py.engines.memory.ops.marks import delete_log_lines, mark, mark_log_line
+from bunqueue_py.engines.memory.ops.marks import (
+    delete_log_lines,
+    mark,
+    mark_log_line,
+    wake_schedules,
+)
 from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.shard.deadlines import LEASE
@@ -46,6 +51,7 @@ WORKER_STALE, WORKER_BACK = "worker_stale", "worker_back"
 
 def worker_joined(state: State, entry: WorkerEntry) -> None:
     state.workers.join(entry)
+    wake_schedules(state)
     _emit_worker_event(state, entry, "worker_joined", None)
 
 

@@ -166,6 +166,8 @@ class Schedules:
         self.offset_ms = offset_ms
         self.staged: deque[Staged] = deque()
         self.asked = False
+        #: whether none fires until a worker starts or a scheduler is defined
+        self.is_dormant = False
         self.fired = 0
         self.late_ms = 0
         self.missed_by_time = self.missed_by_wall = 0
