@@ -142,6 +142,7 @@ def _parser() -> ArgumentParser:
     option = command("retry", commands.retry_jobs, "run finished jobs or dead letters again")
     selection(option)
     option("--one", action="store_true", help="retry only the newest job, as a trial")
+    option("--fresh", action="store_true", help="forget the jobs' steps, and start over")
     option("--spread", **time, help="spread the retries evenly over this duration")
 
     option = command("remove", commands.remove_jobs, "delete jobs")
@@ -156,6 +157,11 @@ def _parser() -> ArgumentParser:
     )
     option("jobs", nargs="+", metavar="JOB", help=job_help + "; - reads them from stdin")
     option("--reason", metavar="TEXT", help="is stored in the error of a running job")
+
+    option = command("signal", commands.send_signal, "send a signal to a job's steps.wait")
+    option("job", metavar="JOB", help=job_help)
+    option("name", metavar="NAME")
+    option("value", nargs="?", default="null", metavar="JSON", help="its value; - reads stdin")
 
     option = command("promote", commands.promote_jobs, "make delayed jobs ready now")
     option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")

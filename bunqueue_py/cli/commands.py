@@ -6,14 +6,16 @@ from __future__ import annotations
 import json
 from argparse import Namespace
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
 from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli.app import load_app
-from bunqueue_py.cli.inputs import STATES, look_up, read_text, require_queues
+from bunqueue_py.cli.inputs import STATES, look_up, parse_json, read_text, require_queues
 from bunqueue_py.cli.location import FileLocation, database_at, file_of, find_location, known_queues
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
@@ -41,6 +43,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.links import FAIL, UNMET, policy_of, status_of
 from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
 from bunqueue_py.storage.postgres import is_postgres_address
 from bunqueue_py.storage.sqlite.paths import absolute
@@ -97,6 +100,7 @@ def show_job(args: Namespace) -> int:
     with location.open_for_reading() as manager:
         job, now = look_up(manager, args.job), manager.now
         log, why, values = job.logs().entries, job.why_waiting(), {}
+        steps = list(map(_step_fields, job.steps()))
         to_retry = _jobs_to_retry(manager, job) if job.state == "failed" and not args.json else []
         for title, attribute in (("data", "data"), ("result", "return_value")):
             try:
@@ -106,7 +110,7 @@ def show_job(args: Namespace) -> int:
                 say(f"its {title} cannot be shown: {error}")
     if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
-        print_json({**job_fields(job), **more, **values, "why_waiting": why})
+        print_json({**job_fields(job), **more, **values, "why_waiting": why, "steps": steps})
         return EXIT_OK
     lines, previous = [f"{job.name} of {job.queue}: {_summary(job, now)}"], None
     if why is not None:
@@ -125,6 +129,7 @@ def show_job(args: Namespace) -> int:
         lines += [f"  {line}" for line in as_text(job.stacktrace).split("\n")]
     else:
         lines += [line for line in job.stacktrace if line.startswith("  File ")][-1:]
+    lines += map(_step_line, steps)
     lines += [f"log     {local_time(line.at)}  {line.level}  {line.text}" for line in log]
     for title, value in values.items():
         if value is not None:
@@ -135,6 +140,21 @@ def show_job(args: Namespace) -> int:
     elif job.finished_at is None and location.why_not_connected is not None:
         say(f"read from the file: {location.why_not_connected}")
     return EXIT_OK
+
+
+def _step_fields(step: Step) -> dict[str, Any]:
+    fields = {name: getattr(step, name) for name in ("name", "kind", "status", "at")}
+    with suppress(SerializationError), for_display():  # as for the data, which says why
+        fields["value"] = as_json_value(step.value)
+    return fields
+
+
+def _step_line(step: dict[str, Any]) -> str:
+    name, kind, at = step["name"], step["kind"], local_time(step["at"])
+    if step["status"] == "open" and kind in WAITS:
+        return f"step    {WAITS[kind]} {name!r} until {at}"
+    value = "" if step.get("value") is None else json.dumps(step["value"], ensure_ascii=False)
+    return f"step    {at}  {kind} {name!r}  {step['status']}  {one_line(value)}".rstrip()
 
 
 def _jobs_to_retry(manager: BaseManager, job: Job) -> list[str]:
@@ -201,7 +221,13 @@ def _search_terms(args: Namespace) -> SearchTerms:
 
 def retry_jobs(args: Namespace) -> int:
     if not _is_for_all(args):
-        return _change_each(args, _named_jobs(args), Job.retry, "retried")
+        return _change_each(
+            args, _named_jobs(args), partial(Job.retry, fresh=args.fresh), "retried"
+        )
+    if args.fresh:
+        raise ValidationError(
+            "--fresh repeats finished steps, so it needs the jobs' ids, not --all"
+        )
     if args.one and args.spread is not None:
         raise ValidationError("give --one or --spread, not both")
     filters, newest_id = _select_dead_letters(args)
@@ -250,6 +276,19 @@ def cancel_jobs(args: Namespace) -> int:
         return True
 
     return _change_each(args, _named_jobs(args), cancel, "cancelled")
+
+
+def send_signal(args: Namespace) -> int:
+    value = parse_json(read_text() if args.value == "-" else args.value)
+    with find_location(args).open_for_writing() as manager:
+        is_delivered = look_up(manager, args.job).signal(args.name, value)
+    if args.json:
+        print_json({"signalled": is_delivered})
+    elif is_delivered:
+        say(f"sent the signal {args.name!r}")
+    else:
+        say("too late: the job has finished, its wait has timed out, or another value came first")
+    return EXIT_OK if is_delivered else EXIT_NEGATIVE
 
 
 def promote_jobs(args: Namespace) -> int:

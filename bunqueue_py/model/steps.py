@@ -22,6 +22,8 @@ StepStatus = Literal["open", "done", "failed"]
 StepKey = tuple[StepKind, str]
 
 MAX_STEPS = 10_000
+WAITS = {"signal": "waits for", "sleep": "sleeps in"}
+"""The kinds of steps that wait, and how the command and the dashboard word an open one."""
 STEP_KIND = "step"
 """The kind of their rows in a file."""
 

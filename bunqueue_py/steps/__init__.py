@@ -14,8 +14,10 @@ for coroutines.
 ...     worker = harness.worker("orders", order)
 ...     job = harness.queue("orders").add("order")
 ...     report = harness.run_until_idle()
-...     job.signal("approval", True), job.result()
-(True, 7)
+...     is_delivered = job.signal("approval", True)
+...     report = harness.run_until_idle()
+...     job.result()
+7
 
 All calls raise `JobStateError` outside of a handler and in a batch handler. Misuse, such as a
 repeated name or a result that cannot be stored, makes the job a dead letter.

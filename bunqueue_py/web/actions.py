@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -10,6 +11,7 @@ from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import JobNotFoundError, JobStateError, ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_name
 
 Query = Mapping[str, str]
 
@@ -43,6 +45,24 @@ def _change_selected(manager: BaseManager, query: Query, change: Callable[[Job],
     return count
 
 
+def signal_of(query: Query) -> tuple[str, Any]:
+    """The name and the value of the signal in the form."""
+    name = checked_name(query.get("name", ""), "the signal's name")
+    try:
+        return name, json.loads(query.get("value", "null"))
+    except (ValueError, RecursionError) as error:
+        raise ValidationError(
+            f'The value is not valid JSON ({error}). Write, for example, true or "some text".'
+        ) from None
+
+
+def _send_signal(manager: BaseManager, query: Query) -> None:
+    if not manager.signal(query["id"], *signal_of(query)):
+        raise JobStateError(
+            "The job has finished, its wait has timed out, or another value came first."
+        )
+
+
 class Action(NamedTuple):
     """`needs`: the required query parameters. `done`: the message on the next page, in which `{}`
     stands for the number of jobs."""
@@ -64,6 +84,7 @@ ACTIONS = {
     "run-again": Action(_ID, lambda m, q: m.retry(q["id"]), "The job will run again."),
     "promote": Action(_ID, lambda m, q: m.promote(q["id"]), "The job is ready."),
     "cancel": Action(_ID, lambda m, q: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
+    "signal": Action(_ID, _send_signal, "The signal was sent."),
     "remove": Action(_ID, lambda m, q: m.remove(q["id"]), "Removed {}."),
     "retry-selected": Action(
         ("ids",),

@@ -9,22 +9,25 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from fnmatch import translate
-from functools import cached_property
+from functools import cached_property, partial
 from json.encoder import encode_basestring
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.display import HIDDEN, as_json_value, with_error_type
 from bunqueue_py._util.durations import shown
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
+from bunqueue_py.errors import BunqueueError, JobNotFoundError, SerializationError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded
 from bunqueue_py.model.rows import DATA, RESULT_SIZE
 from bunqueue_py.model.search import SEARCHED_BYTES
+from bunqueue_py.model.steps import Step, StepRow, step_view, value_of
 from bunqueue_py.types import Attempt, LogEntry
 
 MAX_CHARACTERS = 20_000
 PREVIEW_CHARACTERS = 100
+STEP_CHARACTERS = 1_000
+MAX_STEPS_SHOWN = 200
 MAX_BYTES_IN_LIST = SEARCHED_BYTES
 MAX_BYTES_ON_JOB_PAGE = 2**20
 """Larger data and results are not decoded: going through a megabyte can take half a second."""
@@ -152,6 +155,36 @@ class RedactedJob:
     def _result(self) -> _Payload:
         return self._decode("result", self._job._row[RESULT_SIZE], lambda: self._job.return_value)
 
+    @cached_property
+    def _steps(self) -> list[tuple[StepRow, _Payload]]:
+        manager: Any = self._job._manager
+        try:
+            rows: list[StepRow] = manager._engine.read_steps(self.id)
+        except JobNotFoundError:
+            return []
+        read = partial(value_of, decode=manager.decode)
+        return [(r, self._decode("step", len(r.value or b""), partial(read, r))) for r in rows]
+
+    @property
+    def has_begun_steps(self) -> bool:
+        return self._job._extras is not None and self._job._extras.step_state is not None
+
+    @property
+    def awaited_signal(self) -> str | None:
+        extras = self._job._extras
+        awaits = extras and extras.step_state and extras.step_state.awaits
+        return awaits[1] if awaits and awaits[0] == "signal" and self.state == "delayed" else None
+
+    @cached_property
+    def _payloads(self) -> list[_Payload]:
+        """All values that an error or a log line may repeat."""
+        payloads = [self._data, self._result]
+        for row, payload in self._steps if self.has_begun_steps else ():
+            # the error of a child has secrets of its own
+            is_quote = (row.kind, row.status) == ("result", "failed") and not payload.problem
+            payloads.append(payload._replace(secrets=(payload.value,)) if is_quote else payload)
+        return payloads
+
     def _decode(self, what: str, size: int, read: Callable[[], Any]) -> _Payload:
         if size > self._max_bytes:
             return _Payload(problem=f"its {what} has {size:,} bytes, too many for this page")
@@ -173,7 +206,12 @@ class RedactedJob:
 
     @cached_property
     def _secrets(self) -> _Secrets:
-        return _Secrets(self._data.secrets + self._result.secrets if self._hider.has_keys else ())
+        payloads = self._payloads if self._hider.has_keys else ()
+        return _Secrets(secret for payload in payloads for secret in payload.secrets)
+
+    @cached_property
+    def _problem(self) -> str | None:
+        return next(filter(None, (payload.problem for payload in self._payloads)), None)
 
     def clean(self, text: str | None) -> str:
         """The text without the job's hidden values, which errors and logs often repeat. If these
@@ -182,7 +220,7 @@ class RedactedJob:
             return text or ""
         if match := _DEPENDENCY_FAILED.match(text):
             text = match[0]  # the rest is the error of another job, which has secrets of its own
-        if problem := self._data.problem or self._result.problem:
+        if problem := self._problem:
             return f"(withheld: {problem})"
         return self._secrets.replace_in(text)
 
@@ -266,6 +304,14 @@ class RedactedJob:
     @property
     def log(self) -> list[LogEntry]:
         return [line._replace(text=self.clean(line.text)) for line in self._job.logs().entries]
+
+    def steps(self) -> tuple[list[tuple[Step, str]], int]:
+        """The last steps with their values as text, and the number of earlier ones."""
+        shown_steps = [
+            (step_view(row, bytes), self.clean(self._as_text(payload, STEP_CHARACTERS)))
+            for row, payload in self._steps[-MAX_STEPS_SHOWN:]
+        ]
+        return shown_steps, len(self._steps) - len(shown_steps)
 
     def matches(self, *, text: str | None, error: str | None) -> bool:
         """Whether a job that the engine has found also matches without its hidden values, by the

@@ -18,7 +18,8 @@ from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.minutes import HOUR_MS
 from bunqueue_py.model.search import SearchTerms
-from bunqueue_py.web.actions import ACTIONS, Query, dead_letter_filters, number_in
+from bunqueue_py.model.steps import WAITS
+from bunqueue_py.web.actions import ACTIONS, Query, dead_letter_filters, number_in, signal_of
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
 from bunqueue_py.web.render import STATES, link, state_name
 
@@ -191,7 +192,8 @@ def job_page(request: PageRequest) -> Values:
     reason = job.why_waiting if state_name(job.state) in ("waiting", "later") else ""
     # a reason names the states of the job's dependencies
     reason = re.sub(r"(?<=\()[\w-]+(?= in queue ')", lambda state: state_name(state[0]), reason)
-    return {"job": job, "reason": reason}
+    steps, earlier = job.steps()
+    return {"job": job, "reason": reason, "steps": steps, "earlier_steps": earlier, "waits": WAITS}
 
 
 def dead_letters_page(request: PageRequest) -> Values:
@@ -207,7 +209,9 @@ def dead_letters_page(request: PageRequest) -> Values:
 def confirm_page(request: PageRequest) -> Values:
     query = request.query
     back = "?" + query.get("back", "").removeprefix("?")
-    if query.get("do") in ("cancel", "remove"):
+    if query.get("do") == "signal":
+        signal_of(query)  # so that a mistake shows before the confirmation
+    if query.get("do") in ("cancel", "remove", "signal"):
         return {"jobs": [request.job()], "back": back, "count": 1}
     if query.get("do") in ("retry-selected", "remove-selected"):
         ids = [name.removeprefix("job-") for name in query if name.startswith("job-")]

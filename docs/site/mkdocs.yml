@@ -63,6 +63,7 @@ nav:
       - transactions.md
       - schedules.md
       - flows.md
+      - steps.md
       - groups_and_limits.md
       - deduplication.md
       - dead_letters.md
@@ -105,6 +106,7 @@ nav:
           - reference/worker.md
           - reference/manager.md
           - reference/flows.md
+          - reference/steps.md
           - reference/schedules.md
           - reference/storage.md
           - reference/observing.md

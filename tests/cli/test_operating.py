@@ -8,7 +8,7 @@ from importlib.metadata import version
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, ManagerConfig, Queue, QueueManager, Worker
+from bunqueue_py import FlowNode, FlowProducer, ManagerConfig, Queue, QueueManager, Worker, steps
 from tests.support.commands import PICKLE, clock_in_the_past, files, run_command
 from tests.support.waiting import TIMEOUT, until
 
@@ -152,6 +152,28 @@ def test_jobs_without_a_queue_lists_all_queues(run, owner):
     ids = [owner.push(queue).id for queue in "aba"]
     assert {job["id"] for job in json.loads(run("jobs", "--json")[1])} == set(ids)
     assert run("jobs")[1].split()[:2] == ["id", "queue"]
+
+
+def test_job_shows_steps_signal_sends_one_and_retry_can_start_over(run, owner):
+    def handler(job):
+        return [steps.run("charge", dict, id=7), steps.wait("approval", TIMEOUT)]
+
+    with Worker(Queue("q", owner), handler):
+        job = owner.push("q")
+        until(lambda: job.refresh().state == "delayed", "it waits")
+        shown = run("job", job.id)[1]
+        assert """run 'charge'  done  {"id": 7}""" in shown
+        assert "waits for 'approval' until 20" in shown
+        assert run("signal", job.id, "approval", "yes")[0] == 2
+        assert run("signal", job.id[-8:], "approval", '"yes"')[0] == 0
+        assert job.result(TIMEOUT) == [{"id": 7}, "yes"]
+    assert run("signal", job.id, "approval", "false", "--json")[:2] == (1, '{"signalled": false}\n')
+    assert json.loads(run("job", job.id, "--json")[1])["steps"][1]["value"] == "yes"
+    dead = owner.push("q")
+    dead.signal("approval")
+    dead.discard()
+    assert run("retry", "--all", "q", "--fresh", "-y")[0] == 2
+    assert (run("retry", dead.id, "--fresh")[0], dead.steps()) == (0, [])
 
 
 # -- input -----------------------------------------------------------------------------------------

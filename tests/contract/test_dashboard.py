@@ -1,14 +1,15 @@
 """What the dashboard reads from each engine, and how many round trips that takes."""
 
 import re
+from contextlib import suppress
 
 import pytest
 
-from bunqueue_py import Queue, QueueManager
+from bunqueue_py import FlowNode, Queue, QueueManager, StepFailedError, steps
 from bunqueue_py.engines.shared.calls import OwnerCalls
 from bunqueue_py.testing import hang
 from bunqueue_py.web.pages import PAGES
-from tests.support.dashboard import OWN, addresses, client, fail, press
+from tests.support.dashboard import NASTY, OWN, addresses, client, fail, press
 
 
 def test_round_trips_do_not_grow_with_queues_schedules_or_workers(h, engine, monkeypatch):
@@ -99,3 +100,29 @@ def test_a_removal_needs_permission_and_skips_jobs_that_changed_after_its_confir
     assert "Removed 1 job." in web.get(web.post(button, headers=OWN).location).text
     assert set(manager.find_jobs(None).jobs) == {started, other}
     assert "No job is selected" in web.get(selection("remove")).text
+
+
+def test_the_job_page_shows_steps_without_hidden_values_and_sends_a_signal(h):
+    def handler(job):
+        job.log("paying " + steps.run(NASTY, dict, iban="DE-secret", amount=184)["iban"])
+        with suppress(StepFailedError):
+            steps.start(
+                "part", FlowNode("parts", "part", {"iban": "FR-secret"}, attempts=1)
+            ).result()
+        return steps.wait("approval", 600)
+
+    h.worker("q", handler)
+    h.worker("parts", lambda job: int(job.data["iban"]))
+    job = h.queue("q").add("n")
+    h.run_until_idle()
+    web = client(h.manager, hide=["iban"])
+    page = web.get(f"?page=job&id={job.id}").text
+    assert ("184" in page, "secret" in page, "<x-evil>" in page) == (True, False, False)
+    assert ("waits for '<b><bdi>approval" in page, "Run now" in page) == (True, False)
+    assert "Send signal" not in client(h.manager, "look").get(f"?page=job&id={job.id}").text
+    form = f"?page=confirm&do=signal&id={job.id}&name=approval&value="
+    assert web.get(form + "yes").status_code == 400
+    assert "The signal was sent" in press(web, form + "[1]", "Send")
+    assert web.post(form + "[2]", headers=OWN).status_code == 409
+    h.run_until_idle()
+    assert job.result() == [1]

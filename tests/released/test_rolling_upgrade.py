@@ -106,3 +106,16 @@ def test_a_new_process_gets_all_jobs_when_the_old_ones_have_exited(old_package, 
                 "before the kill",
                 "after the kill",
             ]
+
+
+def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_package, tmp_path):
+    path = tmp_path / "jobs.db"
+    with old_process(old_package, path) as (old, _):
+        add(old, "kept")
+        old.communicate()
+    with QueueManager(path) as manager:
+        assert manager.pull("q").data == "kept"
+    before = path.read_bytes()
+    command = [sys.executable, "-c", PROGRAM, os.fspath(path)]
+    done = subprocess.run(command, cwd=old_package, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ("SchemaVersionError" in done.stderr, path.read_bytes()) == (True, before)

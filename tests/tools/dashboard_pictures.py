@@ -12,7 +12,7 @@ from contextlib import contextmanager, nullcontext
 from itertools import product
 from pathlib import Path
 
-from bunqueue_py import Backoff, FlowNode, FlowProducer, JobSpec, Queue
+from bunqueue_py import Backoff, FlowNode, FlowProducer, JobSpec, Queue, steps
 from bunqueue_py.testing import Harness, hang
 from bunqueue_py.web.server import LocalServer
 
@@ -66,11 +66,16 @@ def fill_shop(h: Harness) -> dict[str, str]:
     for seconds in (4, 9, 6, 3):
         run("documents", seconds)
     h.worker("documents", lambda job: job.update_progress(60) or hang(), name="printer")
+    h.worker(
+        "orders", lambda job: [steps.run("charge", dict, id=7), steps.wait("approval", 86_400)]
+    )
+    order = manager.push("orders", name="fulfil")
     h.advance(seconds=8)
     names = ("queues", "jobs", "dead-letters", "flows", "schedules", "workers")
     return {
         **{name: f"?page={name}" for name in names},
         "job": f"?page=job&id={payout.id}",
+        "steps": f"?page=job&id={order.id}",
         "two-weeks": "?period=two-weeks",
         "selection": f"?page=confirm&do=remove-selected&job-{payout.id}=on",
         "confirm": "?page=confirm&do=retry-all&queue=payouts",

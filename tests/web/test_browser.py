@@ -153,3 +153,15 @@ def test_a_page_polls_unless_it_is_hidden_and_keeps_the_focus(shop):
         [1, "emails"],
         [],
     )
+
+
+def test_a_signal_is_sent_from_the_page_of_a_waiting_job(shop):
+    manager, browser, urls = shop
+    page, errors = watched_page(browser)
+    page.goto(urls["steps"])
+    page.get_by_label("Value as JSON").fill("true")
+    for label in ("Send signal", "Send"):
+        with page.expect_navigation():
+            page.get_by_role("button", name=label, exact=True).click()
+    assert page.get_by_role("status").inner_text() == "The signal was sent."
+    assert (manager.get_jobs("orders")[0].steps()[1].value, errors) == (True, [])
