@@ -15,10 +15,12 @@ from bunqueue_py.engines.postgres.query import (
     matching_dead_letters,
     scan_jobs,
 )
+from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.rules.errors import active_jobs_error
 from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, checked_queue_name
+from bunqueue_py.model.job import has_begun
 from bunqueue_py.model.links import continues_parent, dependencies_first
 from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
 from bunqueue_py.types import JobState
@@ -39,6 +41,11 @@ def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
         engine.db.timeout_s if timeout_ms is None else min(timeout_ms / 1000, engine.db.timeout_s)
     ):
         engine.db.change("flush")
+
+
+def retry_job(engine: PostgresEngine, job_id: str, queue: str | None, fresh: bool) -> None:
+    only_dead = False
+    engine.db.change("retry_job", job_id, queue, only_dead, fresh)
 
 
 def remove_dependency(engine: PostgresEngine, job_id: str, other: str) -> bool:
@@ -111,7 +118,9 @@ def clean(
 ) -> list[str]:
     bound = engine.db.read("_now") - age_ms
     old = takewhile(lambda job: job._entered_ms <= bound, scan_jobs(engine, queue, [state]))
-    deleted = _delete(engine, islice(old, limit), [state], remember=True)
+    # `delete_jobs` would spare the jobs that have begun, but they must not use up the limit
+    jobs = (job for job in old if state in _FINISHED or not has_begun(record_of(job)))
+    deleted = _delete(engine, islice(jobs, limit), [state], remember=True)
     if deleted:
         engine.db.change(
             "announce_deletions", queue, "cleaned", len(deleted), state not in _FINISHED

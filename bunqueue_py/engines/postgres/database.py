@@ -58,7 +58,7 @@ _BAD_INPUT = (_OURS, "22", "54")
 _JOB_PATH = {
     **dict.fromkeys(("add_ready_job", "add_jobs"), "added"),
     "claim": "delivered",
-    **dict.fromkeys(("complete", "fail", "release"), "finished"),
+    **dict.fromkeys(("complete", "fail", "release", "suspend"), "finished"),
 }
 """The functions whose failure is a fault, and what then cannot happen to jobs."""
 

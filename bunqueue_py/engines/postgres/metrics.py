@@ -10,7 +10,6 @@ from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres import reasons
 from bunqueue_py.engines.postgres.database import call_timeout
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
-from bunqueue_py.engines.postgres.schema import VERSION
 from bunqueue_py.engines.rules import health
 from bunqueue_py.engines.rules.stats import RATE_WEIGHT, latency_of, listener_stats, summed
 from bunqueue_py.engines.values import LimitsView, MetricsSnapshot
@@ -189,7 +188,7 @@ def verify(engine: PostgresEngine) -> Report:
         "where relnamespace = quote_ident($1)::regnamespace and relkind = 'r'",
         engine.storage.schema,
     )
-    return Report(not problems, problems, counts(engine), size, 0, VERSION)
+    return Report(not problems, problems, counts(engine), size, 0, engine.server.version)
 
 
 class DatabaseChecks(health.Checks):

@@ -246,6 +246,7 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
     for table, rows in {
         "outcome": _outcomes(state, file, now),
         "log_line": _log_lines(state),
+        "step": _steps(state),
         "unique_key": _keys(state, now),
         "lane": _limit_scopes(state),
         "lane_start": _starts(state),
@@ -319,7 +320,9 @@ def _job(record: JobRecord, now: int) -> Row:
     extras.pop("anchored", None)  # the server has one clock
     if links is not None:
         extras["links"] = links.parent_id, links.on_failure, []
-    steps = extras.get("timeline")
+    if record.extras is not None and (steps := record.extras.steps) is not None:
+        extras["step_totals"] = len(steps.rows), steps.size
+    timeline = extras.get("timeline")
     return {
         "id": record.id,
         "queue": queue.name,
@@ -331,7 +334,9 @@ def _job(record: JobRecord, now: int) -> Row:
         "started_ms": record.started_ms,
         "attempts_made": record.attempts_made,
         # the application's setting is not in the file
-        "max_timeline": max(_DEFAULTS.max_timeline, len(steps) if isinstance(steps, tuple) else 0),
+        "max_timeline": max(
+            _DEFAULTS.max_timeline, len(timeline) if isinstance(timeline, tuple) else 0
+        ),
         "has_edges": links is not None and bool(links.edges),
         # a file may keep older completed jobs of the same custom id
         "custom_id": record.custom_id if queue.custom_ids.get(record.custom_id) is record else None,
@@ -365,6 +370,13 @@ def _log_lines(state: State) -> Iterator[Row]:
     for job_id, lines in state.logs.lines():
         for number, level, at_ms, text in lines:
             yield {"job": job_id, "number": number, "level": level, "at_ms": at_ms, "line": text}
+
+
+def _steps(state: State) -> Iterator[Row]:
+    for record in state.index.values():
+        steps = record.extras and record.extras.steps
+        for number, row in enumerate(steps.all() if steps else (), 1):
+            yield row._asdict() | {"job": record.id, "number": number, "value": _bytea(row.value)}
 
 
 def _keys(state: State, now: int) -> Iterator[Row]:

@@ -6,7 +6,16 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 from bunqueue_py.engines.operations import Operations
-from bunqueue_py.engines.postgres import change, metrics, query, reasons, runs, schedules, wait
+from bunqueue_py.engines.postgres import (
+    change,
+    metrics,
+    query,
+    reasons,
+    runs,
+    schedules,
+    steps,
+    wait,
+)
 from bunqueue_py.engines.postgres import push as push_ops
 from bunqueue_py.engines.rules.errors import CHILDLESS
 
@@ -45,7 +54,7 @@ def even_if_outdated(
 
 
 ONLY_DEAD_LETTERS = True
-"""The last argument of `retry_job` and `remove_job`."""
+"""The third argument of `retry_job` and `remove_job`."""
 
 
 def sql_change(operation: F, function: str, *more: Any) -> F:
@@ -69,6 +78,7 @@ class PostgresOperations(Operations):
     get_result = if_open(query.get_result)
     why_waiting = if_open(reasons.why_waiting)
     ids_ending_with = if_open(query.ids_ending_with)
+    read_steps = if_open(steps.read_steps)
     log_page = if_open(query.log_page)
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
@@ -119,6 +129,11 @@ class PostgresOperations(Operations):
     cancel = if_open(runs.cancel)
     announce_closing = even_if_outdated(runs.announce_closing)
 
+    # steps
+    save_step = if_open(steps.save_step)
+    suspend = sql_change(Operations.suspend, "suspend")
+    signal = if_open(steps.signal)
+
     # waiting
     wait_for_result = if_open(wait.wait_for_result)
     wait_for_result_async = if_open(wait.wait_for_result_async)
@@ -127,7 +142,7 @@ class PostgresOperations(Operations):
 
     # changing one job
     remove_job = sql_change(Operations.remove_job, "remove_job")
-    retry_job = sql_change(Operations.retry_job, "retry_job")
+    retry_job = if_open(change.retry_job)
     promote = sql_change(Operations.promote, "promote")
     discard = sql_change(Operations.discard, "discard")
     update_data = sql_change(Operations.update_data, "update_data")

@@ -265,6 +265,9 @@ class Adder(ABC):
                     (u["path"], other) for u in new.units for other in u.get("outside", ())
                 ],
             }
+            if parent.step is not None:
+                max_bytes = self._context.max_data_bytes
+                flow_options["parent"].update(step=parent.step, max_bytes=max_bytes)
         return new.added(self._context, self._send(new, flow_options))[0]
 
 

@@ -32,6 +32,7 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.failure import Failure, undecodable_of
 from bunqueue_py.model.figures import Distribution
 from bunqueue_py.model.rows import OPTIONS
+from bunqueue_py.model.steps import steps_to_redo
 from bunqueue_py.model.tracebacks import trimmed
 from bunqueue_py.types import ANY, FailureReason, GroupChoice, Outcome
 
@@ -342,7 +343,7 @@ def fail(
     error_type: str | None = None,
 ) -> FailResult:
     run = engine.db.value(
-        "select json_build_array(attempts_made, options::text, "
+        "select json_build_array(attempts_made - $._forgiven(extras), options::text, "
         "state = 'active' and (token = $2) is not false) from $.job where id = $1",
         job_id,
         token,
@@ -362,6 +363,7 @@ def fail(
             wait_ms,
             error_type,
             work_done,
+            steps_to_redo(error),
         )
     finally:
         engine.full_stacks.pop((job_id, text), None)
@@ -371,7 +373,8 @@ def fail(
 def back_off(
     engine: PostgresEngine, attempts_made: int, stored: str, error: BaseException | str
 ) -> int:
-    """The back-off after the current run of a job with those stored options."""
+    """The back-off after the current run of a job with those stored options. `attempts_made`
+    is without the forgiven ones."""
     options, attempt = options_from(stored, 1), attempts_made + 1
     if attempt >= options.attempts:
         return 0

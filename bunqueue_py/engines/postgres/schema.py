@@ -17,7 +17,7 @@ from bunqueue_py.engines.postgres.database import BEGIN
 from bunqueue_py.errors import SchemaVersionError, StorageError
 from bunqueue_py.storage.postgres import PostgresStorage
 
-VERSION = 1
+VERSION = 2
 OLDEST_SERVER = 14
 
 _SETTINGS = (

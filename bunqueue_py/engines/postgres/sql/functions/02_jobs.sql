@@ -160,6 +160,9 @@ begin
   if j.state = 'active' then
     perform _note('ended', why || ' ' || j.token);
   end if;
+  if j.extras ? 'steps' then
+    j.extras := jsonb_set(j.extras, '{steps,1}', 'null');
+  end if;
   return j;
 end $$;
 
@@ -168,8 +171,18 @@ create or replace function _failure(reason text, error text) returns jsonb langu
   select jsonb_build_array(reason, error, '[]'::jsonb)
 $$;
 
+-- The failed attempts that do not count, because a step was stored after them.
+create or replace function _forgiven(extras jsonb) returns int language sql immutable as $$
+  select coalesce((extras#>>'{steps,0}')::int, 0)
+$$;
+
 create or replace function _max_attempts(j job) returns int language sql immutable as $$
-  select coalesce((j.options->'attempts')::int, 3)
+  select coalesce((j.options->'attempts')::int, 3) + _forgiven(j.extras)
+$$;
+
+-- Whether the job is active, has finished, or has stored a step; null if there is no job.
+create or replace function _has_begun(j job) returns boolean language sql immutable as $$
+  select j.state >= 'active' or j.extras ? 'steps'
 $$;
 
 -- Stores the failure and notes it for the log. `wait` is null if no attempt follows.
@@ -262,9 +275,15 @@ begin
   delete from log_line where job = any(ids);
   delete from edge where job = any(ids) and number > 0;
   for j in
-    with gone as (delete from job where id = any(ids) returning id, queue, state, grp, terms, token, awaited)
-    select * from gone where state <> 'completed'
+    with gone as (
+      delete from job where id = any(ids)
+      returning id, queue, state, grp, terms, token, awaited, extras ? 'step_totals' has_steps)
+    select * from gone where state <> 'completed' or has_steps
   loop
+    if j.has_steps then
+      delete from step where job = j.id;
+      continue when j.state = 'completed';
+    end if;
     perform _note_loss(j.id, j.queue), _free_key(j.id, j.queue, j.terms);
     continue when j.state = 'failed';
     if j.state = 'active' then

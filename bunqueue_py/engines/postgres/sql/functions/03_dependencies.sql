@@ -268,6 +268,13 @@ begin
   end if;
   j := _find(parent->>'id');
   perform _check_parent(j, parent->>'token', (parent->'levels')::int, parent->'outside');
+  if parent ? 'step' then
+    if (_find_step(j.id, 'start', parent->>'step')).job is not null then
+      perform _raise(_error('DuplicateJobError', format('step %L has started its child already', parent->>'step')));
+    end if;
+    j := _put_step(_forgive(j), null, 'start', parent->>'step', 'done', _now(),
+      convert_to(parent#>>'{edges,0,0}', 'UTF8'), (parent->'max_bytes')::bigint);
+  end if;
   perform _add_edges(j.id, parent->'edges');
   j.has_edges := true;
   j.extras := '{"links": [null, 0, []]}' || j.extras;

@@ -175,6 +175,9 @@ create or replace function find_problems() returns text[] language sql stable as
       ('job %s is in line but not waiting', in_line and state <> 'waiting'),
       ('job %s is active without a token', state = 'active' and token is null),
       ('job %s has failed without a reason', state = 'failed' and not extras ?& '{failure,letter}'),
+      ('job %s has the wrong totals of its steps', extras->'step_totals' is distinct from (
+        select jsonb_build_array(count(*), coalesce(sum(octet_length(value)), 0)) from step where job = j.id
+        having count(*) > 0)),
       ('job %s waits for nothing', state = 'waiting-children'
         and not exists (select from edge where job = j.id and status = 'unmet')),
       ('job %s waits for a job that has completed or is gone', state = 'waiting-children' and not unreviewed
@@ -187,6 +190,6 @@ create or replace function find_problems() returns text[] language sql stable as
     where not held and (_standing(job)).kind <> 'live' and (queue, key) not in (table left_key)
     union all
     select distinct 'deleted job %s has left rows behind', job
-    from (select job from edge union select job from log_line) rest where (_standing(job)).deleted
+    from (select job from edge union select job from log_line union select job from step) rest where (_standing(job)).deleted
   ) problems (problem, subject) limit 100)
 $$;

@@ -42,7 +42,8 @@ create or replace function release_key(queue_name text, wanted text) returns boo
   select exists (select from freed where taken)
 $$;
 
--- The job of which the new one is a duplicate, or else the one whose key it takes, locked unless it runs.
+-- The job of which the new one is a duplicate, or else the one whose key it takes, locked unless it
+-- has begun.
 create or replace function _rivals(unit jsonb, joined boolean, out duplicate_of text, out by_key boolean, out prior job)
 language plpgsql as $$
 declare
@@ -58,9 +59,9 @@ begin
     prior := null;
     if owner_id is not null and unit#>'{terms,2}' = '2' then
       select * into prior from job where id = owner_id and state <= 'active';
-      if prior.state < 'active' then
+      if not _has_begun(prior) then
         select * into prior from job where id = owner_id and state <= 'active' for update;
-        if joined and prior.state = 'active' then
+        if joined and _has_begun(prior) then
           -- it has started just now. `add_jobs_joined` begins again, which gives up the lock
           raise unique_violation;
         end if;
@@ -86,7 +87,7 @@ declare
   waiting bigint;
   other_id text;
 begin
-  if most is not null and (prior.state < 'active' and prior.grp = group_name) is not true then
+  if most is not null and (not _has_begun(prior) and prior.grp = group_name) is not true then
     perform pg_advisory_xact_lock(_group_lock_id(unit));
     waiting := (select count(*) from _pending_in_group(queue_name, group_name));
     if waiting + coalesce((unit->'nth_of_group')::int, 1) > most then
@@ -104,7 +105,7 @@ begin
       end if;
     end loop;
   end if;
-  if prior.state < 'active' and (_must_wait(prior.id) or _is_needed(prior.id)) then
+  if not _has_begun(prior) and (_must_wait(prior.id) or _is_needed(prior.id)) then
     return _error('DuplicateJobError', format(
       'job %s owns the deduplication key %L and cannot be replaced: %s. Let them finish, or remove it',
       prior.id, unit#>>'{terms,0}',
@@ -194,7 +195,7 @@ begin
     perform _retire_custom_id(unit);
     if unit ? 'terms' then
       perform _take_key(job_id, queue_name, unit->'terms', prior.id);
-      if prior.state < 'active' then
+      if not _has_begun(prior) then
         perform _delete(array[prior.id], false), _emit(queue_name, 'removed', prior.id);
       end if;
     end if;

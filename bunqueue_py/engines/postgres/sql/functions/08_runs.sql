@@ -197,19 +197,25 @@ begin
   return not final;
 end $$;
 
--- Returns [reason of a refusal, whether the job runs again].
-create or replace function fail(job_id text, run_token text, failure jsonb, wait bigint, error_type text, work_done boolean)
-returns jsonb language plpgsql as $$
+-- Returns [reason of a refusal, whether the job runs again]. `redo`: the steps that a retry of the
+-- dead letter deletes.
+create or replace function fail(
+  job_id text, run_token text, failure jsonb, wait bigint, error_type text, work_done boolean, redo jsonb default '[]'
+) returns jsonb language plpgsql as $$
 declare
   j job := _reported(job_id);
   refused text := _judge_or_raise(j, run_token, work_done);
+  runs_again boolean := false;
 begin
   if refused is null and j.state <> 'active' then
     perform _fail_for_good(j, failure);
   elsif refused is null then
-    return jsonb_build_array(null, _fail_run(j, failure, wait, error_type));
+    runs_again := _fail_run(j, failure, wait, error_type);
   end if;
-  return jsonb_build_array(refused, false);
+  if refused is null and not runs_again and redo <> '[]' then
+    update job set extras = jsonb_set(extras, '{steps,2}', redo) where id = job_id;
+  end if;
+  return jsonb_build_array(refused, runs_again);
 end $$;
 
 -- Makes an active job pending without using an attempt.
@@ -334,7 +340,11 @@ create or replace function cancel(job_id text, queue_name text, error text) retu
 declare
   j job := _find(job_id, queue_name);
 begin
-  if j.state < 'active' then
+  -- a caller cannot know whether a job with steps is running or waiting just now
+  if j.state < 'active' and j.extras ? 'step_totals' then
+    perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
+    perform _fail_for_good(j, _failure('cancelled', error));
+  elsif j.state < 'active' then
     perform _raise_about(job_id, 'JobStateError',
       'job %s does not run, so there is nothing to cancel; discard() ends a job that waits');
   elsif j.state = 'active' then
@@ -342,7 +352,7 @@ begin
     perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
     perform _fail_run(j, _failure('cancelled', error), 0);
   end if;
-  return j.state = 'active';
+  return j.state <= 'active';
 end $$;
 
 create or replace function wait_for_children(job_id text, run_token text, if_childless jsonb)

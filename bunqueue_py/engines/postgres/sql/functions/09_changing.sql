@@ -32,7 +32,8 @@ begin
   perform _delete(array[job_id], true), _emit(j.queue, 'removed', job_id);
 end $$;
 
--- Deletes those of the jobs that still are in one of the states, and returns their ids.
+-- Deletes those of the jobs that still are in one of the states, and returns their ids. An
+-- unfinished job that has begun its steps goes only if active jobs do.
 create or replace function delete_jobs(listed_ids jsonb, states jsonb, remember boolean)
 returns text[] language plpgsql as $$
 declare
@@ -40,7 +41,9 @@ declare
 begin
   ids := array(
     select id from (
-      select id, entered_ms, arrival from job where id = any(ids) and states ? state::text order by id for update
+      select id, entered_ms, arrival from job where id = any(ids) and states ? state::text
+        and (state > 'active' or states ? 'active' or not extras ? 'steps')
+      order by id for update
     ) locked order by entered_ms, arrival);
   perform _delete(ids, remember);
   return ids;
@@ -84,7 +87,7 @@ begin
 end $$;
 
 -- Requeues a finished job. An `automatic` retry counts towards the maximum of its queue.
-create or replace function _revive(j job, delay bigint default 0, automatic boolean default false)
+create or replace function _revive(j job, delay bigint default 0, automatic boolean default false, fresh boolean default false)
 returns void language plpgsql as $$
 declare
   failed boolean := j.state = 'failed';
@@ -92,6 +95,9 @@ declare
   failure jsonb;
 begin
   j := _add_step(j, 'retried');
+  if j.extras ? 'step_totals' then
+    j := _prepare_retry(j, fresh or not failed);
+  end if;
   if j.token is not null and _retired_run(j, j.token) is null then
     j := _retire(j, 'lock_lost');
   end if;
@@ -108,7 +114,8 @@ begin
     perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
   end if;
   if j.has_edges then
-    failure := _review(j.id);
+    -- other calls cannot see yet that it waits again for the children of its steps
+    failure := _review(j.id, locking => j.extras ? 'steps');
     if _must_wait(j.id) then
       j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
     end if;
@@ -117,7 +124,7 @@ begin
   perform _settle_waiting(j, failure);
 end $$;
 
-create or replace function retry_job(job_id text, queue_name text, only_dead boolean default false)
+create or replace function retry_job(job_id text, queue_name text, only_dead boolean default false, fresh boolean default false)
 returns void language plpgsql as $$
 declare
   j job := _find(job_id, queue_name);
@@ -138,7 +145,7 @@ begin
   elsif obstacle is not null then
     perform _raise_about(job_id, 'JobStateError', 'job %s cannot be retried, because %s', obstacle);
   end if;
-  perform _revive(j);
+  perform _revive(j, fresh => fresh);
 end $$;
 
 -- Retries those of the jobs that still are in that state, one for each of the delays. Returns how many.
@@ -167,22 +174,36 @@ begin
   return done;
 end $$;
 
--- Schedules a pending job to run `delay` from now. Returns whether that changes anything.
+-- Schedules a pending job to run `delay` from now, and moves the end of the sleep or signal that it
+-- awaits. Returns whether that changes anything.
 create or replace function _reschedule(j job, delay bigint) returns boolean language plpgsql as $$
 begin
   if j.run_at_ms = _now() + delay or (delay = 0 and _seen_state(j.state, j.priority, j.run_at_ms) <> 'delayed') then
     return false;
   end if;
   perform _save(_make_pending(_add_step(j, case when delay = 0 then 'promoted' else 'delayed' end), _now() + delay));
+  if j.extras ? 'steps' then
+    update step set at_ms = _now() + delay
+    where job = j.id and kind = j.extras#>>'{steps,1,0}' and name = j.extras#>>'{steps,1,1}' and status = 'open';
+  end if;
   if delay = 0 then
     perform _emit(j.queue, 'promoted', j.id);
   end if;
   return true;
 end $$;
 
-create or replace function promote(job_id text, queue_name text) returns boolean language sql as $$
-  select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'promoted: only a job that is delayed can be'), 0)
-$$;
+create or replace function promote(job_id text, queue_name text) returns boolean language plpgsql as $$
+declare
+  j job := _find_waiting(job_id, queue_name, 'delayed', 'promoted: only a job that is delayed can be');
+  awaited_name text := j.extras#>>'{steps,1,1}';
+begin
+  if j.extras#>>'{steps,1,0}' = 'signal' and j.run_at_ms > _now()
+      and (_find_step(job_id, 'signal', awaited_name)).status = 'open' then
+    perform _raise_about(job_id, 'JobStateError', 'job %s waits for the signal %L, and cannot be promoted: '
+      'signal() lets it continue, cancel() ends it', awaited_name);
+  end if;
+  return _reschedule(j, 0);
+end $$;
 
 create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language sql as $$
   select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be'), delay)
@@ -190,7 +211,7 @@ $$;
 
 create or replace function promote_soonest(queue_name text, most int) returns bigint language sql as $$
   select count(_reschedule(j, 0)) from (
-    select job j from job where queue = queue_name and state = 'delayed' and run_at_ms > _now()
+    select job j from job where queue = queue_name and state = 'delayed' and run_at_ms > _now() and not extras ? 'steps'
     order by run_at_ms, seq limit most for no key update) soonest
 $$;
 

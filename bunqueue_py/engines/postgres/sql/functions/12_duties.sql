@@ -111,10 +111,11 @@ create or replace function _overdue(j job) returns jsonb language sql stable as 
 $$;
 
 -- The jobs whose deadlines have passed. For a run, Python must compute the back-off, so each is
--- [id, token, attempts made, options, error]. `sparing` leaves out runs that only lack heartbeats.
+-- [id, token, attempts that count, options, error]. `sparing` leaves out runs that only lack heartbeats.
 create or replace function due_jobs(most int, sparing boolean) returns jsonb[] language sql stable as $$
   select array(
-    select jsonb_build_array(id, token, attempts_made, options::text, case when state = 'active' then _overdue(job)->1 end)
+    select jsonb_build_array(
+      id, token, attempts_made - _forgiven(extras), options::text, case when state = 'active' then _overdue(job)->1 end)
     from job where due_ms <= _now() and not (sparing and state = 'active' and _overdue(job)->>0 = 'stalled')
     order by due_ms, arrival limit most)
 $$;

@@ -7,7 +7,8 @@ returns text language sql stable as $$
   select array[entered_ms, arrival]::text from (
     select entered_ms, arrival, count(*) over so_far jobs, sum(size) over so_far bytes
     from queue q, lateral (
-      select entered_ms, arrival, octet_length(data) + coalesce(octet_length(result), 0) size
+      select entered_ms, arrival,
+        octet_length(data) + coalesce(octet_length(result), 0) + coalesce((extras#>>'{step_totals,1}')::bigint, 0) size
       from listed where queue = q.name and state = 'completed' order by entered_ms desc, arrival desc limit kept + 1) newest
     window so_far as (order by entered_ms desc, arrival desc rows unbounded preceding)
   ) summed where jobs > kept or bytes > kept_bytes limit 1

@@ -1,0 +1,137 @@
+-- Steps and signals. A job's extras have two keys for them, so that other jobs never cost a look at
+-- the table. `steps` is the `StepState`: [forgiven, awaits, redo]. `step_totals` is [rows, bytes of
+-- their values], and exists while the job has rows.
+
+-- No row if there is no such job, and one row of nulls if the job has no steps.
+create or replace function read_steps(job_id text) returns table (fields text, value bytea) language sql stable as $$
+  select s.fields, s.value from job j left join lateral (
+    select json_build_array(kind, name, status, at_ms)::text fields, value, number from step where job = job_id offset 0
+  ) s on true where j.id = job_id order by s.number
+$$;
+
+create or replace function _find_step(job_id text, step_kind text, step_name text) returns step language plpgsql as $$
+begin
+  return (select step from step where job = job_id and kind = step_kind and name = step_name);
+end $$;
+
+-- Writes a row in place of `old`, which may be null. The caller saves the job.
+-- Without `max_bytes`, no limit applies.
+create or replace function _put_step(
+  j job, old step, step_kind text, step_name text, new_status text, new_at bigint, payload bytea, max_bytes bigint
+) returns job language plpgsql as $$
+declare
+  total int := coalesce((j.extras#>>'{step_totals,0}')::int, 0) + (old.job is null)::int;
+  size bigint := coalesce((j.extras#>>'{step_totals,1}')::bigint, 0)
+    + coalesce(octet_length(payload), 0) - coalesce(octet_length(old.value), 0);
+begin
+  if max_bytes is not null and old.job is null and total > 10000 then
+    perform _raise(_error('ValidationError', format('job %s has 10,000 steps and signals, which is the limit: '
+      'use steps.loop, which is one step however many turns it has', j.id)));
+  elsif size > max_bytes then
+    perform _raise(_error('SerializationError', format(
+      'the steps and signals of job %s would take %s bytes together; the limit max_data_bytes is %s. '
+      'Keep large data elsewhere and pass its name',
+      j.id, to_char(size, 'FM999,999,999,999'), to_char(max_bytes, 'FM999,999,999,999'))));
+  end if;
+  insert into step values (j.id, step_kind, step_name, total, new_status, new_at, payload)
+  on conflict (job, kind, name) do update set status = new_status, at_ms = new_at, value = payload;
+  j.extras := j.extras || jsonb_build_object('step_totals', array[total, size]);
+  return j;
+end $$;
+
+-- A run stores a row: the job has begun, and its failed attempts and stalls so far do not count.
+create or replace function _forgive(j job) returns job language plpgsql as $$
+begin
+  if (j.extras#>>'{steps,0}')::int is distinct from j.attempts_made then
+    j.extras := j.extras - 'stalls' || jsonb_build_object('steps', jsonb_build_array(j.attempts_made, null, '[]'::jsonb));
+  end if;
+  return j;
+end $$;
+
+-- Returns null if it has written the row, and otherwise [status, time, value] of the one that stands.
+create or replace function save_step(
+  job_id text, run_token text, step_kind text, step_name text, new_status text, payload bytea, max_bytes bigint
+) returns jsonb language plpgsql as $$
+declare
+  j job := _reported(job_id);
+  old step := _find_step(job_id, step_kind, step_name);
+begin
+  if _judge(j, run_token) is not null then
+    perform _raise_about(job_id, 'LockError', 'this run of job %s has lost its lock; step %L was not stored', step_name);
+  end if;
+  perform _commit_durably();
+  if old.status <> 'open' or (step_kind <> 'loop' and old.at_ms > _now()) then
+    return jsonb_build_array(old.status, old.at_ms, encode(old.value, 'base64'));
+  end if;
+  perform _save(_put_step(_forgive(_begin(j)), old, step_kind, step_name, new_status, _now(), payload, max_bytes));
+  return null;
+end $$;
+
+create or replace function suspend(job_id text, run_token text, step_kind text, step_name text, delay bigint)
+returns boolean language plpgsql as $$
+declare
+  j job := _reported(job_id);
+  old step := _find_step(job_id, step_kind, step_name);
+begin
+  if _judge_or_raise(j, run_token) is not null then
+    return false;
+  elsif old.job is null then
+    j := _put_step(_forgive(j), null, step_kind, step_name, 'open', _now() + delay, null, null);
+  else
+    delay := case when old.status = 'open' then greatest(0, old.at_ms - _now()) else 0 end;
+  end if;
+  perform _give_back(_begin(j), delay, true), _commit_durably();
+  -- last, since the end of a run clears it
+  update job set extras = jsonb_set('{"steps": [0, null, []]}' || extras, '{steps,1}', jsonb_build_array(step_kind, step_name))
+  where id = job_id;
+  return true;
+end $$;
+
+create or replace function signal(job_id text, queue_name text, step_name text, payload bytea, max_bytes bigint)
+returns boolean language plpgsql as $$
+declare
+  j job := _find(job_id, queue_name);
+  old step := _find_step(job_id, 'signal', step_name);
+  is_awaited boolean := j.extras#>'{steps,1}' = jsonb_build_array('signal', step_name);
+begin
+  perform _commit_durably();
+  if j.state > 'active' or old.status <> 'open' then
+    return (old.status, old.value) is not distinct from ('done', payload);
+  end if;
+  j := _put_step(j, old, 'signal', step_name, 'done', _now(), payload, max_bytes);
+  if is_awaited and j.state = 'waiting-children' then
+    -- it was given a child while it waited
+    j.run_at_ms := least(j.run_at_ms, _now());
+  end if;
+  perform _save(j);
+  if is_awaited and j.state = 'delayed' then
+    perform _reschedule(j, 0);
+  end if;
+  return true;
+end $$;
+
+-- Deletes the steps that a retry runs again. The caller reviews the job's edges, and saves it.
+create or replace function _prepare_retry(j job, fresh boolean) returns job language plpgsql as $$
+declare
+  total int;
+  size bigint;
+begin
+  delete from step where job = j.id
+    and (fresh or jsonb_build_array(kind, name) in (select jsonb_array_elements(j.extras#>'{steps,2}')));
+  select count(*), coalesce(sum(octet_length(value)), 0) into total, size from step where job = j.id;
+  if total = 0 then
+    j.extras := j.extras - '{steps,step_totals}'::text[];
+    return j;
+  end if;
+  -- closes the gaps in the numbers. An UPDATE would need a join, whose plan may be quadratic
+  insert into step select job, kind, name, n, status, at_ms
+  from (select *, row_number() over (order by number) n from step where job = j.id) kept where n <> number
+  on conflict (job, kind, name) do update set number = excluded.number;
+  -- the child may have been retried too
+  update edge set status = 'unmet' where job = j.id and status = 'ignored' and other = any(array(
+    select convert_from(value, 'UTF8') from step
+    where job = j.id and kind = 'start' and (_find_step(j.id, 'result', name)).job is null));
+  j.extras := jsonb_set(j.extras, '{steps}', '[0, null, []]', create_if_missing => false)
+    || jsonb_build_object('step_totals', array[total, size]);
+  return j;
+end $$;

@@ -1,0 +1,55 @@
+"""The operations on steps that need more than a call of their SQL function."""
+
+from __future__ import annotations
+
+import json
+from binascii import a2b_base64
+from typing import TYPE_CHECKING
+
+from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.model.steps import StepKind, StepRow, StepStatus
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+FIRST_VERSION = 2
+"""The first version of the schema that has steps."""
+
+
+def read_steps(engine: PostgresEngine, job_id: str) -> list[StepRow]:
+    db = engine.db
+    # a manager that only reads does not migrate, but another one may have done so since it opened
+    if (
+        engine.server.version < FIRST_VERSION
+        and db.value("select version from $.bunqueue_schema") < FIRST_VERSION
+    ):
+        rows = db.select("select null, null from $.job where id = $1", job_id)
+    else:
+        rows = db.rows("read_steps", job_id)
+    if not rows:
+        raise not_found_error(job_id)
+    return [StepRow._make([*json.loads(fields), value]) for fields, value in rows if fields]
+
+
+def save_step(
+    engine: PostgresEngine,
+    job_id: str,
+    token: str | None,
+    kind: StepKind,
+    name: str,
+    status: StepStatus,
+    value: bytes | None,
+) -> StepRow | None:
+    max_bytes = engine.context.max_data_bytes
+    stands = engine.db.change("save_step", job_id, token, kind, name, status, value, max_bytes)
+    if stands is None:
+        return None
+    status, at_ms, text = stands
+    return StepRow(kind, name, status, at_ms, None if text is None else a2b_base64(text))
+
+
+def signal(
+    engine: PostgresEngine, job_id: str, queue: str | None, name: str, value: bytes | None
+) -> bool:
+    max_bytes = engine.context.max_data_bytes
+    return bool(engine.db.change("signal", job_id, queue, name, value, max_bytes))
