@@ -1,5 +1,6 @@
-"""A process of an earlier release and one of this version open the same shared file. Their
-protocols differ, so they behave as docs/several_processes.md says under "Upgrading the library"."""
+"""A process of an earlier release and one of this version open the same shared file, or the same
+PostgreSQL schema. They behave as docs/several_processes.md says under "Upgrading the library", and
+docs/postgres.md under "Upgrades"."""
 
 import io
 import os
@@ -12,7 +13,14 @@ from contextlib import contextmanager
 
 import pytest
 
-from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
+from bunqueue_py import (
+    JobNotFoundError,
+    PostgresStorage,
+    QueueManager,
+    SqliteStorage,
+    StorageLockedError,
+)
+from tests.engines.postgres import tools
 from tests.support import ROOT
 from tests.support.waiting import TIMEOUT, until
 
@@ -33,6 +41,21 @@ else:
         print(manager.push("q", line.strip()).data, flush=True)
     manager.close()
 """
+POSTGRES_PROGRAM = """
+import sys
+from bunqueue_py import QueueManager, SchemaVersionError
+
+try:
+    with QueueManager(sys.argv[1]) as manager:
+        print(manager.push("q", "old").id, flush=True)
+        for line in sys.stdin:
+            manager.counts()
+            print("works", flush=True)
+except SchemaVersionError as error:
+    print("refused:", error, flush=True)
+"""
+
+url, run = tools.url, tools.run
 
 
 @pytest.fixture(scope="module")
@@ -49,10 +72,10 @@ def old_package(tmp_path_factory):
 
 
 @contextmanager
-def old_process(package, path):
+def old_process(package, path, program=PROGRAM):
     """Yields the process and the first line that it prints."""
     with subprocess.Popen(
-        [sys.executable, "-c", PROGRAM, os.fspath(path)],
+        [sys.executable, "-c", program, os.fspath(path)],
         cwd=package,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -119,3 +142,44 @@ def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_pac
     command = [sys.executable, "-c", PROGRAM, os.fspath(path)]
     done = subprocess.run(command, cwd=old_package, capture_output=True, text=True, timeout=TIMEOUT)
     assert ("SchemaVersionError" in done.stderr, path.read_bytes()) == (True, before)
+
+
+def ask(process):
+    print(file=process.stdin, flush=True)
+    return process.stdout.readline().strip()
+
+
+def test_old_processes_are_refused_once_a_new_one_has_migrated_the_schema(old_package, url):
+    with (
+        old_process(old_package, url, POSTGRES_PROGRAM) as (old, job_id),
+        QueueManager(url) as manager,
+    ):
+        assert (manager.get_job(job_id).data, manager.signal(job_id, "go")) == ("old", True)
+        until(lambda: ask(old).startswith("refused:"), "the old process notices")
+        with old_process(old_package, url, POSTGRES_PROGRAM) as (_, line):
+            assert "has version 2, and this release knows 1" in line
+        assert (manager.counts().waiting, manager.verify().problems) == (1, ())
+
+
+def test_readers_do_not_migrate_a_schema_and_keep_their_rights(old_package, url, run, sql, schema):
+    role = f"{schema}_reader"
+    readers_url = f"{url}&options=-c%20role%3D{role}"
+    storage = PostgresStorage(readers_url)
+    storage._reads_only = True
+    with old_process(old_package, url, POSTGRES_PROGRAM) as (old, job_id):
+        sql(f"create role {role}; grant usage on schema {schema} to {role}")
+        try:
+            sql(f"grant select on all tables in schema {schema} to {role}")
+            for command in (["status"], ["jobs"], ["job", job_id]):
+                assert run("--at", readers_url, *command)[0] == 0
+            with QueueManager(storage) as reader:
+                assert (reader.job_steps(job_id), ask(old)) == ([], "works")
+                assert reader.verify().problems == ()
+                with pytest.raises(JobNotFoundError):
+                    reader.job_steps("nothing")
+                assert sql(f"select version from {schema}.bunqueue_schema").fetchone() == (1,)
+                with QueueManager(url) as manager:
+                    manager.signal(job_id, "go")
+                assert [step.name for step in reader.job_steps(job_id)] == ["go"]
+        finally:
+            sql(f"drop owned by {role}; drop role {role}")

@@ -23,7 +23,9 @@ from bunqueue_py import (
     Queue,
     QueueManager,
     StorageLockedError,
+    UnrecoverableError,
     Worker,
+    steps,
 )
 from bunqueue_py.engines.postgres.move import move
 from bunqueue_py.testing import Harness, VirtualClock
@@ -97,6 +99,45 @@ def move_and_compare(path, storage, now):
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
 def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storage):
     move_and_compare(copied(folder, name, tmp_path), storage, RELEASE.LATER)
+
+
+def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):
+    ran, broken = [], {"fails"}
+
+    def act(name):
+        ran.append(name)
+        if name in broken:
+            raise UnrecoverableError("broken")
+        return name
+
+    def handler(job):
+        return [steps.run("act", act, job.name), steps.wait("go", 86_400)]
+
+    def steps_by_job(manager):
+        return {n: [(s, s.value) for s in manager.job_steps(id)] for n, id in ids.items()}
+
+    # without room in memory, the completed job is only in the file
+    with Harness(path, config=ManagerConfig(keep_completed=None, max_completed_bytes=0)) as h:
+        h.worker("q", handler)
+        ids = {name: h.queue("q").add(name).id for name in ("completes", "waits", "fails")}
+        ids["early"] = h.queue("q").add("early", delay=3_600).id
+        for name in ("completes", "early"):
+            h.manager.signal(ids[name], "go", 1)
+        h.manager.flush()
+        h.advance(minutes=1)
+        assert ids["completes"] not in h.manager._state.index
+        before, now = steps_by_job(h.manager), h.now
+    move(path, storage, VirtualClock(now))
+    ran.clear()
+    broken.clear()
+    with Harness(storage, start=now) as h:
+        assert (steps_by_job(h.manager), h.manager.verify().problems) == (before, ())
+        h.worker("q", handler)
+        h.manager.get_job(ids["fails"]).retry()
+        assert all(h.manager.signal(ids[name], "go", 1) for name in ("waits", "fails"))
+        h.advance(hours=1)
+        assert [h.manager.get_result(id) for id in ids.values()] == [[name, 1] for name in ids]
+        assert ran == ["fails", "early"]
 
 
 def test_a_move_preserves_order_outcomes_rate_windows_and_histories(path, storage):
