@@ -18,7 +18,7 @@ REFRESH = "python tests/source/test_public_names.py"
 
 
 def public_names() -> list[str]:
-    """What `dir` shows without underscore, but for the package's own modules."""
+    """What `dir` shows without underscore, but for the package's internal modules."""
     return sorted(
         name
         for name in dir(bunqueue_py)
@@ -26,6 +26,7 @@ def public_names() -> list[str]:
         and not (
             isinstance(value := getattr(bunqueue_py, name), ModuleType)
             and value.__name__.startswith("bunqueue_py.")
+            and name not in bunqueue_py.__all__
         )
     )
 
