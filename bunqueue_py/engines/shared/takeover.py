@@ -126,6 +126,9 @@ class Takeover:
                 return True
             if record.state == PENDING:
                 queue.unplace(record, now)
+                # The file may have it as delayed, if what woke it was not saved. A run that is
+                # requeued keeps this time, and would sleep on although its signal has come.
+                record.run_at_ms = min(record.run_at_ms, now)
                 under_token = replace(state, new_token=lambda: run.token)
                 expires_ms = None if run.lease_ms is None else now + run.lease_ms
                 start_run(under_token, queue, record, now, run.lease_ms, expires_ms, owner, True)

@@ -376,6 +376,26 @@ def test_a_second_run_continues_even_if_the_end_of_the_first_was_not_written(
     assert manager.get_result(job) == "done"
 
 
+@pytest.mark.parametrize("end", ["suspend", "release"])
+def test_a_signal_is_not_missed_if_the_suspended_run_is_reported_again(
+    sharers: Sharers, end: str
+) -> None:
+    manager = sharers.joined
+    job = manager.push("q", 1)
+    run = manager.pull("q")
+    assert run is not None
+    # the suspension is saved, but the process does not learn of it and still reports its run
+    sharers.owner._engine.suspend(job.id, run.token, "signal", "go", 86_400_000)
+    sharers.commit()
+    sharers.change_owner()
+    assert sharers.second.signal(job.id, "go")
+    if end == "suspend":
+        manager._engine.suspend(job.id, run.token, "signal", "go", 86_400_000)
+    else:
+        manager.release(run)
+    assert manager.pull("q") == job
+
+
 def test_a_requeued_job_is_waiting_even_if_its_add_is_replayed_later(sharers: Sharers) -> None:
     job = sharers.second.push("q", 1)
     sharers.joined.release(sharers.joined.pull("q"))
