@@ -393,10 +393,16 @@ CRASH_GUARD_MS = 60_000
 process that survives this long was not killed by the first jobs that it ran."""
 
 
+def may_be_unsaved_child(queue: QueueState, views: Sequence[Job]) -> bool:
+    """Whether one of the jobs may be a child of `steps.start` that is not on disk yet. If it ran
+    now, a crash could lose it after it has acted, and its parent would start another one."""
+    return queue.shard.step_child_commit > 0 and any(view.parent_id for view in views)
+
+
 def hand_over(state: State, queue: QueueState, views: Sequence[Job]) -> None:
     """Called without a lock before jobs are returned from a pull, if there is a storage. In the
-    first minute after a crash, waits until the start of recovered jobs is on disk. If the disk
-    fails, requeues the jobs and raises `StorageError`."""
+    first minute after a crash, waits until the start of recovered jobs is on disk; and always until
+    children of steps are. If the disk fails, requeues the jobs and raises `StorageError`."""
     shard, storage = queue.shard, state.storage
     assert storage is not None
     until = shard.guard_until_ms
@@ -416,6 +422,12 @@ def hand_over(state: State, queue: QueueState, views: Sequence[Job]) -> None:
                     ) from error
                 raise
             return
+    if shard.step_child_commit and may_be_unsaved_child(queue, views):
+        try:
+            storage.wait_committed(shard.step_child_commit)
+        except BaseException:
+            requeue_unstarted(state, queue, [(view._id, view.token) for view in views])
+            raise
     storage.wait_for_writer()
 
 

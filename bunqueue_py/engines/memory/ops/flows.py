@@ -111,7 +111,11 @@ def add_flows(
         # a job that was accepted may need its children in order to finish
         limited = parent is None
         added = add_drafts(state, flow, parent_record, parent, held, done_on_file, limited=limited)
-        return added, storage.next_commit if durable and storage is not None else 0
+        commit = storage.next_commit if durable and storage is not None else 0
+        if is_step:
+            for shard in held:
+                shard.step_child_commit = commit
+        return added, commit
 
     jobs, commit = state.shards.holding(shards, add)
     _call_after(shards)

@@ -9,7 +9,12 @@ from functools import partial
 from heapq import heappush
 from typing import Any
 
-from bunqueue_py.engines.memory.ops.ack import hand_over, requeue_run, runs_alone
+from bunqueue_py.engines.memory.ops.ack import (
+    hand_over,
+    may_be_unsaved_child,
+    requeue_run,
+    runs_alone,
+)
 from bunqueue_py.engines.memory.ops.expiry import expire, is_expired
 from bunqueue_py.engines.memory.ops.locking import after_lock, changing, check_open, check_status
 from bunqueue_py.engines.memory.ops.marks import mark
@@ -389,7 +394,8 @@ async def pull_async(
     except BaseException:
         leave_line(queue, waiter)
         raise
-    if views and queue.shard.dirty is not None and queue.shard.guard_until_ms:
+    is_guarded = queue.shard.guard_until_ms or may_be_unsaved_child(queue, views)
+    if views and queue.shard.dirty is not None and is_guarded:
         await _hand_over_async(state, queue, views, off_loop)
     return views
 

@@ -53,6 +53,7 @@ class Shard:
         "finished_bytes",
         "first_event_seq",
         "status",
+        "step_child_commit",
         "guard_until_ms",
         "index",
         "lock",
@@ -76,6 +77,8 @@ class Shard:
         self.finished = 0
         #: until when the start of a recovered job is saved before its handler runs; 0: it is not
         self.guard_until_ms = 0
+        #: the commit that saves the latest child of `steps.start`; 0: there was none
+        self.step_child_commit = 0
         #: the first event sequence number of a new queue
         self.first_event_seq = 0
         #: `None` with memory storage
