@@ -10,6 +10,7 @@ import pytest
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
 from tests.crashes.rounds import Losses, play, play_one
 from tests.crashes.share_rounds import play as play_shared
+from tests.crashes.step_rounds import run_rounds as run_step_rounds
 
 
 @pytest.mark.parametrize("when", ["before", "during", "after"])
@@ -84,3 +85,15 @@ def test_no_job_is_lost_or_run_twice_when_a_process_sharing_the_file_exits(
         assert not found.lost
         assert not found.twice
         assert found.ticks[0] == found.ticks[1]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_kills_repeat_no_finished_step_on_a_shared_file(
+    slow_rounds: Callable[[int, int], int],
+) -> None:
+    totals = run_step_rounds("file", slow_rounds(10, 100), seed=1)
+    print(totals)
+    assert totals["kills: owner"]
+    assert totals["children"]
+    assert totals["signals"]

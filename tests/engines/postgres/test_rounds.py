@@ -1,7 +1,8 @@
-"""The kill rounds of `rounds.py`."""
+"""The kill rounds of `rounds.py` and `tests/crashes/step_rounds.py`."""
 
 import pytest
 
+from tests.crashes.step_rounds import run_rounds as run_step_rounds
 from tests.engines.postgres.rounds import run_rounds
 from tests.support.postgres_server import needs_programs
 
@@ -12,3 +13,11 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix, needs_programs]
 def test_no_job_is_lost_or_duplicated_after_kills(slow_rounds, stops_server):
     figures = run_rounds(slow_rounds(2, 8), seed=1, stops_server=stops_server)
     assert figures["leaders_killed"] > 0
+
+
+def test_kills_repeat_no_finished_step(slow_rounds):
+    totals = run_step_rounds("postgres", slow_rounds(10, 100), seed=1)
+    print(totals)
+    assert totals["server crashes"]
+    assert totals["children"]
+    assert totals["signals"]
