@@ -4,6 +4,7 @@ import asyncio
 import importlib.util
 import json
 import os
+import signal
 import subprocess
 import sys
 from hashlib import sha256
@@ -17,9 +18,9 @@ from tests.support import ROOT
 EXAMPLES = ROOT / "examples"
 
 
-def run(name: str, folder: Path) -> str:
+def run(name: str, folder: Path, *arguments: str) -> str:
     made = subprocess.run(
-        [sys.executable, EXAMPLES / name],
+        [sys.executable, EXAMPLES / name, *arguments],
         cwd=folder,
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         stdin=subprocess.DEVNULL,
@@ -47,6 +48,38 @@ def test_the_map_with_a_progress_bar_reads_every_result(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_the_crawler_fetches_every_page_once(tmp_path: Path) -> None:
     assert run("crawler.py", tmp_path) == "40 pages fetched, 0 failed\n"
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_the_pipeline_repeats_no_call_after_ctrl_c(tmp_path: Path) -> None:
+    with subprocess.Popen(
+        [sys.executable, EXAMPLES / "pipeline.py"],
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        # a shell starts background commands with SIGINT ignored, which the example would inherit
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+    ) as process:
+        assert process.stdout is not None
+        first = process.stdout.readline() + process.stdout.readline()
+        process.send_signal(signal.SIGINT)
+        first += process.stdout.read()
+    assert process.returncode == 0, first
+    assert first.endswith("Stopped. Start it again to continue.\n")
+
+    second = run("pipeline.py", tmp_path, "0")
+    calls = [line for line in (first + second).splitlines() if line.startswith("API call")]
+    assert len(calls) == len(set(calls)) == 17
+    results = run("pipeline.py", tmp_path, "0")
+    assert results.splitlines() == [
+        "contract.pdf: a summary of 4 pages",
+        "invoice.pdf: a summary of 2 pages",
+        "report.pdf: a summary of 5 pages",
+    ]
+    assert second.endswith(results)
 
 
 def test_the_web_app_adds_a_job_and_waits_for_it() -> None:
