@@ -40,6 +40,7 @@ BENCHMARKS = {
     "flows": "flows",
     "shared": "shared",
     "tools": "tools",
+    "steps": "peer_dbos",
     "pgqueuer": "peer_pgqueuer",
     "postgres": "postgres_load",
 }
