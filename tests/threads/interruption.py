@@ -62,6 +62,7 @@ def lock_lines(path: str) -> frozenset[int]:
             if any("lock" in text for text in texts):
                 lines.add(node.lineno)
         if isinstance(node, ast.Try):
+            lines.add(node.lineno)  # no instruction, and so outside of the `with` around it
             for part in node.finalbody:
                 if ".release(" in ast.unparse(part):
                     lines.update(range(part.lineno, (part.end_lineno or part.lineno) + 1))
@@ -79,8 +80,9 @@ def jumps_back(frame: FrameType) -> bool:
 class Trap:
     """Raises `error` at the n-th line of the engine that runs while it is set (0: never)."""
 
-    def __init__(self, at: int, error: type[BaseException]) -> None:
+    def __init__(self, at: int, error: type[BaseException], swept: tuple[str, ...] = SWEPT) -> None:
         self.at = at
+        self.swept = swept
         self.error = error
         self.lines = 0
         self.hit: str | None = None
@@ -94,7 +96,7 @@ class Trap:
         sys.settrace(self._before)
 
     def _call(self, frame: FrameType, event: str, arg: Any) -> Any:
-        if self.hit is None and frame.f_code.co_filename.startswith(SWEPT):
+        if self.hit is None and frame.f_code.co_filename.startswith(self.swept):
             return self._line
         return None
 

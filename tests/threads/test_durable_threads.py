@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,8 @@ from bunqueue_py import (
     Worker,
 )
 from tests.support.faulty_disk import Disk, on_disk
+from tests.support.waiting import until
+from tests.threads.interruption import PACKAGE, Trap
 
 THREADS = 16
 HOUR = 3600
@@ -49,11 +53,19 @@ def waiting(manager: QueueManager, number: int) -> None:
     raise AssertionError(f"only {len(coordinator._waits)} of {number} wait")
 
 
+def stall_writer(manager: QueueManager, disk: Disk) -> None:
+    """Stops the disk in a commit of the writer, so that no call writes a commit itself."""
+    coordinator = manager._state.storage._writer._coordinator  # type: ignore[union-attr]
+    disk.gate.clear()
+    manager.pause("other")
+    until(lambda: coordinator.writing_since is not None, "the commit")
+
+
 def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) -> None:
     with QueueManager(SqliteStorage(tmp_path / "jobs.db")) as manager:
         manager.push("warm", durable=True)
         before = manager._state.storage.health().commits  # type: ignore[union-attr]
-        disk.gate.clear()
+        stall_writer(manager, disk)
         threads = together(lambda i: manager.push("q", i, durable=True))
         waiting(manager, THREADS)
         assert all(thread.is_alive() for thread in threads)
@@ -92,7 +104,7 @@ def test_concurrent_durable_acks_share_a_commit(disk: Disk, tmp_path: Path) -> N
         held = manager.pull_batch("d", THREADS)
         manager.flush()
         before = manager._state.storage.health().commits  # type: ignore[union-attr]
-        disk.gate.clear()
+        stall_writer(manager, disk)
         threads = together(lambda i: manager.ack(held[i], i))
         waiting(manager, THREADS)
         disk.gate.set()
@@ -115,7 +127,7 @@ def test_a_failed_commit_raises_in_all_waiting_threads_but_their_jobs_are_accept
             except StorageError as error:
                 errors.append(error)
 
-        disk.gate.clear()
+        stall_writer(manager, disk)
         threads = together(push)
         waiting(manager, THREADS)
         disk.fail()
@@ -143,7 +155,7 @@ def test_every_durable_push_that_waits_during_close_returns_or_raises_correctly(
         except ManagerClosedError:
             refused.append(i)
 
-    disk.gate.clear()
+    stall_writer(manager, disk)
     threads = together(push)
     waiting(manager, THREADS)
     closer = threading.Thread(target=manager.close)
@@ -196,3 +208,27 @@ def test_a_slow_disk_refuses_no_job(disk: Disk, tmp_path: Path) -> None:
             disk.gate.set()
         manager.flush()
         assert manager.counts("parts").waiting == 32
+
+
+def test_a_lone_durable_call_commits_on_its_own_thread(disk: Disk, tmp_path: Path) -> None:
+    path, threads = tmp_path / "jobs.db", set()
+    with QueueManager(SqliteStorage(path, flush_interval=HOUR, max_lag=HOUR)) as manager:
+        manager.push("q", durable=True)
+        disk.fails = lambda: threads.add(threading.current_thread())
+        assert manager.push("q", "x" * 10_000, durable=True).id in on_disk(path)
+        assert threads == {threading.current_thread()}
+
+
+def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: Path) -> None:
+    path, swept = tmp_path / "jobs.db", (os.path.join(PACKAGE, "storage", "sqlite"),)
+    with QueueManager(SqliteStorage(path, flush_interval=0.002)) as manager:
+        for at in range(1, 10_000):
+            with suppress(KeyboardInterrupt), Trap(at, KeyboardInterrupt, swept) as trap:
+                manager.push("q", "x" * 10_000, durable=True)
+            added = manager.counts("q").waiting
+            manager.flush(30)
+            assert len(on_disk(path)) == added, trap.hit
+            if trap.hit is None:
+                break
+        assert at > 50
+        assert manager.health().ok

@@ -178,9 +178,13 @@ class Committer:
 
     # -- the log and unused space ------------------------------------------------------------
 
+    @property
+    def needs_checkpoint(self) -> bool:
+        """Whether much has been written since the last checkpoint."""
+        return self._written * self._log_per_byte >= CHECKPOINT_BYTES
+
     def after_commit(self) -> None:
-        """Makes a checkpoint if much has been written since the last one."""
-        if self._written * self._log_per_byte >= CHECKPOINT_BYTES:
+        if self.needs_checkpoint:
             self._checkpoint()
 
     def tidy(self) -> bool:

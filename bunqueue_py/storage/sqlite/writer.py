@@ -179,6 +179,17 @@ class CommitCoordinator:
                 self._wake_writer()
             return wait
 
+    def take_if_alone(self, commit: int, now: float) -> bool:
+        """Whether the calling thread is to write the commit itself: no other thread writes, waits
+        for a commit, or is expected to wait soon."""
+        with self._lock:
+            is_busy = self._waits or self.writing_since is not None or self.failing is not None
+            is_grouping = self._expected and now < self._expected_until
+            if is_busy or is_grouping or self.last_committed >= commit:
+                return False
+            self.writing_since = self.marked_since
+            return True
+
     def last_marked_commit(self) -> int:
         """Returns the number of the commit that has, or will have, the latest change."""
         with self._lock:
@@ -209,6 +220,9 @@ class CommitCoordinator:
                 if len(self._waits) >= self._expected:
                     return WRITE, 0.0
                 return WRITE, max(0.0, self._expected_until - now)
+            if self.writing_since is not None:
+                # Another thread commits. Ctrl-C may stop it, and the writer must then take over.
+                return WRITE, max(0.0, self.writing_since + self._interval - now)
             if self.marked_since is not None:
                 # Under load, leave a pause after the last commit. With longer commits, more jobs
                 # are added and completed within one, and need only one row.
@@ -246,12 +260,13 @@ class CommitCoordinator:
             self.marked_since = None
             self._urgent = False
 
-    def succeeded(self, commit: int, rows: int, began: float, now: float) -> list[CommitWait]:
-        """Called when a commit that began at `began` is on disk. Returns the waits that are
-        over."""
+    def succeeded(
+        self, commit: int, rows: int, began: float, now: float, *, by_caller: bool = False
+    ) -> list[CommitWait]:
+        """Called when a commit that began at `began` is on disk. Returns the waits that are over.
+        `by_caller`: Ctrl-C may stop this thread, so the waits are left to the writer."""
         with self._lock:
             self.last_committed = commit
-            self.writing_since = None
             self.failing = None
             self._disk_retry = 0.0
             self._forced = False
@@ -271,12 +286,16 @@ class CommitCoordinator:
                 self.row_limit = max(MIN_ROW_LIMIT, min(self.row_limit * _MAX_GROWTH, fitting))
             if rows:
                 self._tidy_at = now + IDLE_AFTER
-            over = [wait for wait in self._waits if wait.commit <= commit]
-            self._waits = [wait for wait in self._waits if wait.commit > commit]
+            over = []
+            if not by_caller:
+                over = [wait for wait in self._waits if wait.commit <= commit]
+                self._waits = [wait for wait in self._waits if wait.commit > commit]
             # Threads whose wait is over may soon wait again. Delay the next commit until they do.
             self._expected = len(over) + len(self._waits) if len(over) > 1 else 0
             self._expected_until = now + GROUP_WAIT
             self._release_throttled()
+            # Last: after Ctrl-C above, the writer repeats all this.
+            self.writing_since = None
             return over
 
     def failed(self, error: StorageError, now: float, *, last: bool = False) -> list[CommitWait]:
@@ -306,7 +325,8 @@ class CommitCoordinator:
 
     def _release_throttled(self) -> None:
         for lock in self._throttled:
-            lock.release()
+            if lock.locked():
+                lock.release()
         self._throttled.clear()
 
     def _wake_writer(self) -> None:
@@ -330,6 +350,7 @@ _GUARD_EVERY, _GUARD_IDLE = 1.0, 60.0
 
 class Writer:
     """Writes changes through its `Committer`, on the thread `bunqueue-storage` or in `step`.
+    A thread that is the only one to wait for a commit writes it itself.
 
     `guard` is called before commits, at most once a second, and once a minute while there are no
     commits. It raises if the file is no longer ours. `troubled`: a push must call `refuse` first.
@@ -509,6 +530,14 @@ class Writer:
 
     def _wait(self, commit: int, timeout_ms: int | None, *, force: bool) -> StorageError | None:
         """Waits until the commit is on disk. Returns the error if it failed."""
+        # Handing a lone commit to the writer and back takes nearly as long as a fast disk does.
+        may_write = self._threaded and timeout_ms is None and not self.commit_listeners
+        if may_write and self._coordinator.take_if_alone(commit, self._now()):
+            if self.step(by_caller=True):
+                if self._committer.needs_checkpoint:
+                    self._maintain(self._committer.after_commit)
+                return None
+            force = False  # this was the attempt
         finished = threading.Lock()
         finished.acquire()
         force = force or not self._threaded
@@ -559,12 +588,14 @@ class Writer:
 
     # -- writing -----------------------------------------------------------------------------
 
-    def step(self) -> bool:
+    def step(self, *, by_caller: bool = False) -> bool:
         """Writes all changes made so far. Returns whether they are on disk."""
         began = self._now()
         coordinator = self._coordinator
         before, problem = coordinator.failing, None
         with self._write_lock:
+            if by_caller and coordinator.closing:
+                return False  # the connection may be closed already
             coordinator.begin_attempt()
             try:
                 self._collect(self._begin_commit)
@@ -586,7 +617,7 @@ class Writer:
                 waits = coordinator.failed(problem, self._now())
             else:
                 self._failing_since_ms = None
-                waits = coordinator.succeeded(commit, rows, began, self._now())
+                waits = coordinator.succeeded(commit, rows, began, self._now(), by_caller=by_caller)
         for wait in waits:
             _call(wait.callback)
         if problem is None:
@@ -661,6 +692,8 @@ class Writer:
 
     def _maintain(self, task: Callable[[], object]) -> object:
         with self._write_lock:
+            if self._ended.is_set():
+                return None
             try:
                 result = task()
             except Exception as error:  # nothing is lost, and it is tried again after a commit
