@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import json
 from binascii import a2b_base64, b2a_base64
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Literal, NamedTuple, get_args
+from typing import Any, Literal, NamedTuple, cast, get_args
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.errors import SerializationError, ValidationError
@@ -134,14 +134,24 @@ def read_key(parts: Any) -> StepKey:
     return kind, name
 
 
-def failure_value(reason: str, nested: Sequence[StepKey] = ()) -> bytes:
-    """`nested`: the steps that failed inside this one, and that a retry must redo with it."""
-    return json.dumps([reason, nested]).encode()
+def failure_value(
+    reason: str, nested: Sequence[StepKey] = (), cursor: bytes | None = None
+) -> bytes:
+    """`nested`: the steps that failed inside this one, and that a retry must redo with it.
+    `cursor`: that of a loop, with which a retry continues."""
+    kept = [] if cursor is None else [b2a_base64(cursor, newline=False).decode()]
+    return json.dumps([reason, nested, *kept]).encode()
 
 
 def read_failure(row: StepRow) -> tuple[str, list[StepKey]]:
-    reason, nested = json.loads(row.value or b"")
+    reason, nested, *_ = json.loads(row.value or b"")
     return str(reason), list(map(read_key, nested))
+
+
+def reopened(row: StepRow) -> StepRow | None:
+    """What a retry leaves of a failed step."""
+    kept = json.loads(row.value or b"")[2:] if row.status == "failed" else None
+    return row._replace(status="open", value=a2b_base64(kept[0])) if kept else None
 
 
 # -- for users -------------------------------------------------------------------------------------
@@ -201,6 +211,10 @@ class RunNote:
         if self.ending is not None:
             raise self.ending
 
+    async def finish_steps(self) -> None:
+        """Called when a coroutine handler has raised. Lets the steps that still run beside it
+        store their results, so that the next run does not repeat them."""
+
 
 IN_BATCH = RunNote()
 """The note of a batch's first job, which may use no steps."""
@@ -214,9 +228,28 @@ class RunEnded(BaseException):
     """Unwinds a handler whose run has an ending."""
 
 
+REDO = "_bunqueue_redo"
+"""The attribute of an exception that has its `steps_to_redo`."""
+
+
 def steps_to_redo(error: BaseException | str, keys: list[StepKey] | None = None) -> list[StepKey]:
     """The failed steps that a retry deletes if this error fails the job. With `keys`, sets them
     first."""
     if keys is not None:
-        object.__setattr__(error, "_bunqueue_redo", keys)
-    return plain_attribute(error, "_bunqueue_redo") or []
+        object.__setattr__(error, REDO, keys)
+    found = (plain_attribute(part, REDO) for part in error_and_causes(error))
+    return next((keys for keys in found if keys is not None), [])
+
+
+def error_and_causes(error: object) -> Iterator[BaseException]:
+    """The error, its causes, and the members of exception groups among them."""
+    todo, seen = [error], set()
+    for part in todo:
+        if issubclass(type(part), BaseException) and id(part) not in seen:
+            seen.add(id(part))
+            yield cast(BaseException, part)
+            members = plain_attribute(part, "exceptions")
+            todo += (
+                plain_attribute(part, "__cause__"),
+                *(members if type(members) is tuple else ()),
+            )

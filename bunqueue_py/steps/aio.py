@@ -25,6 +25,10 @@ async def _off_loop(call: StepCall, fn: Callable[..., None], *args: Any) -> None
 
 
 async def _load(call: StepCall) -> None:
+    import asyncio
+
+    # All steps of a `gather` are called before any of them ends, however fast the storage is.
+    await asyncio.sleep(0)
     if call.run.rows is None:
         await _off_loop(call, call.load)
 
@@ -73,12 +77,14 @@ async def loop(name: str, fn: Callable[[_R], Awaitable[_R | None] | _R | None], 
 async def sleep(name: str, duration: Duration) -> None:
     """See `steps.sleep`."""
     with StepCall("sleep", name, waits=True) as call:
+        await _load(call)
         await _off_loop(call, pass_time, call, call.duration_ms(duration, "duration"))
 
 
 async def wait(name: str, timeout: Duration) -> Any:
     """See `steps.wait`."""
     with StepCall("signal", name, waits=True) as call:
+        await _load(call)
         await _off_loop(call, pass_time, call, call.duration_ms(timeout, "timeout"))
     return call.value()
 
@@ -86,5 +92,6 @@ async def wait(name: str, timeout: Duration) -> Any:
 async def start(name: str, node: FlowNode[_R]) -> Child[_R]:
     """See `steps.start`. `await child` returns the child's result."""
     with StepCall("start", name) as call:
+        await _load(call)
         await _off_loop(call, start_child, call, node)
     return Child(name, call.value())

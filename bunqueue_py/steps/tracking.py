@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import sys
 import threading
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from inspect import iscoroutine
 from types import TracebackType
@@ -33,6 +34,7 @@ from bunqueue_py.model.steps import (
     StepKind,
     StepRow,
     StepStatus,
+    error_and_causes,
     failure_value,
     read_failure,
     steps_to_redo,
@@ -48,6 +50,7 @@ _UNSTORED: ContextVar[StepCall | None] = ContextVar("bunqueue_py unstored step",
 """The last step, if it has raised an exception that is not stored."""
 
 _FIRST_CALL = threading.Lock()
+_FINISH_SECONDS = 30
 
 
 class StepRun(RunNote):
@@ -57,12 +60,31 @@ class StepRun(RunNote):
         self.rows: dict[StepKey, StepRow] | None = None
         #: the steps that were called in this run
         self.called: dict[StepKey, StepCall] = {}
-        #: the steps whose functions are running
+        #: the calls that run a function, until they have stored its result
         self.under_way: set[StepCall] = set()
         #: the failed steps whose errors were raised since the last step call
         self.failed: list[StepKey] = []
+        #: the failed steps after which another step was called
+        self.standing: set[StepKey] = set()
+        #: by step, its latest exception that is not stored
+        self.unstored: dict[StepKey, BaseException] = {}
+        #: set when the handler has ended; called when no step is under way any more
+        self.on_idle: Callable[[], object] | None = None
         #: the unfinished children, the results and the errors, when they were last read
         self.children: tuple[set[str], dict[str, Any], dict[str, str]] = set(), {}, {}
+
+    def steps_that_raised(self, error: BaseException | None) -> list[StepKey]:
+        return [key for key, other in self.unstored.copy().items() if other is error]
+
+    async def finish_steps(self) -> None:
+        import asyncio
+
+        loop, idle = asyncio.get_running_loop(), asyncio.Event()
+        self.on_idle = lambda: loop.is_closed() or loop.call_soon_threadsafe(idle.set)
+        if self.under_way:
+            # not without end: a step may be waiting for the one that has failed
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(idle.wait(), _FINISH_SECONDS)
 
 
 def _current_run() -> tuple[Job, StepRun]:
@@ -98,18 +120,35 @@ class StepCall:
         self._nested: list[StepKey] = []
         #: the error that made this step fail in this run
         self._cause: BaseException | None = None
-        if self.run.ending is not None:
-            self.end_run(self.run.ending)
+        self._check_running()
         with self.refusing():
             self.key: StepKey = kind, checked_name(name, "the name of a step")
         self.name = name
         self._check_order(waits)
 
+    def _check_running(self) -> None:
+        if self.run.ending is not None:
+            self.end_run(self.run.ending)
+        if self.run.on_idle is not None and not self._enclosing:
+            raise RunEnded("the handler has ended")
+
+    def _unstored_before(self) -> StepKey | None:
+        """Another step whose exception, which is not stored, the caller has caught."""
+        last = _UNSTORED.get()
+        if last is not None and last.run is self.run and last.key != self.key:
+            return last.key
+        # the exception may come from another task, as with `asyncio.wait_for`
+        for handled in error_and_causes(sys.exc_info()[1]):
+            keys = self.run.steps_that_raised(handled)
+            if keys and not any(call.key in keys for call in (self, *self._enclosing)):
+                return keys[-1]
+        return None
+
     def _check_order(self, waits: bool) -> None:
-        run, unstored = self.run, _UNSTORED.get()
-        if unstored is not None and unstored.run is run and unstored.key != self.key:
+        run = self.run
+        if (unstored := self._unstored_before()) is not None:
             self.refuse(
-                f"step {self.name!r} was called after step {unstored.name!r} had raised an error "
+                f"step {self.name!r} was called after step {unstored[1]!r} had raised an error "
                 "that is not stored, so a retry would run that step after this one. Raise "
                 "UnrecoverableError in that step, or catch the error there and return a value"
             )
@@ -122,19 +161,30 @@ class StepCall:
             )
         for call in self._enclosing:
             call._nested.append(self.key)
-        # this step may compensate for those failures, which must then stand
-        run.failed.clear()
-        run.failed = []
+        if self.key[0] != "result":
+            # this step may compensate for those failures, which must then stand
+            run.standing.update(run.failed)
+            run.failed.clear()
+            run.failed = []
 
     def __enter__(self) -> StepCall:
+        if self.key[0] in ("run", "loop"):
+            self.run.under_way.add(self)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> None:
         _UNSTORED.set(None if error is None else self)
+        run = self.run
+        for key in run.steps_that_raised(run.unstored.get(self.key)):
+            run.unstored.pop(key, None)  # this was another try
         if error is not None:
+            run.unstored[self.key] = error
             # the handler may try this step again
             for key in (self.key, *self._nested):
-                self.run.called.pop(key, None)
+                run.called.pop(key, None)
+        run.under_way.discard(self)
+        if run.on_idle is not None and not run.under_way:
+            run.on_idle()
 
     # -- ending the run ------------------------------------------------------------------------
 
@@ -168,7 +218,8 @@ class StepCall:
 
     def suspend(self, ending: BaseException) -> NoReturn:
         for other in list(self.run.under_way):
-            self._refuse_wait("beside", other)
+            if not other.is_finished:
+                self._refuse_wait("beside", other)
         self.end_run(ending)
 
     def duration_ms(self, duration: Duration, what: str) -> int:
@@ -201,6 +252,7 @@ class StepCall:
 
     def check_may_begin(self) -> None:
         """Called before a new step, and before each turn of a loop."""
+        self._check_running()
         if (reason := self.job.cancelled.reason) is not None:
             self.end_run(JobInterrupted(reason))
         if self.row is None and len(self._rows) >= MAX_STEPS:
@@ -257,7 +309,7 @@ class StepCall:
 
     def failure(self, error: UnrecoverableError) -> bytes:
         self._cause = error
-        return failure_value(bounded(str(error)), self.run.failed)
+        return failure_value(bounded(str(error)), self.run.failed, self.row and self.row.value)
 
     def value(self) -> Any:
         """The stored value. Raises `StepFailedError`, so call it outside of the `with` block."""
@@ -265,7 +317,8 @@ class StepCall:
         if row.status != "failed":
             return value_of(row, self.manager.decode)
         reason, nested = read_failure(row)
-        self.run.failed += [key for key in (self.key, *nested) if key not in self.run.failed]
+        if self.key not in self.run.standing:
+            self.run.failed += [key for key in (self.key, *nested) if key not in self.run.failed]
         error = StepFailedError(self.name, reason)
         steps_to_redo(error, self.run.failed)
         raise error from self._cause
@@ -279,10 +332,8 @@ class _InFunction:
 
     def __enter__(self) -> None:
         call = self._call
-        call.run.under_way.add(call)
         _ENCLOSING.set((*call._enclosing, call))
         _UNSTORED.set(None)  # this may be the second try
 
     def __exit__(self, *_: object) -> None:
         _ENCLOSING.set(self._call._enclosing)
-        self._call.run.under_way.discard(self._call)

@@ -193,7 +193,9 @@ class Task(Generic[P, R, Called]):
         if self._is_async:
             import asyncio
 
-            return asyncio.run(self._handle_async(job))
+            from bunqueue_py.workers.outcomes import finishing_steps
+
+            return asyncio.run(finishing_steps(self._handle_async(job)))
         fn: Callable[..., Any] = self._fn
         arguments = self._arguments(job)
         try:

@@ -24,6 +24,7 @@ from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.testing.clock import VirtualClock
 from bunqueue_py.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.workers.options import Handler
+from bunqueue_py.workers.outcomes import finishing_steps
 from bunqueue_py.workers.threads import ThreadExecutor
 
 if TYPE_CHECKING:
@@ -349,7 +350,7 @@ class SteppedExecutor(ThreadExecutor):
                 simulation.raise_injected_error(self._queue)
             result = self._user_handler(job)
             if result is not None and iscoroutine(result):
-                result = run_coroutine(result)
+                result = run_coroutine(finishing_steps(result))
         except BaseException as error:
             if not self.lost:
                 simulation.handler_raised(job, error)

@@ -89,7 +89,13 @@ from bunqueue_py.serializers import (
 from bunqueue_py.types import Duration, JobState
 from bunqueue_py.workers.hooks import checked_hooks, with_hooks
 from bunqueue_py.workers.options import check_no_generator, checked_handler
-from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
+from bunqueue_py.workers.outcomes import (
+    RunError,
+    RunOutcome,
+    finishing_steps,
+    outcome_of,
+    outcomes_of_batch,
+)
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection
@@ -612,7 +618,7 @@ async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
     # around the coroutine only: a forked child must not continue with the event loop, whose
     # selector it shares with its parent
     with ExitForkedChild():
-        return await handler
+        return await finishing_steps(handler)
 
 
 class ChildManager:

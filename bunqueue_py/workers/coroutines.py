@@ -34,7 +34,13 @@ from bunqueue_py.workers.executor import (
     next_pause,
 )
 from bunqueue_py.workers.options import BatchSettings
-from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
+from bunqueue_py.workers.outcomes import (
+    RunError,
+    RunOutcome,
+    finishing_steps,
+    outcome_of,
+    outcomes_of_batch,
+)
 
 GRACE_MS = 250
 """How long a cancelled task may take to end."""
@@ -474,7 +480,7 @@ class AsyncExecutor(Executor):
         try:
             with ExitForkedChild():
                 if self._batch is None:
-                    result = await self._handler(job := call.jobs[0])
+                    result = await finishing_steps(self._handler(job := call.jobs[0]))
                     if job._steps is not None:
                         job._steps.raise_ending()
                 else:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from inspect import iscoroutine
 from typing import Any, NamedTuple
 
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.rows import current_snapshot
+from bunqueue_py.model.steps import RunEnded
 
 
 class RunError(NamedTuple):
@@ -60,3 +62,13 @@ def _coroutine_error(result: Any) -> TypeError | None:
         "the handler returned a coroutine and did not run it: make the handler a coroutine "
         "function itself (async def)"
     )
+
+
+async def finishing_steps(handler: Awaitable[Any]) -> Any:
+    """Awaits a handler. If it raises, the steps that run beside it may finish first."""
+    try:
+        return await handler
+    except (Exception, RunEnded):
+        if (job := current_snapshot()) is not None and job._steps is not None:
+            await job._steps.finish_steps()
+        raise

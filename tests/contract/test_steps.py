@@ -1,6 +1,7 @@
 """Steps on the virtual clock: what is stored, waits, signals, children, errors and retries."""
 
 import asyncio
+import builtins
 from collections import Counter
 from contextlib import suppress
 from datetime import timedelta
@@ -95,7 +96,7 @@ def test_an_order_is_fulfilled_refunded_or_timed_out(h, effects, approved):
     with tasks.workers():
         job = fulfil.delay(7)
         assert settle(h, job, days=1).state == "delayed"
-        assert job.why_waiting() == "it waits for the signal 'approval', for at most 2 d"
+        assert job.why_waiting().startswith("it waits for the signal 'approval', for at most 2 d")
         if approved is not None:
             assert job.signal("approval", approved)
         h.drain()
@@ -590,6 +591,149 @@ def test_waiting_beside_a_running_step_is_refused(h, start):
             await asyncio.wait([task])
 
     assert "'nap' waits beside step 'endless'" in start(handler).error
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_waiting_beside_a_step_that_has_only_been_called_is_refused(start, effects, order):
+    async def pay():
+        effects.act("pay")
+        await asyncio.sleep(0.2)
+
+    async def handler(job):
+        await asyncio.gather(*[steps.aio.sleep("nap", 5), steps.aio.run("pay", pay)][::order])
+
+    job = start(handler)
+    assert "'nap' waits beside step 'pay'" in job.error
+    assert effects["pay"] == len(rows(job))
+
+
+def test_a_step_beside_a_failure_finishes_and_no_other_begins(h, start, effects):
+    begun = []
+
+    async def pay():
+        begun.append(effects.act("pay"))
+        await asyncio.sleep(0.05)
+
+    async def fail_once():
+        while not begun:
+            await asyncio.sleep(0)
+        effects.act("flaky", None if effects["flaky"] else OSError())
+
+    async def pay_and_ship():
+        await steps.aio.run("pay", pay)
+        await steps.aio.run("ship", effects.act, "ship")
+
+    async def handler(job):
+        await asyncio.gather(pay_and_ship(), steps.aio.run("flaky", fail_once))
+
+    job = start(handler)
+    assert ("run", "pay", "done", None) in rows(job)
+    assert settle(h, job, seconds=2).state == "completed"
+    assert effects == {"pay": 1, "ship": 1, "flaky": 2}
+
+
+def test_compensating_for_an_unstored_error_of_another_task_is_refused(start, effects):
+    async def handler(job):
+        try:
+            await asyncio.gather(steps.aio.run("ship", effects.act, "ship", OSError()))
+        except OSError:
+            await steps.aio.run("refund", effects.act, "refund")
+
+    assert "'refund' was called after step 'ship'" in start(handler).error
+    assert effects == {"ship": 1}
+
+
+def test_a_nested_step_may_be_tried_again_while_its_error_is_handled(start, effects):
+    def outer():
+        return effects.step("inner", 1 if effects["inner"] else OSError())
+
+    def handler(job):
+        try:
+            steps.run("outer", outer)
+        except OSError:
+            return steps.run("outer", outer) + effects.step("next", 2)
+
+    assert start(handler).return_value == 3
+
+
+class OrderError(Exception):
+    pass
+
+
+@pytest.mark.parametrize("wrapper", [None, "cause", "group"])
+def test_a_retry_redoes_a_step_that_failed_beside_another(h, start, effects, wrapper):
+    if wrapper == "group" and not hasattr(builtins, "ExceptionGroup"):
+        pytest.skip("needs Python 3.11")
+
+    async def handler(job):
+        result = None if effects["a"] else UnrecoverableError("no")
+        a, _ = await asyncio.gather(
+            steps.aio.run("a", effects.act, "a", result),
+            steps.aio.run("b", effects.act, "b"),
+            return_exceptions=True,
+        )
+        if a is not None and wrapper == "cause":
+            raise OrderError from a
+        if a is not None and wrapper == "group":
+            raise builtins.ExceptionGroup("tasks", [OSError(), a])
+        if a is not None:
+            raise a
+
+    job = start(handler, attempts=1)
+    assert job.state == "failed"
+    job.retry()
+    assert settle(h, job).state == "completed"
+    assert effects == {"a": 2, "b": 1}
+
+
+def test_a_retry_reads_a_retried_child_again_whose_sibling_was_read_later(h, start, effects):
+    async def handler(job):
+        children = [await steps.aio.start(n, FlowNode(name=n, queue="parts")) for n in "ab"]
+        return await asyncio.gather(*children)
+
+    def part(job):
+        is_first = job.name == "a" and not effects["a"]
+        return effects.act(job.name, UnrecoverableError("no") if is_first else job.name)
+
+    h.worker("parts", part)
+    job = start(handler)
+    assert job.state == "failed"
+    h.manager.retry(job.steps()[0].value)
+    job.retry()
+    assert settle(h, job).return_value == ["a", "b"]
+
+
+def test_a_compensated_failure_stands_although_it_is_read_again(h, start, effects):
+    def handler(job):
+        child = steps.start("ship", FlowNode(name="ship", queue="parts"))
+        try:
+            child.result()
+        except StepFailedError:
+            effects.step("refund")
+        return child.result()
+
+    h.worker("parts", lambda job: effects.act("ship", effects["ship"] or UnrecoverableError("no")))
+    job = start(handler)
+    h.manager.retry(job.steps()[0].value)
+    job.retry()
+    assert settle(h, job).state == "failed"
+
+
+@pytest.mark.parametrize("bad_turn", [0, 3])
+def test_a_retried_loop_continues_with_the_turn_that_failed(h, start, bad_turn):
+    turns = []
+
+    def turn(n):
+        turns.append(n)
+        if turns == list(range(bad_turn + 1)):
+            raise UnrecoverableError('odd \0 é ], "AAAA"]')
+        return n + 1 if n < 4 else None
+
+    job = start(lambda job: steps.loop("pages", turn, 0))
+    assert job.state == "failed"
+    job.retry()
+    assert settle(h, job).return_value == 4
+    assert turns == sorted([*range(5), bad_turn])
 
 
 def test_an_async_test_can_run_a_coroutine_with_steps(h, start):

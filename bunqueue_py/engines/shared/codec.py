@@ -68,6 +68,7 @@ from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import ByPath, import_path
 from bunqueue_py.model.options import JobSpec, Options
 from bunqueue_py.model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobSnapshot
+from bunqueue_py.model.steps import REDO, steps_to_redo
 from bunqueue_py.model.timing import Timing, timing_from
 from bunqueue_py.types import ANY, JobState, Outcome
 
@@ -345,9 +346,10 @@ class Codec:
         if kind.__module__.startswith("bunqueue_py."):
             # a private error is sent as the public one that it derives from
             kind = next((c for c in kind.__mro__ if _CLASSES.get(c.__name__) is c), kind)
+        redo = {REDO: keys} if (keys := steps_to_redo(error)) else {}
         if _CLASSES.get(kind.__name__) is not kind and not hasattr(builtins, kind.__name__):
-            return ["x", "HandlerError", ["t", _error_text(error)], ["d"], None]
-        attributes = {
+            return ["x", "HandlerError", ["t", _error_text(error)], self._pack(redo, parts), None]
+        attributes = redo | {
             name: item
             for name, item in getattr(error, "__dict__", {}).items()
             if not name.startswith("__")

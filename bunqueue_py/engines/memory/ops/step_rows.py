@@ -12,6 +12,7 @@ from bunqueue_py.model.steps import (
     StepKey,
     StepRow,
     StepState,
+    reopened,
     too_large_steps_error,
     too_many_error,
 )
@@ -50,12 +51,16 @@ def put_step(record: JobRecord, row: StepRow, *, by_run: bool) -> None:
 
 
 def prepare_retry(record: JobRecord, *, fresh: bool) -> None:
-    """Deletes the steps that a retry runs again."""
+    """Deletes the steps that a retry runs again. A failed loop keeps its cursor."""
     extras = record.extras
     if extras is None or extras.steps is None:
         return
     steps, step_state = extras.steps, extras.step_state
     keys = list(steps.rows) if fresh else [*(step_state.redo if step_state else ())]
+    for key in () if fresh else keys.copy():
+        if (row := steps.get(key)) is not None and (row := reopened(row)) is not None:
+            put_step(record, row, by_run=False)
+            keys.remove(key)
     mark_steps_deleted(record.queue, record.id, keys)
     for key in keys:
         steps.rows.pop(key, None)

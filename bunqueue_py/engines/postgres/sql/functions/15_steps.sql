@@ -110,14 +110,21 @@ begin
   return true;
 end $$;
 
+-- The cursor of a failed loop; see `failure_value`. Not read as JSON, which refuses some characters of a reason.
+create or replace function _kept_cursor(kind text, status text, value bytea) returns bytea language sql immutable as $$
+  select case when kind = 'loop' and status = 'failed' then decode(substring(encode(value, 'escape') from '\], "([^"]*)"\]$'), 'base64') end
+$$;
+
 -- Deletes the steps that a retry runs again. The caller reviews the job's edges, and saves it.
 create or replace function _prepare_retry(j job, fresh boolean) returns job language plpgsql as $$
 declare
   total int;
   size bigint;
 begin
-  delete from step where job = j.id
-    and (fresh or jsonb_build_array(kind, name) in (select jsonb_array_elements(j.extras#>'{steps,2}')));
+  delete from step where job = j.id and (fresh or _kept_cursor(kind, status, value) is null
+    and jsonb_build_array(kind, name) in (select jsonb_array_elements(j.extras#>'{steps,2}')));
+  update step set status = 'open', value = _kept_cursor(kind, status, value) where job = j.id and status = 'failed'
+    and jsonb_build_array(kind, name) in (select jsonb_array_elements(j.extras#>'{steps,2}'));
   select count(*), coalesce(sum(octet_length(value)), 0) into total, size from step where job = j.id;
   if total = 0 then
     j.extras := j.extras - '{steps,step_totals}'::text[];
