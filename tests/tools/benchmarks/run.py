@@ -32,6 +32,7 @@ BENCHMARKS = {
     "drain": "drain",
     "queue": "backlog",
     "huey": "peer_huey",
+    "equal": "equal_guarantees",
     "idle": "idle",
     "metrics": "metrics",
     "writer": "writer",

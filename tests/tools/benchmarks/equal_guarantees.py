@@ -1,0 +1,152 @@
+"""bunqueue_py against huey on SQLite, with the same guarantee on both sides.
+
+Unit: our rate in units of huey's. Durable calls face `fsync=True`. A joined process faces
+`fsync=False`: in both, an add survives a kill of its process, but not a power cut.
+"""
+
+from __future__ import annotations
+
+import compileall
+import importlib
+import resource
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from importlib.util import find_spec
+from pathlib import Path
+from time import perf_counter
+from typing import Any
+
+from harness import PAYLOAD, ROOT, Row, Settings, Thing, child_environment, interleave, micros
+
+from bunqueue_py import JobSpec, Queue, QueueManager, Worker
+
+OWNER = """
+import sys, bunqueue_py
+with bunqueue_py.QueueManager(sys.argv[1], share=True):
+    print(flush=True)
+    sys.stdin.read()
+"""
+OUR_SCRIPT = """
+from bunqueue_py import Tasks
+@Tasks("jobs.db").task
+def send(to): pass
+send.delay("ada")
+"""
+# huey imports the drivers that it finds, which its users on SQLite do not have
+HUEY_SCRIPT = """
+import sys
+sys.modules.update(psycopg=None, redis=None, gevent=None)
+from huey import SqliteHuey
+@SqliteHuey(filename="jobs.db").task()
+def send(to): pass
+send("ada")
+"""
+
+
+@contextmanager
+def new_file() -> Iterator[str]:
+    with tempfile.TemporaryDirectory() as folder:
+        yield str(Path(folder) / "jobs.db")
+
+
+def each_call(call: Callable[[], object], calls: int, threads: int = 1) -> float:
+    """Seconds for one call, when that many threads share the calls."""
+
+    def repeat(_: int) -> None:
+        for _ in range(calls // threads):
+            call()
+
+    call()
+    with ThreadPoolExecutor(threads) as pool:
+        began = perf_counter()
+        list(pool.map(repeat, range(threads)))
+        return (perf_counter() - began) / (calls // threads * threads)
+
+
+@contextmanager
+def huey_task(*, fsync: bool) -> Iterator[Any]:
+    with new_file() as path:
+        huey = importlib.import_module("huey").SqliteHuey(filename=path, fsync=fsync)
+        yield huey.task(name="task")(lambda data: 1)
+        huey.storage.close()
+
+
+def huey_add(jobs: int, threads: int = 1, *, fsync: bool = True) -> float:
+    with huey_task(fsync=fsync) as task:
+        return each_call(partial(task, PAYLOAD), jobs, threads)
+
+
+def huey_run(jobs: int) -> float:
+    with huey_task(fsync=True) as task:
+        for _ in range(jobs + 1):
+            task(PAYLOAD)
+        return each_call(lambda: task.huey.execute(task.huey.dequeue()), jobs)
+
+
+def durable_add(jobs: int, threads: int = 1) -> float:
+    with new_file() as path, QueueManager(path) as manager:
+        add = partial(Queue("q", manager).add, "task", PAYLOAD, durable=True)
+        return each_call(add, jobs, threads)
+
+
+def durable_run(jobs: int) -> float:
+    with new_file() as path, QueueManager(path) as manager:
+        queue = Queue("q", manager)
+        queue.add_bulk(JobSpec("task", PAYLOAD, durable=True) for _ in range(jobs))
+        began = perf_counter()
+        with Worker(queue, lambda job: 1, prefetch=1):
+            queue.wait_until_empty(timeout=120)
+            return (perf_counter() - began) / jobs
+
+
+def joined_add(jobs: int) -> float:
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "env": child_environment()}
+    with (
+        new_file() as path,
+        subprocess.Popen([sys.executable, "-c", OWNER, path], **pipes) as owner,
+    ):
+        owner.stdout.readline()
+        with QueueManager(path, share="join") as manager:
+            return each_call(partial(Queue("q", manager).add, "task", PAYLOAD), jobs)
+
+
+def cpu_time(script: str) -> float:
+    def used() -> float:
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
+    with tempfile.TemporaryDirectory() as folder:
+        before = used()
+        command = [sys.executable, "-c", script]
+        subprocess.run(
+            command, cwd=folder, env=child_environment(), check=True, capture_output=True
+        )
+        return used() - before
+
+
+def measure(settings: Settings) -> list[Row]:
+    if find_spec("huey") is None:
+        print("huey not installed: skipped")
+        return []
+    compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)  # as an installed package is
+    jobs = settings.size(quick=320, full=1_600)
+    aims = {
+        ("durable add, 1 thread", durable_add, huey_add, (jobs,)): 0.9,
+        ("durable add, 16 threads", durable_add, huey_add, (jobs, 16)): 3.7,
+        ("durable run", durable_run, huey_run, (jobs,)): 1.5,
+        ("joined add", joined_add, partial(huey_add, fsync=False), (3 * jobs,)): 1.0,
+    }
+    things = [Thing(name, partial(a, *args), partial(b, *args)) for name, a, b, args in aims]
+    script = "CPU of a script that adds one job"
+    things.append(Thing(script, partial(cpu_time, OUR_SCRIPT), partial(cpu_time, HUEY_SCRIPT)))
+    samples = interleave(things, settings, "equal guarantees")
+    rows = []
+    for thing, aim in zip(things, [*aims.values(), 0.5], strict=True):
+        found = samples[thing.name]
+        note = f"{micros(found.measured)}; huey {micros(found.baseline)}"
+        rows.append(Row(thing.name, "x huey", found.speed(), "higher", aim=aim, note=note))
+    return rows
