@@ -1,9 +1,10 @@
-"""`Proxy`: a network between a manager and a `Server` that fails on demand."""
+"""`Proxy`: a network between a manager and a `Server` that is slow or fails on demand."""
 
 import select
 import socket
 import tempfile
 import threading
+import time
 from contextlib import suppress
 from socketserver import ThreadingTCPServer
 
@@ -25,6 +26,10 @@ class Proxy(ThreadingTCPServer):
         self.replies_to_lose = 0
         #: connections end at once, as if the server were down
         self.is_down = False
+        #: the seconds that data takes in each direction
+        self.delay = 0
+        #: the size of each reply that was sent outside a transaction
+        self.replies = []
         self._target = str(server.folder / SOCKET)
         self._cut = threading.Event()
         self._is_closed = False
@@ -43,6 +48,8 @@ class Proxy(ThreadingTCPServer):
             server.connect(self._target)
             while not self._is_closed and not self.is_down:
                 for source in select.select([client, server], [], [], 0.05)[0]:
+                    if self.delay:  # before reading, so that a message in parts is delayed once
+                        time.sleep(self.delay)
                     data = source.recv(65536)
                     if not data or self.is_down:
                         return
@@ -54,6 +61,8 @@ class Proxy(ThreadingTCPServer):
                             withheld = b""
                         server.sendall(data)
                     elif withheld is None:
+                        if data.endswith(_COMMITTED):
+                            self.replies.append(len(data))
                         client.sendall(data)
                     elif (withheld := withheld + data).endswith(_COMMITTED):
                         return

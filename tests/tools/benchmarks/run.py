@@ -44,6 +44,7 @@ BENCHMARKS = {
     "steps": "peer_dbos",
     "pgqueuer": "peer_pgqueuer",
     "postgres": "postgres_load",
+    "network": "postgres_network",
 }
 """Names on the command line, and the modules that do the measuring."""
 
