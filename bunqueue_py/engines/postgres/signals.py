@@ -57,7 +57,8 @@ class Signals:
         self._lock = threading.RLock()
         self._waiters: dict[Signal, dict[Waiter, None]] = {}
         self._unsent: dict[Signal, None] = {}
-        self._last_signal = 0.0
+        #: held while signals are sent, so that `close` waits for those that the thread has taken
+        self._sending = threading.RLock()
         self._has_unsent = threading.Event()
         self._closed = threading.Event()
         self._threads: dict[str, threading.Thread] = {}
@@ -115,13 +116,15 @@ class Signals:
             self._unsent.update(dict.fromkeys(signals))
         for signal in signals:
             self._deliver(signal)
-        # after a quiet time, waking the thread would take longer than sending
-        before, self._last_signal = self._last_signal, elapsed.monotonic()
-        if not self._threaded or self._last_signal - before > NOTIFY_PAUSE_S:
+        if not self._threaded:
             self._notify()
         elif not self._has_unsent.is_set():
-            self._has_unsent.set()
-            self._start("postgres-notify", self._keep_sending)
+            try:
+                self._start("postgres-notify", self._keep_sending)
+            except RuntimeError:  # no thread can start, as at exit; but the call has succeeded
+                self._notify()
+            else:
+                self._has_unsent.set()
 
     def _keep_sending(self) -> None:
         while not self._closed.is_set():
@@ -131,9 +134,9 @@ class Signals:
             self._closed.wait(NOTIFY_PAUSE_S)
 
     def _notify(self) -> None:
-        with self._lock:
-            signals, self._unsent = list(self._unsent), {}
-        with suppress(BunqueueError), call_timeout(2):
+        with self._sending, suppress(BunqueueError), call_timeout(2):
+            with self._lock:
+                signals, self._unsent = list(self._unsent), {}
             for i in range(0, len(signals), SIGNALS_PER_MESSAGE):
                 message = [self._name, *signals[i : i + SIGNALS_PER_MESSAGE]]
                 self._db.notify(self._channel, message)

@@ -208,8 +208,7 @@ def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     )
     with Worker(Queue("q", manager), lambda job: None, name="links"):
         jobs[-1].result(TIMEOUT)
-    # and at most a NOTIFY
-    assert 2 * 50 <= callers.count("bunqueue-links-0") <= 3 * 50 + 5
+    assert 2 * 50 <= callers.count("bunqueue-links-0") <= 2 * 50 + 5
 
 
 def test_a_failure_propagates_through_a_long_chain(machine):

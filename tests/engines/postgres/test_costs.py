@@ -1,0 +1,101 @@
+"""What calls and idle workers cost, counted in statements and rows."""
+
+import subprocess
+import sys
+import threading
+
+import psycopg
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.support.waiting import TIMEOUT, until
+
+
+@pytest.fixture
+def statements(manager, monkeypatch):
+    """The thread and the text of each statement that `manager` has begun to send."""
+    sent, send = [], manager.backend.db._send
+
+    def record(statement, *values, **options):
+        sent.append((threading.current_thread(), statement))
+        return send(statement, *values, **options)
+
+    monkeypatch.setattr(manager.backend.db, "_send", record)
+    return sent
+
+
+# -- NOTIFY ----------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def await_notify(address, schema):
+    """`await_notify()` waits for a NOTIFY that the queue `q` has a job."""
+    payloads = []
+
+    def look():
+        connection.execute("select")
+        return any('"ready","q"' in payload.replace(" ", "") for payload in payloads)
+
+    with psycopg.connect(address, autocommit=True) as connection:
+        connection.add_notify_handler(lambda message: payloads.append(message.payload))
+        connection.execute(f"listen {schema}")
+        yield lambda: until(look, "the job is announced")
+
+
+@pytest.mark.threads
+def test_an_add_waits_for_one_statement(manager, statements, await_notify):
+    manager.push("q")
+    assert [thread for thread, _ in statements].count(threading.current_thread()) == 1
+    await_notify()
+
+
+def test_a_manager_without_threads_announces_its_jobs(manager, await_notify):
+    manager.push("q")
+    await_notify()
+
+
+@pytest.mark.threads
+def test_a_job_await_notify_if_no_thread_can_start(manager, await_notify, monkeypatch):
+    def refuse(name, work):
+        raise RuntimeError("can't create new thread at interpreter shutdown")
+
+    monkeypatch.setattr("bunqueue_py.engines.postgres.signals.spawn", refuse)
+    manager.push("q")
+    await_notify()
+
+
+def test_closing_waits_for_a_notify_that_is_being_sent(storage, await_notify, monkeypatch):
+    with QueueManager(storage) as manager:
+        db, notify, begun = manager.backend.db, manager.backend.db.notify, threading.Event()
+
+        def notify_late(*values):
+            begun.set()
+            manager.backend.signals._closed.wait(TIMEOUT)
+            db._closed.wait(0.1)  # gives a close that does not wait the time to go on
+            notify(*values)
+
+        monkeypatch.setattr(db, "notify", notify_late)
+        manager.push("q")
+        assert begun.wait(TIMEOUT)
+        manager.close(timeout=0)
+    await_notify()
+
+
+SCRIPT = """
+import multiprocessing, sys
+from bunqueue_py import PostgresStorage, QueueManager
+manager = QueueManager(PostgresStorage(sys.argv[1], schema=sys.argv[2]))
+"""
+IN_A_CHILD = "multiprocessing.get_context('fork').Process(target=manager.push, args=['q']).start()"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "add",
+    ["manager.push('q')", pytest.param(IN_A_CHILD, marks=pytest.mark.posix)],
+    ids=["script", "child"],
+)
+def test_a_process_that_exits_after_an_add_announces_the_job(address, schema, await_notify, add):
+    command = [sys.executable, "-c", SCRIPT + add, address, schema]
+    subprocess.run(command, check=True, timeout=TIMEOUT)
+    await_notify()
