@@ -150,6 +150,8 @@ class ThreadExecutor(Executor):
         self._idle: set[Slot] = set()
         self._for_idle: deque[Job] = deque()
         self._last_claimed = 0
+        #: how many more claims are made for the idle slots before prefetching is tried again
+        self._claims_without_prefetch = 0
         #: completed jobs whose acks wait for the other jobs of the same claim; see `_flush_shared`
         self._shared_acks: deque[Finished] = deque()
         self._shared_acks_lock = threading.Lock()
@@ -410,13 +412,21 @@ class ThreadExecutor(Executor):
         engine, handle = slot.source
         if engine.is_remote:
             self._flush_shared(slot)
-        if wanted > 1 or not engine.is_remote or self._window is not None:
+        if not engine.is_remote or self._window is not None:
             return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
+        if wanted > 1 and self._claims_without_prefetch <= 0:
+            jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
+            if len(jobs) == 1 and len(self.slots) > 1:
+                # A timeout or a limit may forbid prefetching, and each slot would then wait for a
+                # round trip of its own. The more jobs a shared claim gets, the more a try costs.
+                self._claims_without_prefetch = max(1, self._last_claimed)
+            return jobs
         if len(self._idle) + 1 < self._last_claimed:
             self._let_others_run()  # jobs that began together often end together
-        wanted += len(self._idle)
+        wanted = 1 + len(self._idle)
         jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle, begun=True)
         self._last_claimed = len(jobs)
+        self._claims_without_prefetch = min(self._claims_without_prefetch, len(jobs)) - 1
         self._for_idle.extend(jobs[1:])
         return jobs[:1]
 

@@ -7,7 +7,7 @@ import threading
 import psycopg
 import pytest
 
-from bunqueue_py import QueueManager
+from bunqueue_py import JobSpec, QueueManager, Worker
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -99,3 +99,47 @@ def test_a_process_that_exits_after_an_add_announces_the_job(address, schema, aw
     command = [sys.executable, "-c", SCRIPT + add, address, schema]
     subprocess.run(command, check=True, timeout=TIMEOUT)
     await_notify()
+
+
+# -- claims ----------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def claims(manager, monkeypatch):
+    """Whether each claim that got jobs was for prefetching, and how many it got. As on a slow
+    network, a claim takes so long that the other threads of the worker finish their jobs."""
+    made, claim = [], manager.backend.runs.claim
+
+    def are_others_idle():
+        (executor,) = [worker._executor for worker in manager.backend.attached()]
+        return executor.stopping or len(executor._idle) == len(executor.slots) - 1
+
+    def claim_slowly(asked):
+        until(are_others_idle, "the other threads are idle")
+        jobs, wait_ms = claim(asked)
+        if jobs:
+            made.append((asked.prefetch, len(jobs)))
+        return jobs, wait_ms
+
+    monkeypatch.setattr(manager.backend.runs, "claim", claim_slowly)
+    return made
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("obstacle", ["timeout", "limit"])
+def test_threads_share_claims_while_jobs_cannot_be_prefetched(manager, queue, claims, obstacle):
+    if obstacle == "limit":
+        queue.limits.set_concurrency(100)
+    queue.add_bulk([JobSpec("job", timeout=3600 if obstacle == "timeout" else None)] * 64)
+    with Worker(queue, lambda job: None, concurrency=8, prefetch=20):
+        queue.wait_until_empty(TIMEOUT)
+    assert len(claims) < 48
+    assert max(jobs for _, jobs in claims) <= 8
+
+
+@pytest.mark.threads
+def test_prefetching_resumes_after_jobs_with_a_timeout(queue, claims):
+    queue.add_bulk([JobSpec("job", timeout=3600)] * 16 + [JobSpec("job")] * 100)
+    with Worker(queue, lambda job: None, concurrency=4, prefetch=20):
+        queue.wait_until_empty(TIMEOUT)
+    assert (True, 20) in claims
