@@ -7,7 +7,7 @@ import threading
 import psycopg
 import pytest
 
-from bunqueue_py import JobSpec, QueueManager, Worker
+from bunqueue_py import BulkAddError, JobSpec, QueueManager, Worker
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -143,3 +143,26 @@ def test_prefetching_resumes_after_jobs_with_a_timeout(queue, claims):
     with Worker(queue, lambda job: None, concurrency=4, prefetch=20):
         queue.wait_until_empty(TIMEOUT)
     assert (True, 20) in claims
+
+
+# -- adds ------------------------------------------------------------------------------------------
+
+
+def test_a_bulk_add_counts_each_limited_group_once(manager, queue, address, schema):
+    specs = [JobSpec("job", group=f"g{n % 2}", group_limit=100) for n in range(200)]
+    with psycopg.connect(address) as connection:
+        with manager.joining(connection):  # a transaction can see its own statistics at once
+            queue.add_bulk(specs)
+        query = "select pg_stat_get_xact_tuples_returned(%s::regclass)"
+        (entries,) = connection.execute(query, [f"{schema}.job_group_ready"]).fetchone()
+    assert entries <= len(specs)
+
+
+def test_a_group_limit_counts_what_its_batch_has_added_to_that_group(queue):
+    limited = JobSpec("job", group="g", group_limit=5)
+    unique = JobSpec("job", group="g", group_limit=5, custom_id="a")
+    others = [JobSpec("job", group="g")] * 2 + [JobSpec("job", group="h", group_limit=1)]
+    queue.add("job", group="g")
+    with pytest.raises(BulkAddError, match="has 5 waiting jobs"):
+        queue.add_bulk([unique, unique, *others, limited, limited])
+    assert queue.counts().waiting == 6

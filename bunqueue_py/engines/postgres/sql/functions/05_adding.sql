@@ -258,6 +258,10 @@ declare
   aliases jsonb := '{}';
   queue_name text;
   added int := 0;
+  -- by unit, the number of its group; by that number, the most pending jobs that the group can have
+  group_numbers int[];
+  group_sizes bigint[];
+  g int;
 begin
   if not joined and current_setting('synchronous_commit') = 'off' then
     perform _commit_durably();
@@ -271,6 +275,9 @@ begin
   if units @? '$[*].group_limit' then
     perform pg_advisory_xact_lock(id)
     from (select distinct _group_lock_id(u) id from jsonb_array_elements(units) u where u ? 'group_limit' order by 1) locks;
+    group_numbers := array(
+      select dense_rank() over (order by u->>'queue', u#>>'{extras,group}')
+      from jsonb_array_elements(units) with ordinality given (u, n) order by n);
   end if;
   if flow is not null then
     if flow ? 'parent' then
@@ -288,9 +295,15 @@ begin
       queue_name := case when joined then unit->>'queue' else (_need_queue(unit->>'queue')).name end;
       added := 0;
     end if;
-    if flow is not null then
+    g := group_numbers[i + 1];
+    if flow is null and unit ? 'group_limit' and group_sizes[g] is null then
+      group_sizes[g] := (select count(*) from _pending_in_group(queue_name, unit#>>'{extras,group}'));
+    end if;
+    if flow is not null or group_sizes[g] < (unit->'group_limit')::int then
+      -- there is room, so `_refusal` need not count the group again for each job
       unit := unit - 'group_limit';
-    elsif aliases <> '{}' and unit ? 'edges' then
+    end if;
+    if flow is null and aliases <> '{}' and unit ? 'edges' then
       unit['edges'] := (
         select jsonb_agg(jsonb_build_array(coalesce(aliases->(e->>0), e->0), e->1))
         from jsonb_array_elements(unit->'edges') e);
@@ -302,6 +315,9 @@ begin
     end if;
     if answer is null or answer->'id' = unit#>'{jobs,0,0}' then
       added := added + jsonb_array_length(unit->'jobs');
+      if group_sizes[g] is not null then
+        group_sizes[g] := group_sizes[g] + jsonb_array_length(unit->'jobs');
+      end if;
     elsif flow is not null then
       perform _refuse_flow(unit, coalesce(answer->'error', _error('FlowError', format(
         'custom_id %L of queue %L is that of live job %s; a flow needs jobs of its own',
