@@ -166,3 +166,14 @@ def test_a_group_limit_counts_what_its_batch_has_added_to_that_group(queue):
     with pytest.raises(BulkAddError, match="has 5 waiting jobs"):
         queue.add_bulk([unique, unique, *others, limited, limited])
     assert queue.counts().waiting == 6
+
+
+def test_plain_adds_in_a_transaction_use_no_subtransaction(manager, queue, address, schema):
+    with psycopg.connect(address) as connection:
+        with manager.joining(connection):
+            queue.add("job")
+            queue.add("job", delay=5, priority=1, group="g", timeout=5)
+            queue.add_bulk([("a", 1), JobSpec("b", tags=["t"])])
+        # a subtransaction that writes has an id of its own
+        query = f"select count(*) from {schema}.job where xmin = pg_current_xact_id()::xid"
+        assert connection.execute(query).fetchone() == (4,)

@@ -370,21 +370,33 @@ create or replace function _refuse_flow(unit jsonb, error jsonb) returns void la
   select _raise(error || jsonb_build_object('message', concat(unit->>'path', ': ', error->>'message')))
 $$;
 
--- `add_jobs` in a transaction of the application, which a refusal must not abort. Python cannot
--- signal the workers after that commit, so this function sends the NOTIFY.
+-- Python cannot signal the workers after the commit of an application, so this sends the NOTIFY.
+create or replace function _add_and_notify(units jsonb, payloads bytea, flow jsonb, channel text)
+returns jsonb language plpgsql as $$
+declare
+  answer jsonb := add_jobs(units, payloads, flow, true);
+begin
+  perform pg_notify(channel, jsonb_build_array('', note)::text)
+  from jsonb_array_elements(_settle(joined => true)) note where note->>0 in ('ready', 'events', 'outcome');
+  return answer;
+end $$;
+
+-- `add_jobs` in a transaction of the application, which a refusal must not abort.
 create or replace function add_jobs_joined(units jsonb, payloads bytea, flow jsonb, channel text, virtual_now text)
 returns text language plpgsql as $$
 declare
-  answer jsonb;
   details text;
 begin
   perform set_config('bunqueue.notes', '', true), set_config('bunqueue.now', virtual_now, true);
+  if flow->'parent' is null and not exists (
+      select from jsonb_array_elements(units) u where u ?| '{custom_id,terms,group_limit,edges}') then
+    -- Nothing can refuse these jobs. The block below is a subtransaction, and more than 64 of them
+    -- in one transaction slow down all sessions of the server.
+    return _add_and_notify(units, payloads, flow, channel);
+  end if;
   for tries in 1 .. 100 loop
     begin
-      answer := add_jobs(units, payloads, flow, true);
-      perform pg_notify(channel, jsonb_build_array('', note)::text)
-      from jsonb_array_elements(_settle(joined => true)) note where note->>0 in ('ready', 'events', 'outcome');
-      return answer;
+      return _add_and_notify(units, payloads, flow, channel);
     exception
       when sqlstate 'BQ001' then
         get stacked diagnostics details = pg_exception_detail;
