@@ -111,7 +111,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         # retry soon even after a long outage: leases get only a few seconds of grace
         self.retry = RetryPolicy(500, 1_000, self.checks.task_changed)
         self.signals = Signals(
-            self.db, storage, context.faults, self._take_signal, threaded=threaded
+            self.db, storage, context.faults, self._take_signal, self.check_open, threaded=threaded
         )
         self.session = Session(self)
         self.adder = PoolAdder(self)

@@ -1,8 +1,8 @@
 """The maintenance tasks of a manager on PostgreSQL.
 
-Every second the manager sends a pulse, which elects a leader and returns what is due next. The
-leader does that work on time. The other processes check a little later, so the death of a leader
-causes no long delay.
+Every second the manager sends a pulse, which reports its workers, elects a leader and returns what
+is due next. The leader does that work on time. The other processes check a little later, so the
+death of a leader causes no long delay.
 """
 
 from __future__ import annotations
@@ -128,9 +128,7 @@ class Maintenance:
         engine, asked_ms = self._engine, self._context.now()
         is_candidate = engine.storage._duties and engine.runs_threads
         with call_timeout(REPORT_S):
-            reply = self._db.repeatable(
-                "pulse", engine.session.id, LEADER_TERM_MS if is_candidate else None
-            )
+            reply = engine.session.pulse(LEADER_TERM_MS if is_candidate else None)
             if reply["version"] is None:
                 raise emptied_error(engine.place)
             if reply["version"] > VERSION:
@@ -138,7 +136,6 @@ class Maintenance:
                 raise engine.version_error
             if isinstance(engine.clock, ServerClock):
                 engine.clock.follow(asked_ms, reply["now"])
-            engine.session.report()
             engine.runs.check()
         self.is_leader = reply["leads"]
         engine.webhooks.set_sending(reply["has_webhooks"] and engine.storage._duties)

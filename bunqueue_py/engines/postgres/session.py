@@ -42,10 +42,10 @@ class Session:
     def __init__(self, engine: PostgresEngine) -> None:
         self.id = new_secret()
         self._engine = engine
-        #: held during a report, or an older one could arrive last
         self._lock = threading.RLock()
         self._group_concurrency: dict[object, tuple[str, int]] = {}
-        self._has_reported = False
+        #: reports are numbered, so that the server can ignore an older one that arrives last
+        self._last_report = 0
 
     def interests(self) -> list[tuple[str, str]]:
         """The types and queues of the events that have a listener; the queue '' stands for all."""
@@ -66,6 +66,17 @@ class Session:
             self.report()
 
     def report(self) -> None:
+        db = self._engine.db
+        if status := self._status():
+            with call_timeout(min(REPORT_S, db.timeout_s)):
+                db.repeatable("report", self.id, *status)
+
+    def pulse(self, term_ms: int | None) -> Any:
+        """Returns the answer of `pulse`. The report goes with it, which saves a statement."""
+        return self._engine.db.repeatable("pulse", self.id, term_ms, self._status())
+
+    def _status(self) -> tuple[Any, ...] | None:
+        """The arguments of `report`; `None` if there has never been anything to report."""
         engine = self._engine
         engine.check_version()
         with self._lock:
@@ -76,11 +87,11 @@ class Session:
             # the smallest of each queue comes last
             bounds = dict(sorted(self._group_concurrency.copy().values(), reverse=True))
             interests = self.interests()
-            if workers or bounds or interests or self._has_reported:
-                self._has_reported = True
-                stale_after = engine.context.periods.worker_stale_after
-                with call_timeout(min(REPORT_S, engine.db.timeout_s)):
-                    engine.db.repeatable("report", self.id, workers, interests, bounds, stale_after)
+            if not (workers or bounds or interests or self._last_report):
+                return None
+            self._last_report += 1
+            stale_after = engine.context.periods.worker_stale_after
+            return workers, interests, bounds, stale_after, self._last_report
 
     def try_to_report(self) -> None:
         """Reports now if the server answers. Otherwise the next pulse does."""
@@ -105,7 +116,7 @@ class Session:
 
 
 REPORT_S = 4.0
-"""Short, since other threads wait for a report."""
+"""Short, since a worker that starts or closes waits for a report."""
 
 
 def _worker_status(engine: PostgresEngine, entry: WorkerEntry, now: int) -> dict[str, Any]:

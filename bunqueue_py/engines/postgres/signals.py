@@ -22,7 +22,9 @@ from bunqueue_py.storage.postgres import PostgresStorage
 _log = logging.getLogger("bunqueue_py.postgres")
 
 POLL_MS, NO_LISTEN_POLL_MS = 1_000, 200
-"""How long a waiter sleeps at most: while LISTEN works, and while it does not."""
+"""The pause between two polls: while LISTEN works, and while it does not."""
+POLL_TIMEOUT_S = 4.0
+"""Short, since a poll on a silent connection holds up all queues."""
 NOTIFY_PAUSE_S = 0.02
 """The pause between two NOTIFYs of one process. Each takes a server-wide lock."""
 CHECK_S = 5.0
@@ -34,8 +36,8 @@ Signal = tuple[str, str]
 
 
 class Signals:
-    """Sends signals with NOTIFY and receives them with LISTEN. Each direction has a thread that
-    starts when it is first needed."""
+    """Sends signals with NOTIFY, receives them with LISTEN, and polls for the `ready` signals that
+    did not arrive. Each of the three has a thread that starts when it is first needed."""
 
     def __init__(
         self,
@@ -43,6 +45,7 @@ class Signals:
         storage: PostgresStorage,
         faults: Faults,
         on_signal: Callable[[Signal], None],
+        check_open: Callable[[], None],
         *,
         threaded: bool,
     ) -> None:
@@ -51,6 +54,7 @@ class Signals:
         self._channel = storage.schema
         self._direct = None if storage._listen_address is None else Address(storage._listen_address)
         self._on_signal = on_signal
+        self._check_open = check_open
         self._threaded = threaded
         self._name = new_secret()
         # reentrant: the garbage collector may end a waiting coroutine at any time
@@ -71,6 +75,8 @@ class Signals:
     def waking(self, waiter: Waiter, signal: Signal) -> Iterator[None]:
         """Registers the waiter for the signal during the block."""
         self.listen()
+        if self.polls_for(signal):
+            self._start("postgres-poll", self._keep_polling)
         try:
             with self._lock:
                 self._waiters.setdefault(signal, {})[waiter] = None
@@ -140,6 +146,23 @@ class Signals:
             for i in range(0, len(signals), SIGNALS_PER_MESSAGE):
                 message = [self._name, *signals[i : i + SIGNALS_PER_MESSAGE]]
                 self._db.notify(self._channel, message)
+
+    # -- polling -----------------------------------------------------------------------------
+
+    def polls_for(self, signal: Signal) -> bool:
+        """Whether the waiters for this signal are woken even if it is lost."""
+        return self._threaded and signal[0] == "ready"
+
+    def _keep_polling(self) -> None:
+        """Asks about all awaited queues at once, so that idle workers need not claim."""
+        while not self._closed.wait(self.poll_ms / 1000):
+            if queues := [name for kind, name in list(self._waiters) if kind == "ready"]:
+                # after an error all waiters claim, and so each learns of the error by itself
+                with suppress(Exception), call_timeout(min(POLL_TIMEOUT_S, self._db.timeout_s)):
+                    self._check_open()
+                    queues = self._db.read("queues_with_work", queues, self.poll_ms)
+                for name in queues:
+                    self._deliver(("ready", name))
 
     # -- listening ---------------------------------------------------------------------------
 

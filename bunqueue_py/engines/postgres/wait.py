@@ -1,5 +1,6 @@
 """Waiting for a job to claim, for an outcome, or for a queue to be empty. A waiter polls, then
-sleeps until a signal comes or it is time to poll again."""
+sleeps until a signal comes or it is time to poll again. The waiters for jobs share one poll, which
+`Signals` makes."""
 
 from __future__ import annotations
 
@@ -26,14 +27,17 @@ if TYPE_CHECKING:
 
 SOON_MS = 10
 """When to poll again for a job that another call has locked."""
+UNTIL_WOKEN_MS = 3_600_000
 
 Poll = Callable[[], tuple[Any, "int | None"]]
 """Returns what was awaited, or a false value; and in how many ms to poll again at the latest."""
 
 
-def _sleep_ms(engine: PostgresEngine, hint_ms: int | None, deadline: int | None) -> int:
+def _sleep_ms(
+    engine: PostgresEngine, signal: Signal, hint_ms: int | None, deadline: int | None
+) -> int:
     """0 if the time is up."""
-    sleep_ms = engine.signals.poll_ms
+    sleep_ms = UNTIL_WOKEN_MS if engine.signals.polls_for(signal) else engine.signals.poll_ms
     if hint_ms is not None:
         sleep_ms = min(sleep_ms, hint_ms if hint_ms > 0 else SOON_MS)
     return sleep_ms if deadline is None else max(0, min(sleep_ms, deadline - engine.context.now()))
@@ -66,7 +70,7 @@ def _wait(
             if waiter.cancelled:
                 return None
             result, hint_ms = poll()
-            if result or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
+            if result or not (sleep_ms := _sleep_ms(engine, signal, hint_ms, deadline)):
                 return result
             engine.clock.wait(waiter.lock, sleep_ms)
 
@@ -82,7 +86,7 @@ async def _wait_async(
             if waiter.cancelled:
                 return None
             result, hint_ms = await engine.off_loop(poll) if engine.runs_threads else poll()
-            if result or not (sleep_ms := _sleep_ms(engine, hint_ms, deadline)):
+            if result or not (sleep_ms := _sleep_ms(engine, signal, hint_ms, deadline)):
                 return result
             await waiter.sleep(sleep_ms)
 

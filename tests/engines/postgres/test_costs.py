@@ -3,11 +3,12 @@
 import subprocess
 import sys
 import threading
+from contextlib import ExitStack
 
 import psycopg
 import pytest
 
-from bunqueue_py import BulkAddError, JobSpec, QueueManager, Worker
+from bunqueue_py import BulkAddError, JobSpec, Queue, QueueManager, Worker
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -177,3 +178,70 @@ def test_plain_adds_in_a_transaction_use_no_subtransaction(manager, queue, addre
         # a subtransaction that writes has an id of its own
         query = f"select count(*) from {schema}.job where xmin = pg_current_xact_id()::xid"
         assert connection.execute(query).fetchone() == (4,)
+
+
+# -- idle workers ----------------------------------------------------------------------------------
+
+
+def count(statements, function):
+    return sum(f"$.{function}(" in text for _, text in statements.copy())
+
+
+@pytest.fixture
+def quick_polls(monkeypatch):
+    monkeypatch.setattr("bunqueue_py.engines.postgres.signals.POLL_MS", 20)
+    monkeypatch.setattr("bunqueue_py.engines.postgres.signals.NO_LISTEN_POLL_MS", 20)
+    monkeypatch.setattr("bunqueue_py.engines.postgres.maintenance.PULSE_MS", 20)
+
+
+@pytest.mark.threads
+def test_idle_workers_share_one_poll_and_report_with_the_pulse(quick_polls, manager, statements):
+    with ExitStack() as stack:
+        for number in range(10):
+            stack.enter_context(Worker(f"q{number}", lambda job: None, manager=manager))
+        reports, pulses = count(statements, "report"), count(statements, "pulse")
+        until(lambda: count(statements, "pulse") > pulses + 5, "time passes")
+        assert count(statements, "report") == reports
+        until(lambda: count(statements, "queues_with_work") > 5, "it polls")
+        # one at the start, and one when LISTEN begins to work
+        assert count(statements, "claim") <= 2 * 10
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize(
+    "options", [{}, {"priority": 1}, {"group": "g"}, {"delay": 0.1}], ids=lambda o: "".join(o)
+)
+def test_an_idle_worker_needs_no_notify(
+    quick_polls, manager, statements, storage, monkeypatch, options
+):
+    def await_polls():
+        polls = count(statements, "queues_with_work")
+        until(lambda: count(statements, "queues_with_work") > polls + 2, "the worker is idle")
+
+    ran = []
+    with QueueManager(storage) as other, Worker("q", ran.append, manager=manager):
+        monkeypatch.setattr(other.backend.db, "notify", lambda channel, message: None)
+        queue = Queue("q", other)
+        queue.limits.set_rate_limit(1, 0.1)
+        await_polls()
+        queue.add_bulk([JobSpec("job", **options)] * 2)
+        until(lambda: len(ran) == 2, "both jobs run")
+        queue.pause()
+        queue.add("job", **options)
+        await_polls()
+        queue.resume()
+        until(lambda: len(ran) == 3, "the job runs after the pause")
+
+
+def test_a_pulse_that_arrives_late_does_not_undo_a_newer_report(manager, events, monkeypatch):
+    db, send = manager.backend.db, manager.backend.db.repeatable
+
+    def overtaken(function, *values):
+        if function == "pulse":
+            manager.backend.session.set_group_concurrency("q", "a worker", 1)
+        return send(function, *values)
+
+    manager.push_batch("q", [JobSpec("job", group="g")] * 2)
+    monkeypatch.setattr(db, "repeatable", overtaken)
+    manager.run_pending()
+    assert len(manager.pull_batch("q", 2)) == 1

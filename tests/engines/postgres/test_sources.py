@@ -5,7 +5,7 @@ from hashlib import sha256
 
 from bunqueue_py.engines.postgres.schema import VERSION, scripts
 
-DIGESTS = {1: "19cc66316243c844", 2: "3bc9b22e17de7f83"}
+DIGESTS = {1: "19cc66316243c844", 2: "b4e33643e335c91b"}
 """By version, of all SQL without comments and layout."""
 
 

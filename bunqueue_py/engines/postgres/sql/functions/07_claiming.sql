@@ -115,6 +115,17 @@ begin
     (select min(opens_ms) from lane where queue = q.name));
 end $$;
 
+-- Those of the queues in which a claim may find a job, now or within `soon` ms. Limits are left to
+-- the claim, which also learns how long to wait.
+create or replace function queues_with_work(names jsonb, soon bigint) returns text[] language plpgsql stable as $$
+begin
+  return array(
+    select wanted from jsonb_array_elements_text(names) wanted
+    where (select paused_ms from queue where name = wanted) is null and (
+      exists (select from listed where queue = wanted and state <= 'prioritized' offset 0)
+      or exists (select from job where queue = wanted and state = 'delayed' and run_at_ms <= _now() + soon offset 0)));
+end $$;
+
 -- Starts up to `most` jobs: those without a group first, then the groups round-robin. `again`:
 -- there may be more, although no call will announce them.
 create or replace function _take(

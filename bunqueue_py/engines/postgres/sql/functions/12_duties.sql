@@ -16,9 +16,10 @@ create or replace function _remove_worker(worker_id text, reason text) returns v
 $$;
 
 -- Stores a manager's complete status, so that each report repairs whatever was lost. `workers` is
--- [{id, queue, silent_ms, ...}].
-create or replace function report(session_id text, workers jsonb, new_interests jsonb, bounds jsonb, stale_after bigint)
-returns void language plpgsql as $$
+-- [{id, queue, silent_ms, ...}]. A report that was overtaken by a later one is ignored.
+create or replace function report(
+  session_id text, workers jsonb, new_interests jsonb, bounds jsonb, stale_after bigint, report_number bigint default 0
+) returns void language plpgsql as $$
 declare
   s session;
   w jsonb;
@@ -28,8 +29,12 @@ begin
   if new_interests = '[]' or new_interests = (select interests from session where id = session_id) then
     perform _commit_lazily();
   end if;
-  insert into session (id, seen_ms) values (session_id, _now())
-  on conflict (id) do update set seen_ms = excluded.seen_ms returning * into s;
+  insert into session (id, seen_ms, last_report) values (session_id, _now(), report_number)
+  on conflict (id) do update set seen_ms = excluded.seen_ms, last_report = report_number
+  where session.last_report <= report_number returning * into s;
+  if not found then
+    return;
+  end if;
   perform _set_wishes(s, new_interests, bounds);
   perform _remove_worker(id, 'closed') from worker
   where session = session_id and not workers @> jsonb_build_array(jsonb_build_object('id', id));
@@ -61,9 +66,15 @@ begin
 end $$;
 
 -- What a manager asks every second. With a `term`, it also becomes or stays the leader if it can.
-create or replace function pulse(session_id text, term bigint) returns jsonb language plpgsql as $$
+-- `status` has the other arguments of `report`, if the manager has something to report.
+create or replace function pulse(session_id text, term bigint, status jsonb default null)
+returns jsonb language plpgsql as $$
 begin
-  perform _commit_lazily();
+  if status is null then
+    perform _commit_lazily();
+  else
+    perform report(session_id, status->0, status->1, status->2, (status->3)::bigint, (status->4)::bigint);
+  end if;
   update leader set session = session_id, until_ms = _now() + term
   where term is not null and (session = session_id or until_ms <= _now());
   return jsonb_build_object(

@@ -25,6 +25,10 @@ begin
   end loop;
 end $$;
 
+-- The number of the manager's latest report.
+alter table session add last_report bigint not null default 0;
+
 -- Their new arguments have defaults, so calls of the older release work until it notices the upgrade.
 drop function if exists
-  fail(text, text, jsonb, bigint, text, boolean), retry_job(text, text, boolean), _revive(job, bigint, boolean);
+  fail(text, text, jsonb, bigint, text, boolean), retry_job(text, text, boolean), _revive(job, bigint, boolean),
+  pulse(text, bigint), report(text, jsonb, jsonb, jsonb, bigint);
