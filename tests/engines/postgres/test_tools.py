@@ -147,7 +147,7 @@ def test_every_dashboard_action_works(storage):
         web = client(manager)
 
         def do(action, subject=""):
-            left.discard(action)
+            left.discard(action.partition("&")[0])
             address = f"?do={action}&queue=q&id={subject}&ids={subject}"
             assert web.post(address, headers=OWN).status_code == 303
             return manager.get_state(subject) if subject else None
@@ -159,6 +159,8 @@ def test_every_dashboard_action_works(storage):
             assert manager.is_paused("q") is manager.schedulers.get("q", "s").paused is paused
         do("run-now", "s")
         (job,) = manager.get_jobs("q")
+        assert do("signal&name=go&value=7", job.id) == "delayed"
+        assert [step.value for step in job.steps()] == [7]
         assert do("promote", job.id) == "waiting"
         manager.ack(manager.pull("q"))
         assert do("run-again", job.id) == "waiting"
