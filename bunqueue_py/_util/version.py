@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from functools import cache
+# pyproject.toml reads this line. Importing `importlib.metadata` to ask for the installed version
+# would add a tenth to the time of a short script.
+VERSION = "0.1.0"
 
 
-@cache
 def library_version() -> str:
-    from importlib.metadata import PackageNotFoundError, version  # slow to import
-
-    try:
-        return version("bunqueue-py")
-    except PackageNotFoundError:  # run from a folder without being installed
-        return "unknown"
+    return VERSION
