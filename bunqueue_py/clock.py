@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import os
 import random
-import secrets
 import sys
 import time
 from collections.abc import Callable
@@ -171,7 +170,7 @@ class SystemIds:
 
     def __init__(self) -> None:
         uuid7 = uuid_utils.uuid7
-        prefix = secrets.token_hex(8) + "-"
+        prefix = os.urandom(8).hex() + "-"
         numbers = count(1)
 
         def job_id() -> str:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import json
 import socket
 from abc import ABC, abstractmethod
@@ -255,13 +253,19 @@ class SendingWebhooks(Webhooks):
         """Returns whether that changed it; `None` if there is no such webhook."""
 
 
+def _hmac_sha256(key: bytes, message: bytes) -> bytes:
+    import hmac  # loads OpenSSL; urllib3 has imported it before a webhook is sent
+
+    return hmac.digest(key, message, "sha256")
+
+
 def signature(secret: str, timestamp: str, body: bytes) -> str:
     """The hex HMAC-SHA256 of `timestamp + "." + body`.
 
     >>> signature("s", "1", b"{}")[:8]
     'b253639b'
     """
-    return hmac.new(secret.encode(), timestamp.encode() + b"." + body, hashlib.sha256).hexdigest()
+    return _hmac_sha256(secret.encode(), timestamp.encode() + b"." + body).hex()
 
 
 def standard_signature(secret: str, message_id: str, timestamp: str, body: bytes) -> str:
@@ -277,7 +281,7 @@ def standard_signature(secret: str, message_id: str, timestamp: str, body: bytes
         with suppress(ValueError):
             key = b64decode(encoded + "=" * (-len(encoded) % 4), validate=True) or key
     signed = f"{message_id}.{timestamp}.".encode() + body
-    return "v1," + b64encode(hmac.new(key, signed, hashlib.sha256).digest()).decode()
+    return "v1," + b64encode(_hmac_sha256(key, signed)).decode()
 
 
 def _payload(kind: str, carried: dict[str, Any], loads: Callable[[bytes], Any]) -> dict[str, Any]:

@@ -9,7 +9,6 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from hashlib import sha256
 from typing import TYPE_CHECKING
 from weakref import WeakSet
 
@@ -81,6 +80,8 @@ def socket_path(database: str) -> str:
     """The path of the database's socket, given the database's real path."""
     folder, name = os.path.split(database)
     if len(os.fsencode(name)) > _MAX_NAME:
+        from hashlib import sha256  # loads OpenSSL
+
         name = sha256(os.fsencode(name)).hexdigest()[:32]
     return os.path.join(folder, f"{name}.sock")
 
