@@ -141,6 +141,7 @@ nav:
           - internals/decisions/repair-after-exceptions.md
           - internals/decisions/shared-files.md
           - internals/decisions/sqlite-file-access.md
+          - internals/decisions/steps.md
           - internals/decisions/virtual-time.md
           - internals/decisions/worker-batches.md
       - repository/github/CONTRIBUTING.md
