@@ -39,6 +39,29 @@ def test_a_program_without_coroutines_never_imports_asyncio(tmp_path):
     run(tmp_path, program)
 
 
+def test_a_script_that_adds_a_task_loads_only_what_it_needs(tmp_path):
+    program = """
+        import sys
+        import uuid_utils  # what it imports depends on its version
+
+        before = set(sys.modules)
+        from bunqueue_py import Tasks
+
+        tasks = Tasks("jobs.db")
+
+        @tasks.task
+        def send(number): ...
+
+        send.delay(1)
+        unwanted = {"asyncio", "email", "importlib.metadata", "multiprocessing", "ssl"}
+        if sys.platform != "win32":  # named pipes authenticate with an HMAC
+            unwanted |= {"hashlib", "hmac"}
+        loaded = unwanted & (set(sys.modules) - before)
+        assert not loaded, loaded
+    """
+    run(tmp_path, program)
+
+
 def test_adds_work_while_asyncio_is_half_imported(tmp_path):
     program = """
         import sys, types
