@@ -148,6 +148,10 @@ class Connection:
     def _transfer(self, call: Callable[[Any], Any], argument: object) -> Any:
         """Makes one `send` or `recv`, for as long as `on_silence` lets it wait."""
         try:
+            try:
+                return call(argument)
+            except BlockingIOError:  # see `Stream.spin`
+                self._stream.settimeout(self._pause)
             return call(argument)
         except TimeoutError:
             pass

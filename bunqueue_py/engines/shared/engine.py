@@ -10,7 +10,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -131,6 +131,7 @@ class SharedEngine(ForwardedOperations, Engine):
         serializer = config.serializer
         self.runs_threads = threaded
         self.decode = serializer.loads
+        self._dumps_within = cache(partial(bounded_dumps, serializer))
         codec = Codec(manager, self._dumps, serializer.loads)
         self.calls = OwnerCalls(codec, lambda: find(self), timeout_s)
         self.calls.on_new_owner = self._introduce
@@ -221,7 +222,7 @@ class SharedEngine(ForwardedOperations, Engine):
         return self._config.serializer
 
     def _dumps(self, data: Any) -> bytes:
-        return bounded_dumps(self.serializer, self.max_data_bytes)(data)
+        return self._dumps_within(self.max_data_bytes)(data)
 
     def encode(self, value: Any, what: str = "the result", /) -> bytes:
         encoded, most = self._dumps(value), self.max_data_bytes

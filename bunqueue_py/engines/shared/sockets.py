@@ -66,6 +66,10 @@ class SocketStream:
 
     def spin(self, until: float) -> None:
         if self._poll is not None:
+            if self._socket.gettimeout():
+                # with a timeout, Python makes another system call before each `send` and `recv`
+                with suppress(OSError):  # another thread has closed it
+                    self._socket.settimeout(0)
             poll, now = self._poll.poll, elapsed.perf_counter
             while not poll(0) and now() < until:
                 os.sched_yield()  # the owner may be waiting for this core

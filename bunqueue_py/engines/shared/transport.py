@@ -43,7 +43,9 @@ class Stream(Protocol):
         """Returns up to `size` bytes, or none if the other side has closed the connection."""
 
     def spin(self, until: float) -> None:
-        """May poll for data until that time of `perf_counter`, if that is faster than sleeping."""
+        """May poll for data until that time of `perf_counter`, if that is faster than sleeping.
+        From then until the next `settimeout`, `send` and `recv` may raise `BlockingIOError` instead
+        of waiting."""
 
     def end(self) -> None:
         """Ends the connection, and wakes the threads that wait in it."""

@@ -117,6 +117,19 @@ def test_a_message_larger_than_the_buffers_is_transferred_in_both_directions(
         assert joined.pull("q").data == data
 
 
+def test_a_connection_that_has_spun_still_waits_to_send_and_to_receive(
+    owner: QueueManager, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(channel, "_SPIN_S", 0.1)
+    data = "x" * 900_000
+    with QueueManager(path, share="join") as joined:
+        for _ in range(3):
+            joined.counts("q")
+        joined.push("q", data)
+        assert joined.pull("empty", 0.2) is None
+        assert joined.pull("q").data == data
+
+
 def test_many_threads_connect_at_once(owner: QueueManager, path: Path) -> None:
     with QueueManager(path, share="join") as joined, ThreadPoolExecutor(20) as pool:
         pulls = [pool.submit(joined.pull, "q", TIMEOUT) for _ in range(20)]
