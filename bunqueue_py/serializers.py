@@ -30,6 +30,10 @@ _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _SMALL: Final = 1 << 20
 """A value with at most this many characters and items is encoded without `_survey`."""
 _ANY_SIZE: Final = 1 << 62
+_TOGETHER: Final = 128
+"""How many values `dumps_many` encodes in one call."""
+_SEPARATOR: Final = "\0"
+_ENCODED_SEPARATOR: Final = b',"\\u0000",'
 _PICKLE_PROTOCOL: Final = 5
 _OUT_OF_STACK: Final = (
     "Ran out of Python's stack: the value is nested too deeply for the depth of the call."
@@ -148,6 +152,20 @@ class JsonSerializer:
             pass  # handled below, outside of this block, so that errors have no `__context__`
         return self._dumps_tagged(value)
 
+    def _dumps_together(self, values: list[Any]) -> list[bytes] | None:
+        """See `dumps_many`. Returns `None` unless all values are small and plain JSON."""
+        try:
+            if not _is_small_and_plain(values):
+                return None
+            separated = [_SEPARATOR] * (2 * len(values) - 1)
+            separated[::2] = values
+            text = "".join(self._encode(separated, 0))
+            encoded = text[1:-1].encode().split(_ENCODED_SEPARATOR)
+        except (ValueError, TypeError, RuntimeError):
+            return None
+        # there are more parts if a value contains the separator
+        return encoded if len(encoded) == len(values) else None
+
     def loads(self, data: bytes) -> Any:
         """Decodes a value, without importing anything. Raises `SerializationError` for malformed
         data, a class that is not registered, or a model that does not validate."""
@@ -252,6 +270,20 @@ def bounded_dumps(serializer: Serializer, max_bytes: int) -> Callable[[Any], byt
     if getattr(serializer.dumps, "__func__", None) is JsonSerializer.dumps:
         return partial(cast(JsonSerializer, serializer)._dumps_within_bound, max_bytes)
     return serializer.dumps
+
+
+def dumps_many(serializer: Serializer, values: list[Any]) -> list[bytes]:
+    """Encodes the leading values for as long as they are small and plain JSON, with the same result
+    as `dumps`. Starting the encoder costs more than encoding such a value, so many are encoded in
+    one call. The caller passes the remaining values to `dumps`, which also reports any error."""
+    encoded: list[bytes] = []
+    if getattr(serializer.dumps, "__func__", None) is JsonSerializer.dumps:
+        for at in range(0, len(values), _TOGETHER):
+            part = cast(JsonSerializer, serializer)._dumps_together(values[at : at + _TOGETHER])
+            if part is None:
+                break
+            encoded += part
+    return encoded
 
 
 def too_large_error(

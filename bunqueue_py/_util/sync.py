@@ -25,8 +25,7 @@ import signal
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from contextvars import Context, copy_context
 from functools import partial
 from itertools import repeat
@@ -127,10 +126,13 @@ class CheckingLock:
         return f"<CheckingLock {self.name} rank {self.rank}>"
 
 
-@contextmanager
-def collector_paused() -> Iterator[None]:
-    """Stops the garbage collector while very many objects are created that will stay. It would
-    examine all of them again and again, which takes longer than creating them."""
+def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
+    """Stops the garbage collector while the function creates very many objects. It would examine
+    all of them again and again, which takes longer than creating them.
+
+    Not a context manager: leaving one creates an object, which starts the collector before the
+    caller can drop the objects that it does not need.
+    """
     ran = gc.isenabled()
     try:
         # Inside the `try`, so that Ctrl-C cannot leave the collector disabled. Only if it was
@@ -138,7 +140,7 @@ def collector_paused() -> Iterator[None]:
         # would not enable it again.
         if ran:
             gc.disable()
-        yield
+        return function(*args)
     finally:
         if ran:
             gc.enable()

@@ -23,6 +23,7 @@ from bunqueue_py import (
     ManagerConfig,
     QueueManager,
     Repeat,
+    SerializationError,
 )
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import break_off, check
@@ -287,3 +288,32 @@ def test_keep_completed_deletes_the_oldest_jobs_of_a_batch_first() -> None:
         manager.ack_batch([Ack(job) for job in jobs])
         kept = [job.id for job in manager.get_jobs("q", "completed")]
         assert kept == [job.id for job in jobs[-10:]]
+
+
+@pytest.mark.parametrize(
+    "odd",
+    [None, "\0", ["a", "\0", "b"], ',"\\u0000",', {"é": [1.5, {}]}, (1, 2), "\ud800", "x" * 2**20],
+    ids=lambda value: ascii(value)[:20],
+)
+@pytest.mark.parametrize("places", [[0], [5, 6, 7], [127, 128], [299]], ids=str)
+def test_a_long_batch_keeps_the_data_of_each_job(odd: Any, places: list[int]) -> None:
+    values = [odd if n in places else {"n": n} for n in range(300)]
+    specs = [JobSpec("a", value) if n % 2 else ("a", value) for n, value in enumerate(values)]
+    with QueueManager() as manager:
+        try:
+            manager.push("single", odd)
+        except SerializationError:
+            with pytest.raises(SerializationError, match=rf"jobs\[{places[0]}\]"):
+                manager.push_batch("q", specs)
+        else:
+            assert [job.data for job in manager.push_batch("q", specs)] == values
+
+
+def test_a_long_batch_names_its_first_invalid_job_and_adds_none() -> None:
+    specs = [JobSpec("a", n) for n in range(300)]
+    with QueueManager(config=ManagerConfig(max_data_bytes=1024)) as manager:
+        for at, data in (200, float("nan")), (100, "x" * 1024):
+            specs[at] = JobSpec("a", data)
+            with pytest.raises(SerializationError, match=rf"jobs\[{at}\]"):
+                manager.push_batch("q", specs)
+        assert manager.pull("q") is None

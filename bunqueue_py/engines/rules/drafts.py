@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush
+from itertools import zip_longest
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import shown
@@ -18,7 +19,10 @@ from bunqueue_py.model.checks import read_past
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.links import Links
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, PerJobOptions
-from bunqueue_py.serializers import too_large_error
+from bunqueue_py.serializers import dumps_many, too_large_error
+
+_MIN_TOGETHER = 8
+"""The data of a smaller batch is encoded faster one job at a time."""
 
 
 class BatchDependencies(NamedTuple):
@@ -30,10 +34,15 @@ class BatchDependencies(NamedTuple):
 
 
 def draft(
-    context: Context, queue: Any, name: str, data: Any, options: dict[str, Any]
+    context: Context,
+    queue: Any,
+    name: str,
+    data: Any,
+    options: dict[str, Any],
+    encoded: bytes | None = None,
 ) -> tuple[JobRecord, PerJobOptions | None]:
     """Makes a record that is in no index yet. Everything that can be checked without a lock has
-    been checked."""
+    been checked. `encoded`: the bytes of `data`, if the caller has them."""
     cache, per_job = context.options, None
     shared, priority = cache.default, 0
     if options:
@@ -44,10 +53,12 @@ def draft(
         name = cache.names[name]
     except (KeyError, TypeError):
         name = cache.name(name)
-    dumps, new_id = context.dumps, context.new_id
-    encoded = dumps(data)
-    if encoded.__class__ is not bytes:
-        raise not_bytes_error(context, encoded)
+    new_id = context.new_id
+    if encoded is None:
+        dumps = context.dumps
+        encoded = dumps(data)
+        if encoded.__class__ is not bytes:
+            raise not_bytes_error(context, encoded)
     if len(encoded) > context.max_data_bytes:
         raise too_large_error("data", len(encoded), context.max_data_bytes)
     record = JobRecord(new_id(), queue, name, shared, priority, encoded)
@@ -66,30 +77,45 @@ def draft_batch(
     drafts: list[tuple[JobRecord, PerJobOptions | None]] = []
     entries = read_past(MAX_BATCH, specs, "jobs")
     linked = False
-    for i, spec in enumerate(entries):
-        if i == MAX_BATCH:
-            raise ValidationError(f"a batch takes at most {MAX_BATCH:,} jobs")
-        try:
+    try:
+        for spec, encoded in zip_longest(entries[:MAX_BATCH], _encoded_data(context, entries)):
             if spec.__class__ is JobSpec or isinstance(spec, JobSpec):
                 options = spec.options
                 if options:
                     linked = linked or "depends_on" in options
                     if len(options) > 1:
                         options = options.copy()
-                drafts.append(draft(context, queue, spec.name, spec.data, options))
+                drafts.append(draft(context, queue, spec.name, spec.data, options, encoded))
             elif isinstance(spec, tuple) and len(spec) == 2:
-                drafts.append(draft(context, queue, spec[0], spec[1], {}))
+                drafts.append(draft(context, queue, spec[0], spec[1], {}, encoded))
             else:
                 raise ValidationError(
                     f"must be a JobSpec or a (name, data) pair, not {shown(spec)}"
                 )
-        except ValidationError as error:
-            raise ValidationError(f"jobs[{i}]: {error}") from error
-        except SerializationError as error:
-            raise SerializationError(f"jobs[{i}]: {error}", path=error.path) from error
-        except TypeError as error:
-            raise TypeError(f"jobs[{i}]: {error}") from error
+    except ValidationError as error:
+        raise ValidationError(f"jobs[{len(drafts)}]: {error}") from error
+    except SerializationError as error:
+        raise SerializationError(f"jobs[{len(drafts)}]: {error}", path=error.path) from error
+    except TypeError as error:
+        raise TypeError(f"jobs[{len(drafts)}]: {error}") from error
+    if len(entries) > MAX_BATCH:
+        raise ValidationError(f"a batch takes at most {MAX_BATCH:,} jobs")
     return drafts, _link_batch(drafts, entries) if linked else None
+
+
+def _encoded_data(context: Context, entries: list[Any]) -> list[bytes]:
+    """The data of the leading entries, as far as `dumps_many` encodes it."""
+    if len(entries) < _MIN_TOGETHER or len(entries) > MAX_BATCH:
+        return []
+    values = []
+    for spec in entries:
+        if spec.__class__ is JobSpec:
+            values.append(spec.data)
+        elif spec.__class__ is tuple and len(spec) == 2:
+            values.append(spec[1])
+        else:
+            break
+    return dumps_many(context.config.serializer, values)
 
 
 def link_dependencies(record: JobRecord, per_job: PerJobOptions) -> list[str]:

@@ -11,7 +11,7 @@ from functools import partial
 from itertools import chain
 from typing import Any
 
-from bunqueue_py._util.sync import SHARD, age_objects, collector_paused, make_lock
+from bunqueue_py._util.sync import SHARD, age_objects, call_with_collector_paused, make_lock
 from bunqueue_py.engines.memory.ops.ack import (
     CRASH_GUARD_MS,
     fail_run,
@@ -147,12 +147,15 @@ def open_storage(
     # if the jobs take all other memory, closing the storage and reporting the error need this
     reserve = bytes(4 * 1024 * 1024)
     recovered = storage.open(state.config.serializer.name, state.options.default, state.clock)
+
+    def load() -> None:
+        restore(state, recovered, before_recovery)
+        age_objects()
+
     try:
         for shard in state.shards.shards:
             shard.dirty = Dirty(storage.marked)
-        with collector_paused():
-            restore(state, recovered, before_recovery)
-            age_objects()
+        call_with_collector_paused(load)
     except BaseException:
         del reserve
         storage.close()

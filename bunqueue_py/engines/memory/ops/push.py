@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from bunqueue_py._util.sync import collector_paused
+from bunqueue_py._util.sync import call_with_collector_paused
 from bunqueue_py.engines.memory.ops import archive
 from bunqueue_py.engines.memory.ops.admit import (
     NOTHING,
@@ -101,10 +101,9 @@ def push_batch(
     """Takes the lock once. Each job is admitted after the jobs that it depends on."""
     timings = state.timings
     began_ns = 0 if timings is None else timings.now_ns()
-    with collector_paused():
-        shard, jobs, refused, at, commit = _admit_batch(
-            state, checked_queue_name(queue_name), specs
-        )
+    shard, jobs, refused, at, commit = call_with_collector_paused(
+        _admit_batch, state, checked_queue_name(queue_name), specs
+    )
     durable = next((job._id for job in jobs if job._options.durable), None) if commit else None
     problem = None
     try:
@@ -141,7 +140,7 @@ def _admit_batch(
     order: Sequence[int] = range(len(drafts)) if batch is None else batch.order
     # maps the id of a duplicate record to the id of the existing job
     alias: dict[str, str] = {}
-    by_index: dict[int, Job] = {}
+    jobs: list[Job] = []
     refused, at = None, 0
     with queue.lock:
         if shard.status:
@@ -159,12 +158,13 @@ def _admit_batch(
                 if refused is not None:
                     break
             job, job_state = admit(state, queue, record, per_job, now, done_on_file)
-            by_index[at] = snapshot(job, job_state, job is not record)
+            jobs.append(snapshot(job, job_state, job is not record))
             if batch is not None and job is not record:
                 alias[record.id] = job.id
         shard.status = OPEN
-        commit = storage.next_commit if durable and by_index and storage is not None else 0
-    jobs = list(by_index.values()) if batch is None else [by_index[i] for i in sorted(by_index)]
+        commit = storage.next_commit if durable and jobs and storage is not None else 0
+    if batch is not None:
+        jobs = [job for _, job in sorted(zip(order, jobs, strict=False))]
     return shard, jobs, refused, at, commit
 
 
