@@ -154,6 +154,32 @@ def one_round(found: Samples, named: Push, baseline: Push, piece: int, pieces: i
     gc.collect()
 
 
+def single_adds(manager: QueueManager, names: list[str]) -> float:
+    """One `add` for each name."""
+    queue, start = Queue("q", manager), perf_counter()
+    for _ in names:
+        queue.add("default", PAYLOAD)
+    return (perf_counter() - start) / len(names)
+
+
+def bulk_with_specs(manager: QueueManager, names: list[str]) -> float:
+    """One `add_bulk`, with the specs made inside the clock."""
+    queue, start = Queue("q", manager), perf_counter()
+    queue.add_bulk([JobSpec("default", PAYLOAD) for _ in names])
+    return (perf_counter() - start) / len(names)
+
+
+def bulk_against_single_adds() -> dict[str, float]:
+    """How many times faster `bulk_with_specs` is. Each has its own run, because the garbage
+    collector would charge the objects of the one to the other."""
+    names, seconds = [""] * BATCH, []
+    for add in (single_adds, bulk_with_specs):
+        gc.collect()
+        with QueueManager() as manager:
+            seconds.append(sum(add(manager, names) for _ in range(20)))
+    return {"rate": seconds[0] / seconds[1]}
+
+
 def largest_batch() -> dict[str, float]:
     """Its rate against single adds, and the longest call of another thread meanwhile, in ms."""
     specs, longest = [("default", PAYLOAD)] * LARGEST, 0.0
@@ -178,7 +204,7 @@ def largest_batch() -> dict[str, float]:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Six kinds of pushes, four kinds of batches, and the largest batch."""
+    """Six kinds of pushes, four kinds of batches, and two batches against single adds."""
     pieces = settings.size(quick=40, full=120)
     found = {name: Samples() for name in (*ONE_BY_ONE, *BATCHES)}
     without = partial(batch, lambda name: {})
@@ -190,7 +216,9 @@ def measure(settings: Settings) -> list[Row]:
                 with_options = partial(batch, BATCHES[name])
                 one_round(found[name], with_options, without, BATCH, pieces // 4)
     largest = each_round("largest batch", settings, largest_batch)
+    bulk = each_round("add_bulk", settings, bulk_against_single_adds)
     return [
+        Row(f"batch of {BATCH:,} and its JobSpecs", "x single adds", bulk["rate"], "higher"),
         Row(f"batch of {LARGEST:,}", "x single adds", largest["rate"], "higher", floor=1),
         Row(f"batch of {LARGEST:,}: others wait", "ms", largest["wait"]),
     ] + [
