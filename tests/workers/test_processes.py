@@ -79,7 +79,7 @@ def test_a_process_runs_several_jobs_one_after_the_other(queue: Queue) -> None:
         assert "only the parent process can access the queue" in said
         queue.pause()
         broken = queue.add("double", 21)
-        queue.manager._state.index[broken.id].data = b"{"  # type: ignore[attr-defined]
+        queue.manager._state.index[broken.id].data = b"{1"  # type: ignore[attr-defined]
         queue.resume()
         with pytest.raises(JobFailedError) as caught:
             broken.result(timeout=TIMEOUT)
