@@ -232,3 +232,10 @@ def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: 
                 break
         assert at > 50
         assert manager.health().ok
+
+
+def test_many_small_commits_overwrite_a_short_log(tmp_path: Path) -> None:
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        for _ in range(300):
+            manager.push("q", durable=True)
+        assert (tmp_path / "jobs.db-wal").stat().st_size < 1_500_000

@@ -30,6 +30,9 @@ MAX_STATEMENT_BYTES = 8 * _MIB
 
 CHECKPOINT_BYTES = 4 * _MIB
 """A checkpoint is made after about this many bytes of log."""
+CHECKPOINT_COMMITS = 80
+"""Or after this many commits. The log is then overwritten from its beginning, and syncing that is
+faster than syncing a log that grows."""
 LOG_BOUND_BYTES = 32 * _MIB
 """A longer log is emptied, even if that has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
@@ -63,6 +66,7 @@ class Committer:
     __slots__ = (
         "_broken",
         "_checked_log_bytes",
+        "_commits",
         "_connect",
         "_encoder",
         "_log_per_byte",
@@ -81,8 +85,8 @@ class Committer:
         self._broken = False
         self._truncate_at = LOG_BOUND_BYTES
         self._warned_at = 0
-        #: estimated bytes of rows that were written since the last checkpoint
-        self._written = 0
+        #: the commits since the last checkpoint, and the estimated bytes of their rows
+        self._commits = self._written = 0
         #: estimated bytes of log for each of them
         self._log_per_byte = 2.0
         #: length of the log at the last checkpoint
@@ -109,6 +113,7 @@ class Committer:
         except sqlite3.Error as error:
             self._broken = code_of(error) not in _CONNECTION_IS_GOOD
             raise
+        self._commits += 1
         self._written += 2 * self._page_size + _estimated_size(marks)
 
     def _write(self, statements: Iterator[FilledStatement]) -> None:
@@ -181,7 +186,8 @@ class Committer:
     @property
     def needs_checkpoint(self) -> bool:
         """Whether much has been written since the last checkpoint."""
-        return self._written * self._log_per_byte >= CHECKPOINT_BYTES
+        is_long = self._written * self._log_per_byte >= CHECKPOINT_BYTES
+        return is_long or self._commits >= CHECKPOINT_COMMITS
 
     def after_commit(self) -> None:
         if self.needs_checkpoint:
@@ -198,7 +204,7 @@ class Committer:
         execute = self.connection.execute
         before, written = self.log_bytes, self._written
         _, log, done = execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
-        self._written = 0
+        self._commits = self._written = 0
         size = max(0, log) * self._page_size
         if written > CHECKPOINT_BYTES // 16 and size != self._checked_log_bytes:
             grown = size - before if size > before else size
