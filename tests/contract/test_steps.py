@@ -595,12 +595,17 @@ def test_waiting_beside_a_running_step_is_refused(h, start):
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_waiting_beside_a_step_that_has_only_been_called_is_refused(start, effects, order):
-    async def pay():
-        effects.act("pay")
-        await asyncio.sleep(0.2)
-
     async def handler(job):
-        await asyncio.gather(*[steps.aio.sleep("nap", 5), steps.aio.run("pay", pay)][::order])
+        refused = asyncio.Event()
+
+        async def pay():
+            effects.act("pay")
+            await refused.wait()
+
+        try:
+            await asyncio.gather(*[steps.aio.sleep("nap", 5), steps.aio.run("pay", pay)][::order])
+        finally:
+            refused.set()
 
     job = start(handler)
     assert "'nap' waits beside step 'pay'" in job.error

@@ -20,7 +20,6 @@ from bunqueue_py import (
     Worker,
 )
 from tests.support.faulty_disk import Disk, on_disk
-from tests.support.waiting import until
 from tests.threads.interruption import PACKAGE, Trap
 
 THREADS = 16
@@ -55,10 +54,9 @@ def waiting(manager: QueueManager, number: int) -> None:
 
 def stall_writer(manager: QueueManager, disk: Disk) -> None:
     """Stops the disk in a commit of the writer, so that no call writes a commit itself."""
-    coordinator = manager._state.storage._writer._coordinator  # type: ignore[union-attr]
     disk.gate.clear()
     manager.pause("other")
-    until(lambda: coordinator.writing_since is not None, "the commit")
+    assert disk.reached.wait(60)
 
 
 def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) -> None:
@@ -222,15 +220,18 @@ def test_a_lone_durable_call_commits_on_its_own_thread(disk: Disk, tmp_path: Pat
 def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: Path) -> None:
     path, swept = tmp_path / "jobs.db", (os.path.join(PACKAGE, "storage", "sqlite"),)
     with QueueManager(SqliteStorage(path, flush_interval=0.002)) as manager:
+        stopped_in = set()
         for at in range(1, 10_000):
             with suppress(KeyboardInterrupt), Trap(at, KeyboardInterrupt, swept) as trap:
                 manager.push("q", "x" * 10_000, durable=True)
             added = manager.counts("q").waiting
             manager.flush(30)
             assert len(on_disk(path)) == added, trap.hit
-            if trap.hit is None:
+            if trap.hit is not None:
+                stopped_in.add(trap.hit.split()[-1])
+            elif "(succeeded)" in stopped_in:  # before that, the writer was faster
                 break
-        assert at > 50
+        assert "(succeeded)" in stopped_in
         assert manager.health().ok
 
 
