@@ -15,16 +15,13 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError, JobNotFoundError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
+from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.types import StateName
 
 MAX_INPUT = 64 * 1024 * 1024
 
 STATES: dict[str, tuple[StateName, ...]] = {
-    "waiting": ("waiting", "prioritized"),
-    "running": ("active",),
-    "later": ("delayed", "waiting-children"),
-    "completed": ("completed",),
-    "dead": ("failed",),
+    **STATES_BY_WORD,
     "prioritized": ("prioritized",),
     "active": ("active",),
     "delayed": ("delayed",),

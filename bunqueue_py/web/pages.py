@@ -18,10 +18,11 @@ from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.minutes import HOUR_MS
 from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.model.steps import WAITS
 from bunqueue_py.web.actions import ACTIONS, Query, dead_letter_filters, number_in, signal_of
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
-from bunqueue_py.web.render import STATES, link, state_name
+from bunqueue_py.web.render import link, state_name
 
 T = TypeVar("T")
 Values = dict[str, Any]
@@ -159,14 +160,14 @@ def jobs_page(request: PageRequest) -> Values:
     query = request.query
     tab, text, error = query.get("state"), query.get("text", "").strip() or None, query.get("error")
     tab = None if tab is None else state_name(tab)  # older links have `active` and `failed`
-    if tab is not None and tab not in STATES:
-        raise ValidationError(f"state must be among {', '.join(STATES)}, not {shown(tab)}")
+    if tab is not None and tab not in STATES_BY_WORD:
+        raise ValidationError(f"state must be among {', '.join(STATES_BY_WORD)}, not {shown(tab)}")
     terms = SearchTerms(name=query.get("name"), error=error, cause=query.get("cause"), text=text)
     # a job that matches only in a hidden value is dropped below, so any match may be on the page
     may_drop = request.hider.has_keys and (text or error)
     result = request.manager.find_jobs(
         query.get("queue"),
-        STATES.get(tab or ""),
+        STATES_BY_WORD.get(tab or ""),
         limit=LOOK_AT if may_drop else min(LOOK_AT, request.offset + ROWS + 1),
         look_at=LOOK_AT,
         **terms,

@@ -13,7 +13,8 @@ from typing import Any
 from urllib.parse import urlencode
 
 from bunqueue_py._util.display import counted, time_span, visible_lines
-from bunqueue_py.types import StateName, TimelineEntry
+from bunqueue_py.model.state_words import STATES_BY_WORD
+from bunqueue_py.types import TimelineEntry
 
 try:
     import jinja2
@@ -31,16 +32,9 @@ def _allowed_by_hash(text: str) -> str:
 
 STYLE, SCRIPT, ICON = map(_read_asset, ("style.css", "script.js", "icon.svg"))
 
-STATES: dict[str, tuple[StateName, ...]] = {
-    "waiting": ("waiting", "prioritized"),
-    "running": ("active",),
-    "later": ("delayed", "waiting-children"),
-    "completed": ("completed",),
-    "dead": ("failed",),
+_NAMES = {state: name for name in STATES_BY_WORD for state in STATES_BY_WORD[name]} | {
+    "retrying": "later"
 }
-"""The states of jobs by their name on the pages, which is also their name in `status`."""
-
-_NAMES = {state: name for name in STATES for state in STATES[name]} | {"retrying": "later"}
 
 CHART_HEIGHT = 100
 MIN_FAILED_HEIGHT = 3
