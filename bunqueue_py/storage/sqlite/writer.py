@@ -294,7 +294,7 @@ class CommitCoordinator:
             self._expected = len(over) + len(self._waits) if len(over) > 1 else 0
             self._expected_until = now + GROUP_WAIT
             self._release_throttled()
-            # Last: after Ctrl-C above, the writer repeats all this.
+            # Cleared last: if Ctrl-C stops this method, the writer sees it and commits again.
             self.writing_since = None
             return over
 
@@ -537,7 +537,7 @@ class Writer:
                 if self._committer.needs_checkpoint:
                     self._maintain(self._committer.after_commit)
                 return None
-            force = False  # this was the attempt
+            force = False  # the write has just failed, so do not try it again at once
         finished = threading.Lock()
         finished.acquire()
         force = force or not self._threaded

@@ -110,7 +110,8 @@ begin
   return true;
 end $$;
 
--- The cursor of a failed loop; see `failure_value`. Not read as JSON, which refuses some characters of a reason.
+-- The cursor of a failed loop; see `failure_value`. It is found by a pattern, because the reason may
+-- contain a NUL character, which jsonb refuses.
 create or replace function _kept_cursor(kind text, status text, value bytea) returns bytea language sql immutable as $$
   select case when kind = 'loop' and status = 'failed' then decode(substring(encode(value, 'escape') from '\], "([^"]*)"\]$'), 'base64') end
 $$;
