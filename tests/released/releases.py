@@ -16,9 +16,17 @@ HERE = Path(__file__).resolve().parent
 
 STORIES = {path.parent: json.loads(path.read_bytes()) for path in HERE.glob("*/stories.json")}
 
+NEEDS_PYDANTIC = pytest.mark.skipif(not importlib.util.find_spec("pydantic"), reason="no pydantic")
+
+MARKS = {
+    # An outbox and its queue name each other by the paths of the system that wrote them.
+    "outbox.sqlite": [pytest.mark.posix],
+    # Only the slow tests run with pydantic in CI.
+    "models.sqlite": [pytest.mark.slow, NEEDS_PYDANTIC],
+}
+
 FILES = [
-    # an outbox and its queue name each other by the paths of the system that wrote them
-    pytest.param(folder, name, marks=[pytest.mark.posix] if name == "outbox.sqlite" else [])
+    pytest.param(folder, name, marks=MARKS.get(name, []))
     for folder, stories in sorted(STORIES.items())
     for name in stories
 ]

@@ -4,6 +4,7 @@ A folder here belongs to one release, named after it or its commit:
 
     released_<name>.py   a program that writes the files and tells what it finds in them; run with
                          that release installed, it makes the files and `stories.json`
+    models_<name>.py     the part of that program that needs pydantic
     *.sqlite*            the files, with their logs
     stories.json         what the program told of them then
     docs/                the code of each page of README and docs of that release

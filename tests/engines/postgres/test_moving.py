@@ -98,7 +98,14 @@ def move_and_compare(path, storage, now):
 
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
 def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storage):
-    move_and_compare(copied(folder, name, tmp_path), storage, RELEASE.LATER)
+    path = copied(folder, name, tmp_path)
+    if name == "models.sqlite":  # Only the program that wrote this file knows its classes.
+        program = program_of(folder)
+        move(path, storage, VirtualClock(program.LATER))
+        told = program.story_of(storage, program.models().tasks, program.models().run_jobs)
+        assert_same(told, STORIES[folder][name])
+    else:
+        move_and_compare(path, storage, RELEASE.LATER)
 
 
 def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):

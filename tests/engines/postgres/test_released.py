@@ -11,6 +11,8 @@ from tests.released.releases import HERE, assert_same, program_of
 @pytest.mark.slow
 @pytest.mark.parametrize("dump", sorted(HERE.glob("*/postgres.sql")), ids=lambda p: p.parent.name)
 def test_a_dump_from_a_release_keeps_its_contents_and_its_jobs_run(dump, address, sql, schema):
+    if any(dump.parent.glob("models_*.py")):
+        pytest.importorskip("pydantic")
     own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
     sql(f"create database {schema} template template0")
     try:
