@@ -34,6 +34,8 @@ class PostgresStorage:
 
     _reads_only = False
     """For the commands that only read: the manager neither migrates nor writes anything."""
+    _upgrades = True
+    """False for a command that must write only to listen: the schema is used as it is."""
 
     def __init__(
         self,

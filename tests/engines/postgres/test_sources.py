@@ -3,15 +3,16 @@
 import re
 from hashlib import sha256
 
-from bunqueue_py.engines.postgres.schema import VERSION, scripts
+from bunqueue_py.engines.postgres.scripts import CURRENT, scripts
 
-DIGESTS = {1: "19cc66316243c844", 2: "b4e33643e335c91b"}
-"""By version, of all SQL without comments and layout."""
+DIGESTS = {(1, 0): "19cc66316243c844", (2, 0): "b4e33643e335c91b", (2, 1): "2ce4bf6d4bf3c178"}
+"""By version and revision, of all SQL without comments and layout. Never change an entry."""
 
 
-def test_changed_sql_requires_a_new_version():
-    text = re.sub(r"--.*|\s", "", "".join(scripts("migrations") + scripts("functions")))
-    assert len(scripts("migrations")) == VERSION
-    assert sha256(text.encode()).hexdigest()[:16] == DIGESTS[VERSION], (
+def test_changed_sql_requires_a_new_revision():
+    migrations, revisions = scripts("migrations"), scripts("revisions")
+    assert (len(migrations), len(revisions)) == CURRENT
+    text = re.sub(r"--.*|\s", "", "".join(migrations + revisions + scripts("functions")))
+    assert sha256(text.encode()).hexdigest()[:16] == DIGESTS[CURRENT], (
         "see docs/internals/postgres.md"
     )

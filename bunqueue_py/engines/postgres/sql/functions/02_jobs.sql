@@ -1,7 +1,7 @@
 -- One job: its row, its deadline, and the changes of state that several calls share. A call locks
 -- the row, changes a copy of it, and passes that to `_save`, which derives the other columns.
 
-create or replace view listed as select * from job where arrival > 0;
+select _define_view('listed', $$select * from job where arrival > 0$$);
 
 create or replace function _rank(priority int, options jsonb) returns int language sql immutable as $$
   select -2 * priority + (not options ? 'lifo')::int

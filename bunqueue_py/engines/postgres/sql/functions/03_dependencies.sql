@@ -3,7 +3,7 @@
 -- A job that begins to wait locks the others FOR KEY SHARE before it looks at them. A job that ends
 -- is locked FOR UPDATE before it looks for dependents. So one of the two always sees the other.
 
-create or replace view listed_edge as select * from edge where number > 0;
+select _define_view('listed_edge', $$select * from edge where number > 0$$);
 
 -- Both in the order of their numbers in `model/links.py`.
 create or replace function _statuses() returns text[] language sql immutable as $$

@@ -1,13 +1,13 @@
 -- Reading jobs and counts.
 
 -- `fields` has what `rows.py` makes a `JobRow` of. Jobs that were added together have the same text.
-create or replace view shown as
+select _define_view('shown', $$
 select *, json_build_array(
   queue, _seen_state(state, priority, run_at_ms), priority, run_at_ms, entered_ms, created_ms, started_ms,
   attempts_made, name, options::text, custom_id, terms,
   case when has_edges then jsonb_set(extras, '{links,2}', _edges(id)) else extras end,
   octet_length(result)
-)::text as fields from job;
+)::text as fields from job$$);
 
 create or replace function get_jobs(ids jsonb) returns setof sent_job language plpgsql as $$
 declare

@@ -26,12 +26,12 @@ create or replace function prepare_listing(queue_name text) returns bigint langu
   select case when _promote_due(queue_name, 5000) < 5000 then nextval('positions') end
 $$;
 
-create or replace view claimable as
+select _define_view('claimable', $$
 select queue, grp, state, in_line, rank, place, seq, (
   id, grp, case when in_line then seq end,
   due_ms is not null and _ttl_deadline(options, extras, created_ms, started_ms) <= _now(),
   due_ms is not null or options ? 'timeout_ms'
-)::candidate as candidate from job;
+)::candidate as candidate from job$$);
 
 -- Locks the next jobs without a group. Among the `in_line` jobs it begins after `past`: while any
 -- transaction stays open, the dead entries of all jobs claimed since then remain at the head of the

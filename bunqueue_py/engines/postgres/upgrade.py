@@ -1,0 +1,298 @@
+"""`Upgrade`: creates a schema, or brings it to the current version and revision.
+
+A new version is one transaction, since the processes of older releases must stop anyway. A revision
+is applied beside running workers, in steps that can be repeated after a crash: first the tables,
+then the indexes, and last the functions together with the revision's number. So the new functions
+never run without their tables and indexes.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import threading
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from typing import Any
+
+from bunqueue_py.clock import elapsed
+from bunqueue_py.engines.postgres.connection import Address, Connection, ServerError
+from bunqueue_py.engines.postgres.database import BEGIN
+from bunqueue_py.engines.postgres.scripts import CURRENT, Level, function_names, scripts
+from bunqueue_py.errors import StorageError
+from bunqueue_py.storage.postgres import PostgresStorage
+
+TABLE_LOCK_MS = 50
+"""How long one try waits for a table. The calls of workers queue up behind that try."""
+UPGRADE_LOCK_MS = 2_000
+"""How long one try waits for the upgrade of another process. If that process builds an index, it
+waits for the try in turn."""
+PAUSE_S = 0.45
+LONG_WAIT_S = 30
+"""The least time that one statement, or the upgrade of another process, may take."""
+
+_LOCK_ERRORS = ("55P03", "40P01")
+"""Lock timeout and deadlock."""
+_INDEX = re.compile(r"^create (?:unique )?index concurrently (\w+)[^;]*;", re.MULTILINE)
+
+_SETTINGS = (
+    # a queue's statistics are always out of date, so its plans must not depend on them
+    "set plan_cache_mode = force_generic_plan set enable_seqscan = off "
+    "set enable_bitmapscan = off set jit = off "
+    # so that an abandoned call does not wait for ever
+    "set lock_timeout = 5000"
+)
+
+_OBJECTS = """
+select oid, case relkind when 'S' then 'sequence' else 'table' end kind, oid::regclass::text name,
+  relname short_name, relowner owner,
+  coalesce(relacl, acldefault(case relkind when 'S' then 's' else 'r' end::"char", relowner)) acl
+from pg_class where relnamespace = $1::regnamespace and relkind in ('r', 'v', 'S')
+union all
+select oid, 'function', oid::regprocedure::text, proname, proowner,
+  coalesce(proacl, acldefault('f', proowner))
+from pg_proc where pronamespace = $1::regnamespace
+"""
+
+# The statements that give each object not in $2 the owner and the grants of an old one of its kind.
+# Tables come before sequences, because an identity sequence changes its owner only with its table.
+_INHERIT = f"""
+with objects as ({_OBJECTS})
+select string_agg(statement, ';' order by new.kind desc, new.oid, step)
+from objects new join objects old on old.kind = new.kind
+  and old.short_name in ('job', 'positions', 'add_ready_job'), lateral (
+  select 1, format('alter %s %s owner to %s', new.kind, new.name, old.owner::regrole)
+  where new.owner <> old.owner
+  union all
+  select 2, format('revoke all on %s %s from public', new.kind, new.name)
+  union all
+  select 3, format('grant %s on %s %s to %s', privilege_type, new.kind, new.name,
+    case grantee when 0 then 'public' else grantee::regrole::text end)
+  from aclexplode(old.acl)
+) statements (step, statement)
+where not $2::jsonb ? new.name
+"""
+
+# Each transaction that may be in the way, with its locks in the schema. Building an index also
+# waits for transactions that only have an old snapshot.
+_HOLDERS = """
+select json_agg(json_build_array(virtualtransaction, pid, application_name, mode, relname))
+from pg_locks join pg_stat_activity using (pid) left join pg_class on pg_class.oid = relation
+where granted and datname = current_database() and pid <> pg_backend_pid() and (
+  relnamespace = to_regnamespace($1) and relkind in ('r', 'v')
+  or locktype = 'virtualxid' and backend_xmin is not null
+    and wait_event is distinct from 'advisory')
+"""
+
+
+class SchemaConnection:
+    """A connection for opening one schema, with a deadline for each statement."""
+
+    def __init__(self, connection: Connection, address: Address, storage: PostgresStorage) -> None:
+        self._connection = connection
+        self.address = address
+        self.name = storage.schema
+        self.quoted = f'"{storage.schema}"'
+        self.place = f"schema {storage.schema!r} of {address}"
+        self.timeout_s = storage._timeout_ms / 1000
+        self.statement_timeout_s = min(5, self.timeout_s)
+
+    def allow_long_statements(self) -> None:
+        self.statement_timeout_s = max(self.timeout_s, LONG_WAIT_S)
+
+    def run(self, statement: str, *values: Any) -> Any:
+        deadline = elapsed.monotonic() + self.statement_timeout_s
+        return self._connection.run(
+            statement, values or None, lambda: elapsed.monotonic() > deadline
+        )
+
+    def value(self, query: str, *values: Any) -> Any:
+        return json.loads(self.run(f"select to_json(({query}))::text", *values)[0][0] or "null")
+
+    def is_renamed(self) -> bool:
+        """Whether the functions look for their tables in a schema of another name."""
+        return bool(
+            self.value(
+                "select format('search_path=%I, pg_temp', $1::text) <> all(proconfig) from pg_proc "
+                "where pronamespace = quote_ident($1)::regnamespace and proname = 'add_ready_job'",
+                self.name,
+            )
+        )
+
+
+class Upgrade:
+    """`read_level` reads the schema's level, and raises if the schema must not be touched.
+    `serializer` and `virtual_clock` are stored with a new version."""
+
+    def __init__(
+        self,
+        db: SchemaConnection,
+        read_level: Callable[[], Level],
+        serializer: str,
+        virtual_clock: bool,
+    ) -> None:
+        self._db = db
+        self._read_level = read_level
+        self._serializer, self._virtual_clock = serializer, virtual_clock
+        self._path = f"search_path = {db.quoted}, pg_temp"
+        self._last_script = ""
+        db.allow_long_statements()
+
+    def run(self, level: Level) -> bool:
+        """Upgrades a schema that was found at `level`. Returns False if another process was
+        faster."""
+        if level.version < CURRENT.version:
+            if self._step(self._migrate, below=Level(CURRENT.version, 0)):
+                return True
+            level = self._read_level()
+        for script in scripts("revisions")[level.revision :]:
+            self._step(partial(self._change_tables, _INDEX.sub("", script)))
+            for index in _INDEX.finditer(script):
+                self._step(partial(self._build_index, index[1], index[0]))
+        return self._step(self._replace_functions)
+
+    def follow_rename(self) -> None:
+        """Points the functions at the schema's new name. Replaces none of them, since they may
+        belong to a newer revision."""
+        db = self._db
+        self._begin()
+        called = db.value(
+            "select array_agg(f.oid::regprocedure::text) from pg_proc f join pg_proc model "
+            "using (pronamespace), unnest(model.proconfig) setting "
+            "where pronamespace = $1::regnamespace and model.proname = 'add_ready_job' "
+            "and starts_with(setting, 'search_path=') and setting = any(f.proconfig)",
+            db.quoted,
+        )
+        db.run(";".join(f"alter function {name} set {self._path}" for name in called))
+        db.run("commit")
+
+    # -- the steps ---------------------------------------------------------------------------
+
+    def _migrate(self) -> None:
+        db, version = self._db, self._read_level().version
+        # IF NOT EXISTS would ask for the right to create a schema even if it exists
+        if not db.value("select true from pg_namespace where nspname = $1", db.name):
+            db.run(f"create schema {db.quoted}")
+        revisions = [_INDEX.sub(self._in_transaction, each) for each in scripts("revisions")]
+        self._change_tables(*scripts("migrations")[version:], *revisions)
+        db.run("delete from bunqueue_schema")
+        db.run(
+            "insert into bunqueue_schema values ($1, $2, $3)",
+            CURRENT.version,
+            self._serializer,
+            self._virtual_clock,
+        )
+        self._replace_functions()
+
+    def _in_transaction(self, index: re.Match[str]) -> str:
+        return index[0].replace("concurrently", "if not exists", 1).replace("$.", "")
+
+    def _change_tables(self, *texts: str) -> None:
+        """Runs scripts. What they create gets the owner and the grants of the older objects,
+        because every release checks its rights on all tables and sequences of the schema."""
+        db = self._db
+        names = db.value(f"select json_agg(name) from ({_OBJECTS}) objects", db.quoted)
+        for text in texts:
+            self._last_script = text
+            db.run(f"{text}\n;select")  # the server gives no result for a script without statements
+        if names and (statements := db.value(_INHERIT, db.quoted, names)):
+            db.run(statements)
+
+    def _replace_functions(self) -> None:
+        db = self._db
+        self._change_tables(*scripts("functions"))
+        called = db.value(
+            "select array_agg(oid::regprocedure::text) from pg_proc where pronamespace = "
+            "$1::regnamespace and $2::jsonb ? proname and not starts_with(proname, '_')",
+            db.quoted,
+            function_names(),
+        )
+        db.run(";".join(f"alter function {name} set {self._path} {_SETTINGS}" for name in called))
+        # their callers set it: `change_unless_locked`, and the application
+        for name in ("add_jobs", "add_jobs_joined"):
+            db.run(f"alter function {name} reset lock_timeout")
+        db.run("update bunqueue_schema set revision = $1", CURRENT.revision)
+
+    def _build_index(self, name: str, statement: str) -> None:
+        """A concurrent build cannot be part of a transaction, so it gets a connection of its own.
+        Its waits hold up no worker, so they may be long."""
+        db, index = self._db, f"{self._db.quoted}.{name}"
+        if db.value("select indisvalid from pg_index where indexrelid = to_regclass($1)", index):
+            return
+        # This statement has no parameters, so it also ends the snapshot of the last query. The
+        # build would wait for that snapshot.
+        db.run("set local idle_in_transaction_session_timeout = 0")
+        self._last_script = statement
+        with closing(db.address.connect()) as builder:
+            run = partial(builder.run, values=None, should_abort=lambda: False)
+            # behind a pooler, other clients would get these settings
+            if builder.is_direct(lambda: False):
+                run(f"set lock_timeout = {round(db.timeout_s * 1000)}; set statement_timeout = 0")
+            run(f"drop index concurrently if exists {index}")  # the remains of a failed build
+            run(statement.replace("$.", f"{db.quoted}."))
+
+    # -- locks -------------------------------------------------------------------------------
+
+    def _step(self, change: Callable[[], None], below: Level | None = None) -> bool:
+        """Makes the change in a transaction of its own, unless another process has brought the
+        schema to the level `below` meanwhile. Returns whether it made the change."""
+        db = self._db
+        self._begin()
+        is_needed = self._read_level() < (below or CURRENT)
+        # The lock for upgrades stays held between the tries, so that only one process at a time
+        # gets in the way of the workers.
+        db.run(f"set local lock_timeout = {TABLE_LOCK_MS}; savepoint try")
+        if is_needed and not self._retry(change, "rollback to try", db.timeout_s):
+            raise self._gave_up(self._describe_holder())
+        db.run("commit")
+        return is_needed
+
+    def _begin(self) -> None:
+        """Begins a transaction that keeps other processes from changing the schema."""
+        db = self._db
+        # the role's timeouts are meant for the application's queries
+        begin = (
+            f"{BEGIN}; set local statement_timeout = 0; set local lock_timeout = {UPGRADE_LOCK_MS};"
+            f"set local {self._path}; set local check_function_bodies = off;"
+            f"select pg_advisory_xact_lock(hashtextextended('{db.name} migration', 0))"
+        )
+        if not self._retry(partial(db.run, begin), "rollback", db.statement_timeout_s):
+            raise self._gave_up("another process holds the advisory lock for upgrades")
+
+    def _retry(self, action: Callable[[], object], undo: str, seconds: float) -> bool:
+        """Repeats the action until it gets its locks, or until `seconds` have passed. Runs the
+        statement `undo` after each failure."""
+        deadline = elapsed.monotonic() + seconds
+        while True:
+            try:
+                action()
+                return True
+            except ServerError as error:
+                if error.code not in _LOCK_ERRORS:
+                    raise
+            self._db.run(undo)
+            if elapsed.monotonic() >= deadline:
+                return False
+            threading.Event().wait(PAUSE_S)
+
+    def _describe_holder(self) -> str:
+        """The server does not say which lock has timed out. So this looks for a transaction that
+        outlasts a pause, at best one with a lock on a table that the last script names."""
+        db = self._db
+        earlier = db.value(_HOLDERS, db.quoted) or []
+        threading.Event().wait(PAUSE_S)
+        db.value("pg_stat_clear_snapshot()::text")
+        lasting = [each for each in db.value(_HOLDERS, db.quoted) or [] if each in earlier]
+        if not lasting:
+            return "other transactions keep locking its tables"
+        words = set(re.findall(r"\w+", re.sub("--.*", "", self._last_script)))
+        _, pid, application, mode, table = max(lasting, key=lambda each: each[-1] in words)
+        lock = f"the lock {mode} on {table}" if table else "a long transaction open"
+        return f"the server process {pid} ({application or 'unnamed'}) holds {lock}"
+
+    def _gave_up(self, reason: str) -> StorageError:
+        return StorageError(
+            f"{self._db.place} cannot be upgraded now: {reason}. Running processes are not "
+            "affected. Try again when that transaction has ended"
+        )
