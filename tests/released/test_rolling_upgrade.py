@@ -2,12 +2,9 @@
 PostgreSQL schema. They behave as docs/several_processes.md says under "Upgrading the library", and
 docs/postgres.md under "Upgrades"."""
 
-import io
 import os
-import shutil
 import subprocess
 import sys
-import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -21,7 +18,7 @@ from bunqueue_py import (
     StorageLockedError,
 )
 from tests.engines.postgres import tools
-from tests.support import ROOT
+from tests.support.old_releases import export_release
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # that release shares no file on Windows
@@ -60,15 +57,7 @@ url, run = tools.url, tools.run
 
 @pytest.fixture(scope="module")
 def old_package(tmp_path_factory):
-    """A folder with the package as that release has it, from the history of the repository."""
-    command = ["git", "archive", "--format=zip", RELEASE, "bunqueue_py"]
-    root = ROOT
-    done = shutil.which("git") and subprocess.run(command, cwd=root, capture_output=True)
-    if not done or done.returncode:
-        pytest.skip(f"needs a clone of the repository that has commit {RELEASE}")
-    folder = tmp_path_factory.mktemp("release")
-    zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
-    return folder
+    return export_release(RELEASE, tmp_path_factory.mktemp("release"))
 
 
 @contextmanager

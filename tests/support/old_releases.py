@@ -1,0 +1,21 @@
+"""The package as a released commit has it, for tests that run its processes beside today's."""
+
+import io
+import shutil
+import subprocess
+import zipfile
+
+import pytest
+
+from tests.support import ROOT
+
+
+def export_release(commit, folder):
+    """Writes that commit's package into `folder`, and returns the folder. Skips the test if the
+    history of the repository is unavailable, as in an sdist."""
+    command = ["git", "archive", "--format=zip", commit, "bunqueue_py"]
+    done = shutil.which("git") and subprocess.run(command, cwd=ROOT, capture_output=True)
+    if not done or done.returncode:
+        pytest.skip(f"needs a clone of the repository that has commit {commit}")
+    zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
+    return folder
