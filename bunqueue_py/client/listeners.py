@@ -12,7 +12,7 @@ from types import BuiltinMethodType, MethodType
 from typing import Any, Generic, TypeVar, overload
 from weakref import WeakSet
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.durations import shown, timeout_to_ms
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.clock import Clock
@@ -273,6 +273,21 @@ class EventHub:
                 raise
         return unsubscribe
 
+    def close(self, timeout: float | None = None) -> bool:
+        """Ends all subscriptions made with `subscribe`, and waits until they have delivered their
+        buffered events. Returns whether they did so in time. Closing the manager does this too."""
+        now, timeout_ms = self._engine.clock.timeline_ms(), timeout_to_ms(timeout)
+        if not self._engine.runs_threads:
+            self.drain()
+        with self._lock:
+            listeners, self._listeners = self._listeners, set()
+            for listener in listeners:
+                listener.subscription()
+                self._ending.add(listener.mailbox)
+        for listener in listeners:
+            listener.mailbox.end()
+        return self._wait_for_ended(None if timeout_ms is None else now + timeout_ms)
+
     def _wait_for_ended(self, deadline: int | None) -> bool:
         """Waits until ended subscriptions have delivered what they had buffered."""
         with self._lock:
@@ -295,12 +310,12 @@ class _HubListener:
     def __init__(
         self, mailbox: EventMailbox, queue: str | None, types: frozenset[str] | None, engine: Engine
     ) -> None:
-        self._mailbox, self._queue, self._types = mailbox, queue, types
+        self.mailbox, self._queue, self._types = mailbox, queue, types
         self.subscription = engine.listen(mailbox, queue, types)
 
     def switch_engine(self, engine: Engine) -> None:
         end_old = self.subscription
-        self.subscription = engine.listen(self._mailbox, self._queue, self._types)
+        self.subscription = engine.listen(self.mailbox, self._queue, self._types)
         end_old()
 
 

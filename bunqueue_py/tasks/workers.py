@@ -36,9 +36,19 @@ class TaskWorkers:
     `with` or `async with` block, by `start()` and `close()`, or by `run()`. Iterating gives each
     `Worker`."""
 
-    def __init__(self, workers: list[Worker], sync_schedules: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        workers: list[Worker],
+        sync_schedules: Callable[[], None] | None = None,
+        *,
+        apply_plans: Callable[[], None] | None = None,
+    ) -> None:
+        # Earlier releases call the second parameter `apply_plans`.
+        given = [each for each in (sync_schedules, apply_plans) if each is not None]
+        if len(given) != 1:
+            raise TypeError("TaskWorkers needs either sync_schedules or apply_plans")
         self._workers = workers
-        self._sync_schedules = sync_schedules
+        self._sync_schedules = given[0]
 
     def __iter__(self) -> Iterator[Worker]:
         return iter(self._workers)

@@ -11,6 +11,7 @@ A folder here belongs to one release, named after it or its commit:
     pages/               the code of pages that need a server; see the fixture `manual`
     postgres.sql, .json  a dump of its schema, and what the program told of it
     public.pickle        its public classes and functions
+    signatures.json      its public signatures, written by signatures.py
 
 To add a release, write a program like the newest one for what is new, and run it.
 A folder is never changed once its release is out.
