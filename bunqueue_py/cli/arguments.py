@@ -8,7 +8,7 @@ from typing import NoReturn
 
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.version import library_version
-from bunqueue_py.cli import adding, commands, monitoring, schedules, services
+from bunqueue_py.cli import adding, commands, monitoring, schedules, services, storage
 from bunqueue_py.cli.app import APP
 from bunqueue_py.cli.inputs import STATES, number, seconds, state_name
 from bunqueue_py.cli.output import without_password
@@ -178,11 +178,17 @@ def _parser() -> ArgumentParser:
     option("action", nargs="?", default="list", choices=schedules.ACTIONS)
     option("schedules", nargs="*", metavar="SCHEDULE", help="ID, QUEUE/ID or a periodic task")
 
-    option = command("backup", commands.back_up, "copy the file, also while it is in use")
+    option = command("backup", storage.back_up, "copy the file, also while it is in use")
     option("target", metavar="TARGET", help="a new file, or an earlier backup")
 
+    option = command("restore", storage.restore_backup, "replace the file with a backup")
+    option("backup", metavar="BACKUP", help="is verified, and left unchanged")
+    option("--yes", "-y", action="store_true", help="do not ask for confirmation")
+
+    command("upgrade", storage.upgrade_storage, "upgrade the schema, and change nothing else")
+
     option = command(
-        "move", commands.move_queues, "copy a file's queues into PostgreSQL", has_file=False
+        "move", storage.move_queues, "copy a file's queues into PostgreSQL", has_file=False
     )
     option("file", nargs="?", metavar="FILE", help="must not be open; is left unchanged")
     option("address", metavar="ADDRESS", help="postgresql://...[?schema=NAME]")

@@ -14,9 +14,8 @@ from typing import Any
 from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py.cli.app import load_app
 from bunqueue_py.cli.inputs import STATES, look_up, parse_json, read_text, require_queues
-from bunqueue_py.cli.location import FileLocation, database_at, file_of, find_location, known_queues
+from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
     EXIT_OK,
@@ -45,9 +44,6 @@ from bunqueue_py.model.links import FAIL, UNMET, policy_of, status_of
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
-from bunqueue_py.storage.postgres import is_postgres_address
-from bunqueue_py.storage.sqlite.paths import absolute
-from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 MAX_MATCHES = 1_000_000
 MAX_ADVISED = 20
@@ -395,47 +391,4 @@ def _change_queues(args: Namespace, change: Callable[[BaseManager, str], None], 
         print_json({action: args.queues})
     else:
         say(f"{action} {', '.join(args.queues)}")
-    return EXIT_OK
-
-
-# -- backup and move -------------------------------------------------------------------------------
-
-
-def back_up(args: Namespace) -> int:
-    location, target = find_location(args), absolute(args.target, "TARGET")
-    with location.open_for_reading() as manager:
-        if isinstance(location, FileLocation) and location.why_not_connected is not None:
-            SqliteStorage(location.path).backup(target)
-        else:
-            manager.backup(target)  # type: ignore[union-attr]
-    if args.json:
-        print_json({"backup": target})
-    else:
-        say(f"copied the queues to {target}")
-    return EXIT_OK
-
-
-def move_queues(args: Namespace) -> int:
-    if args.file is None and (app := load_app(args)) is not None:
-        args.file = file_of(app)
-    elif args.file is None or args.app:
-        raise ValidationError("move takes either FILE or --app, and then the ADDRESS")
-    if args.at or args.serializer:
-        raise ValidationError(
-            "move takes no --at, and no --serializer: it does not decode job data"
-        )
-    if is_postgres_address(args.file) or not is_postgres_address(args.address):
-        raise ValidationError("move goes from a file to a database: move jobs.db postgresql://...")
-    storage = database_at(args.address)
-    from bunqueue_py.engines.postgres.move import move
-
-    moved = move(args.file, storage)
-    if args.json:
-        print_json(moved._asdict())
-    else:
-        say(
-            f"moved {counted(moved.jobs, 'job')}, {counted(moved.schedules, 'schedule')} and "
-            f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
-        )
-    say("the file is unchanged: do not run workers on it again, or its jobs will run twice")
     return EXIT_OK

@@ -10,7 +10,6 @@ from importlib import import_module
 from typing import NoReturn
 
 from bunqueue_py.cli.app import App, import_from_here, load_app
-from bunqueue_py.cli.output import say
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.default_manager import DATA_PATH
 from bunqueue_py.client.manager import QueueManager
@@ -18,8 +17,7 @@ from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import SerializationError, StorageError, ValidationError
 from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
-from bunqueue_py.storage.sqlite.connection import read_header
-from bunqueue_py.storage.sqlite.database import VERSION, read_meta
+from bunqueue_py.storage.sqlite.database import read_meta
 from bunqueue_py.storage.sqlite.ownership import read_owner
 from bunqueue_py.storage.sqlite.paths import absolute
 from bunqueue_py.storage.sqlite.reader import Reader
@@ -69,12 +67,19 @@ def _config_for(args: Namespace, app: App | None, stored_serializer: object) -> 
 def find_location(args: Namespace) -> Location:
     """Raises `StorageError` if there is no such file or schema. Never creates one."""
     app = load_app(args)
+    storage = find_storage(args, app)
+    if isinstance(storage, PostgresStorage):
+        return DatabaseLocation(storage, args, app)
+    return FileLocation(storage._path, args, app)
+
+
+def find_storage(args: Namespace, app: App | None) -> SqliteStorage | PostgresStorage:
+    """The storage that the options name, which may be missing or damaged."""
     if app is not None and args.at is None:
-        if isinstance(app.storage, PostgresStorage):
-            storage = app.storage
-            database = database_at(storage._address, storage.schema, storage._listen_address)
-            return DatabaseLocation(database, args, app)
-        return FileLocation(file_of(app), args, app)
+        storage = app.storage
+        if isinstance(storage, PostgresStorage):
+            return database_at(storage._address, storage.schema, storage._listen_address)
+        return file_of(app)
     where = os.environ.get(DATA_PATH) if args.at is None else args.at
     if not where:
         raise ValidationError(
@@ -82,21 +87,21 @@ def find_location(args: Namespace) -> Location:
             + DATA_PATH
         )
     if is_postgres_address(where):
-        return DatabaseLocation(database_at(where), args, app)
-    return FileLocation(where, args, app)
+        return database_at(where)
+    return SqliteStorage(absolute(where, "--at"))
 
 
 def known_queues(location: Location, manager: BaseManager) -> list[str]:
     return sorted({*manager.queues(), *(location.app.queues if location.app else ())})
 
 
-def file_of(app: App) -> str:
+def file_of(app: App) -> SqliteStorage:
     if not isinstance(app.storage, SqliteStorage):
         raise ValidationError(
             f"{app.path} keeps its jobs {describe_storage(app.storage)}, and not in a file that "
             'this command can use: give it one, as in Tasks("jobs.db")'
         )
-    return app.storage._path
+    return app.storage
 
 
 def describe_storage(storage: object) -> str:
@@ -123,6 +128,21 @@ def database_at(
     )
 
 
+def require_schema(storage: PostgresStorage) -> str:
+    """Raises `StorageError` if the schema is missing. Returns the name of its serializer."""
+    from bunqueue_py.engines.postgres.connection import Address
+    from bunqueue_py.engines.postgres.schema import stored_serializer
+
+    name = stored_serializer(storage)
+    if name is None:
+        raise StorageError(
+            f"{Address(storage._address)} has no queues in schema "
+            f"{storage.schema!r}: start the application once, or name its schema with "
+            "?schema=... in the address"
+        )
+    return name
+
+
 class DatabaseLocation:
     """An existing schema of queues."""
 
@@ -130,25 +150,11 @@ class DatabaseLocation:
 
     def __init__(self, storage: PostgresStorage, args: Namespace, app: App | None) -> None:
         self._storage, self.app = storage, app
-        self._config = _config_for(args, app, self._require_schema())
-
-    def _require_schema(self) -> str:
-        """Raises `StorageError` if the schema is missing. Returns the name of its serializer."""
-        from bunqueue_py.engines.postgres.connection import Address
-        from bunqueue_py.engines.postgres.schema import stored_serializer
-
-        name = stored_serializer(self._storage)
-        if name is None:
-            raise StorageError(
-                f"{Address(self._storage._address)} has no queues in schema "
-                f"{self._storage.schema!r}: start the application once, or name its schema with "
-                "?schema=... in the address"
-            )
-        return name
+        self._config = _config_for(args, app, require_schema(self._storage))
 
     def open_for_writing(self) -> QueueManager:
         # `web` and `--watch` may outlast the schema, and a manager would create it again
-        self._require_schema()
+        require_schema(self._storage)
         return QueueManager(self._storage, config=self._config)
 
     def open_for_reading(self) -> QueueManager:
@@ -156,6 +162,13 @@ class DatabaseLocation:
         the workers of an older release."""
         storage = copy(self._storage)
         storage._reads_only = True
+        return QueueManager(storage, config=self._config)
+
+    def open_for_listening(self) -> QueueManager:
+        """Uses the schema as it is. The manager has to write, because the server records events
+        only for a listener that has registered itself."""
+        storage = copy(self._storage)
+        storage._upgrades = False
         return QueueManager(storage, config=self._config)
 
     connect_if_open = open_for_reading
@@ -167,13 +180,8 @@ class FileLocation:
 
     def __init__(self, path: str, args: Namespace, app: App | None) -> None:
         self.app = app
-        self.path = os.path.realpath(absolute(path, "--at"))
-        name, self._version = Reader(self.path).read(
-            lambda connection: (
-                read_meta(connection, "serializer"),
-                read_header(connection).version,
-            )
-        )
+        self.path = os.path.realpath(path)
+        name = Reader(self.path).read(lambda connection: read_meta(connection, "serializer"))
         self._config = _config_for(args, app, name)
         #: why `open_for_reading` could not connect to an owner the last time
         self.why_not_connected: str | None = None
@@ -208,15 +216,13 @@ class FileLocation:
         return manager or QueueManager.open_readonly(self.path, self._config.serializer)
 
     connect_if_possible = open_for_reading
+    open_for_listening = connect_if_open
 
     def open_for_writing(self) -> QueueManager:
         """Connects to the owner, or becomes the owner, so that a service can still start."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
         storage._leaves_schedules = True
-        manager = QueueManager(storage, config=self._config, share=True)
-        if self._version < VERSION:
-            say(f"the file was migrated; older releases need {self.path}.v{self._version}.bak")
-        return manager
+        return QueueManager(storage, config=self._config, share=True)
 
 
 Location = FileLocation | DatabaseLocation

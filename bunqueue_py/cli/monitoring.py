@@ -212,10 +212,7 @@ def _worker_row(worker: WorkerInfo, now: datetime) -> list[str]:
 
 
 def follow_events(args: Namespace) -> int:
-    location = find_location(args)
-    # on PostgreSQL, events are recorded only for a listener that has registered itself
-    is_database = isinstance(location, DatabaseLocation)
-    manager = location.open_for_writing() if is_database else location.connect_if_open()
+    manager = find_location(args).open_for_listening()
     if manager is None:
         raise StorageError(f"the file has no events to follow, since {NOT_OPEN}")
     ended, errors = threading.Event(), list[BunqueueError]()

@@ -17,6 +17,8 @@ from bunqueue_py.web.dashboard import Dashboard
 IDLE_TIMEOUT = 60
 """Seconds after which a silent connection is closed, since each one holds a thread."""
 
+Connect = Callable[[], AbstractContextManager[BaseManager]]
+
 
 class _QuietHandler(WSGIRequestHandler):
     def handle(self) -> None:
@@ -29,7 +31,8 @@ class _QuietHandler(WSGIRequestHandler):
 
 
 class LocalServer(ThreadingMixIn, WSGIServer):
-    """Serves at `url`. Calls `connect` for each request, so the file's owner may come and go."""
+    """Serves at `url`. Calls `connect` for each request, so the file's owner may come and go.
+    An action calls `connect_for_action` instead, if given, which may upgrade the storage."""
 
     daemon_threads = True
     # on Windows, this option would let a second server bind a port that is in use
@@ -37,11 +40,12 @@ class LocalServer(ThreadingMixIn, WSGIServer):
 
     def __init__(
         self,
-        connect: Callable[[], AbstractContextManager[BaseManager]],
+        connect: Connect,
         port: int,
         hide: Sequence[str],
         *,
         read_only: bool,
+        connect_for_action: Connect | None = None,
     ) -> None:
         super().__init__(("127.0.0.1", port), _QuietHandler)
         # in the path, since a browser would send a cookie to every other port of this host, too
@@ -54,8 +58,10 @@ class LocalServer(ThreadingMixIn, WSGIServer):
             return "look" if read_only else "change"
 
         def application(environ: dict[str, Any], start_response: Any) -> list[bytes]:
+            is_action = environ["REQUEST_METHOD"] == "POST" and not read_only
+            chosen = (is_action and connect_for_action) or connect
             with ExitStack() as stack:
-                dashboard = Dashboard(lambda: stack.enter_context(connect()), may=may, hide=hide)
+                dashboard = Dashboard(lambda: stack.enter_context(chosen()), may=may, hide=hide)
                 return dashboard.wsgi(environ, start_response)
 
         self.set_app(application)

@@ -68,12 +68,23 @@ class Session:
     def report(self) -> None:
         db = self._engine.db
         if status := self._status():
+            if self._is_schema_1:
+                status = status[:-1]
             with call_timeout(min(REPORT_S, db.timeout_s)):
                 db.repeatable("report", self.id, *status)
 
     def pulse(self, term_ms: int | None) -> Any:
         """Returns the answer of `pulse`. The report goes with it, which saves a statement."""
+        if self._is_schema_1:
+            self.report()
+            return self._engine.db.repeatable("pulse", self.id, term_ms)
         return self._engine.db.repeatable("pulse", self.id, term_ms, self._status())
+
+    @property
+    def _is_schema_1(self) -> bool:
+        """The command `events` listens without upgrading. In schema 1, `report` takes no number
+        and `pulse` takes no report. Later schemas accept those calls too."""
+        return self._engine.server.version == 1
 
     def _status(self) -> tuple[Any, ...] | None:
         """The arguments of `report`; `None` if there has never been anything to report."""

@@ -38,7 +38,7 @@ from bunqueue_py.storage.sqlite.connection import (
     read_transaction,
     sqlite3,
 )
-from bunqueue_py.storage.sqlite.paths import remove_file, replace_file, sync_file, sync_folder
+from bunqueue_py.storage.sqlite.paths import remove_database, replace_file, sync_file, sync_folder
 
 _log = logging.getLogger("bunqueue_py.storage")
 
@@ -199,10 +199,12 @@ _SHOWN_PROBLEMS = 5
 
 
 class OpenedDatabase(NamedTuple):
-    """The owner's connection. `clean`: the file is new, or was closed properly."""
+    """The owner's connection. `clean`: the file is new, or was closed properly.
+    `migrated_from`: the version that the file had, if it was migrated."""
 
     connection: Connection
     clean: bool
+    migrated_from: int | None
 
 
 def open_database(
@@ -234,7 +236,8 @@ def open_database(
             enable_wal(connection, path)
             if is_new:
                 create_tables(connection)
-            if _migrate(connection, path, to, steps) or is_new:
+            migrated_from = _migrate(connection, path, to, steps)
+            if migrated_from or is_new:
                 # so that the file alone, without its log, has the right header
                 checkpoint(connection)
         except BaseException:
@@ -242,7 +245,7 @@ def open_database(
             raise
     except (*SQLITE_ERRORS, OSError) as error:
         raise explained(error, path) from error
-    return OpenedDatabase(connection, closed_properly is not False)
+    return OpenedDatabase(connection, closed_properly is not False, migrated_from)
 
 
 def close_database(connection: Connection, path: str) -> None:
@@ -347,15 +350,15 @@ def _check_content(connection: Connection, header: Header, path: str, newest: in
 
 def _migrate(
     connection: Connection, path: str, to: int, steps: Sequence[tuple[int, MigrationStep]]
-) -> bool:
-    """Brings the file to version `to`. Returns whether there was anything to do.
+) -> int | None:
+    """Brings the file to version `to`. Returns the old version, or `None` if it was `to`.
 
     Before that it copies the database to `<path>.v<N>.bak`, where N is the old version. All steps
     are one transaction: if one fails, the file is as it was.
     """
     current = _pragma(connection, "user_version")
     if current == to:
-        return False
+        return None
     missing = [(version, step) for version, step in steps if current < version <= to]
     if [version for version, _ in missing] != list(range(current + 1, to + 1)):
         raise StorageError(
@@ -363,7 +366,7 @@ def _migrate(
             f"migrate from there to version {to}: open it once with an intermediate release. The "
             "file has not been touched"
         )
-    copy = f"{path}.v{current}.bak"
+    copy = migration_backup(path, current)
     _log.info("%s has an older schema; copying it to %s and migrating it", path, copy)
     copy_database(path, copy)
     connection.execute("BEGIN IMMEDIATE")
@@ -375,7 +378,12 @@ def _migrate(
     except BaseException:
         _rollback(connection)
         raise
-    return True
+    return current
+
+
+def migration_backup(path: str, version: int) -> str:
+    """Where the database is copied before it is migrated from that version."""
+    return f"{path}.v{version}.bak"
 
 
 # -- copying ---------------------------------------------------------------------------------------
@@ -392,7 +400,7 @@ def copy_database(path: str, target: str) -> None:
     has checked that `target` may be replaced and has no log."""
     partial = target + _PARTIAL
     try:
-        _remove_partial(partial)
+        remove_database(partial)
         read_transaction(path, lambda source: _copy(source, path, partial))
         sync_file(partial)
         replace_file(partial, target)
@@ -401,11 +409,11 @@ def copy_database(path: str, target: str) -> None:
         raise explained(error, target) from error
     finally:
         with suppress(OSError):  # it would hide the first error; the next copy deletes the file
-            _remove_partial(partial)
+            remove_database(partial)
 
 
 def _copy(source: Connection, path: str, partial: str) -> None:
-    _remove_partial(partial)  # `read_transaction` may call this a second time
+    remove_database(partial)  # `read_transaction` may call this a second time
     # This read begins the transaction. So the copy is of one snapshot, and need not start again
     # when the owner commits.
     header = read_header(source)
@@ -421,8 +429,3 @@ def _copy(source: Connection, path: str, partial: str) -> None:
             if isinstance(failure, StorageFullError):
                 raise failure from error
             raise  # any other error is most likely one of the source
-
-
-def _remove_partial(partial: str) -> None:
-    for name in (partial, partial + "-journal", partial + "-wal", partial + "-shm"):
-        remove_file(name)

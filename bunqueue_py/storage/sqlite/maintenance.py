@@ -1,4 +1,4 @@
-"""Verifies and backs up a whole database file, also while its owner uses it."""
+"""Verifies and backs up a whole database file, also while its owner uses it, and upgrades it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,13 @@ from bunqueue_py.storage.sqlite.connection import (
     sqlite3,
 )
 from bunqueue_py.storage.sqlite.ownership import Ownership
-from bunqueue_py.storage.sqlite.paths import PathInput, absolute, remove_file, usable_path
+from bunqueue_py.storage.sqlite.paths import (
+    PathInput,
+    absolute,
+    log_files,
+    remove_file,
+    usable_path,
+)
 from bunqueue_py.storage.sqlite.reader import StoredRow, check_database, count_jobs, iterate_rows
 from bunqueue_py.types import JobCounts, Report
 
@@ -205,7 +211,7 @@ def _check_replaceable(real: str) -> None:
         if read_transaction(real, read_header).application_id != database.APPLICATION_ID:
             raise StorageError(f"{shown(real)} is a database of another application")
         if has_log(real):
-            _remove_log(real)
+            remove_log(real)
     except (*SQLITE_ERRORS, StorageError) as error:
         what = explained(error, real) if isinstance(error, SQLITE_ERRORS) else error
         kind = StorageCorruptError if isinstance(what, StorageCorruptError) else StorageError
@@ -214,8 +220,9 @@ def _check_replaceable(real: str) -> None:
         ) from error
 
 
-def _remove_log(real: str) -> None:
-    """Deletes the log, which SQLite would otherwise apply to the copy."""
+def remove_log(real: str) -> None:
+    """Writes the log into the database and deletes it, so that SQLite cannot apply it to another
+    file of that name. Raises `StorageError` if another program has the database open."""
     with closing(open_connection(real, "mode=rw", busy_seconds=0.5)) as connection:
         # fails while another program has the database open, even if it is idle
         connection.execute("PRAGMA locking_mode = EXCLUSIVE").fetchall()
@@ -226,5 +233,23 @@ def _remove_log(real: str) -> None:
                 raise
             raise StorageError("another program has it open") from error
     # Apple's SQLite keeps the emptied files.
-    for ending in ("-wal", "-shm"):
-        remove_file(real + ending)
+    for name in log_files(real):
+        remove_file(name)
+
+
+def upgrade(path: str, clock: Clock) -> int:
+    """Migrates the database at the real path `path` without reading its jobs, and returns the
+    version that it had. A file that needs no migration may be in use."""
+    header = read_transaction(path, read_header)
+    if header.blank:
+        raise StorageError(f"{shown(path)} is empty: no manager has opened it yet")
+    database.check_header(header, path)
+    if header.version == database.VERSION:
+        return header.version
+    ownership = Ownership.take_offline(usable_path(path), clock)
+    try:
+        opened = database.open_database(path, create=False)
+        opened.connection.close()
+    finally:
+        ownership.release()
+    return opened.migrated_from or database.VERSION

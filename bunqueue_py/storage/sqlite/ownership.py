@@ -123,6 +123,20 @@ class Ownership:
             clock.wait(never_released, pause)
             pause = min(pause * 2, _POLL_MS)
 
+    @classmethod
+    def take_offline(cls, path: str, clock: Clock) -> Ownership:
+        """Like `take`, for work that needs every manager to be closed. Does not wait."""
+        try:
+            return cls.take(path, 0, clock)
+        except OwnedByOtherPath:
+            raise
+        except StorageLockedError as error:
+            raise StorageLockedError(
+                f"{shown(path)} is open in {read_owner(path + '.lock')}, and nothing was changed: "
+                "stop every process that uses the file first",
+                pid=error.pid,
+            ) from None
+
     def remember_database(self) -> None:
         """Remembers which file is at the path, and its log. To be called once it is open."""
         if not self._file_lock.take():

@@ -226,6 +226,17 @@ def remove_file(path: str) -> None:
         _retry_while_in_use(lambda: os.unlink(path))
 
 
+def log_files(path: str) -> tuple[str, ...]:
+    """The files in which SQLite may keep a part of the database at `path`."""
+    return tuple(path + ending for ending in ("-journal", "-wal", "-shm"))
+
+
+def remove_database(path: str) -> None:
+    """Deletes the database and its log, if they exist."""
+    for name in (path, *log_files(path)):
+        remove_file(name)
+
+
 def sync_file(path: str) -> None:
     """Waits until the file's content is on disk."""
     _sync(path, os.O_RDWR)

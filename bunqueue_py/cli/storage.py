@@ -1,0 +1,121 @@
+"""The commands that work on the storage as a whole: `backup`, `restore`, `upgrade` and `move`."""
+
+from __future__ import annotations
+
+import os
+from argparse import Namespace
+
+from bunqueue_py._util.display import counted
+from bunqueue_py.cli.app import load_app
+from bunqueue_py.cli.location import (
+    FileLocation,
+    database_at,
+    file_of,
+    find_location,
+    find_storage,
+    require_schema,
+)
+from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, confirm, print_json, say
+from bunqueue_py.clock import SystemClock
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
+from bunqueue_py.storage.sqlite import database, maintenance
+from bunqueue_py.storage.sqlite.paths import absolute, usable_path
+from bunqueue_py.storage.sqlite.restore import restore
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
+from bunqueue_py.types import Report
+
+
+def back_up(args: Namespace) -> int:
+    location, target = find_location(args), absolute(args.target, "TARGET")
+    with location.open_for_reading() as manager:
+        if isinstance(location, FileLocation) and location.why_not_connected is not None:
+            SqliteStorage(location.path).backup(target)
+        else:
+            manager.backup(target)  # type: ignore[union-attr]
+    if args.json:
+        print_json({"backup": target})
+    else:
+        say(f"copied the queues to {target}")
+    return EXIT_OK
+
+
+def restore_backup(args: Namespace) -> int:
+    storage = find_storage(args, load_app(args))
+    if isinstance(storage, PostgresStorage):
+        raise ValidationError(
+            "restore replaces a file, and these queues are in PostgreSQL: use pg_restore or psql"
+        )
+    backup, path = os.path.realpath(absolute(args.backup, "BACKUP")), usable_path(storage._path)
+
+    def agrees(report: Report) -> bool:
+        jobs = counted(report.jobs.total if report.jobs else 0, "job")
+        say(f"verified {backup}: {jobs}, schema version {report.schema_version}")
+        return args.yes or confirm(f"Replace {path} with this backup?")
+
+    paths = UnflushedPaths(path, storage._settings.unflushed_dir)
+    restored = restore(backup, paths, SystemClock(), agrees)
+    if restored is None:
+        return EXIT_NEGATIVE
+    if args.json:
+        version = restored.report.schema_version
+        print_json({"restored": path, "version": version, "set_aside": restored.set_aside})
+    else:
+        say(f"restored {path}")
+        if restored.set_aside is not None:
+            say(f"the replaced files are kept as {restored.set_aside}*")
+    return EXIT_OK
+
+
+def upgrade_storage(args: Namespace) -> int:
+    storage, copy = find_storage(args, load_app(args)), None
+    levels: list[dict[str, int]]
+    if isinstance(storage, PostgresStorage):
+        from bunqueue_py.engines.postgres.schema import upgrade
+
+        require_schema(storage)
+        levels = [level._asdict() for level in upgrade(storage)]
+    else:
+        version = maintenance.upgrade(storage.real_path, SystemClock())
+        levels = [{"version": version}, {"version": database.VERSION}]
+        if version < database.VERSION:
+            copy = database.migration_backup(storage.real_path, version)
+    before, after = (", ".join(f"{key} {n}" for key, n in level.items()) for level in levels)
+    if args.json:
+        print_json(
+            {"upgraded": before != after, "from": levels[0], "to": levels[1], "backup": copy}
+        )
+    elif before == after:
+        say(f"nothing to upgrade: the schema has {after}")
+    else:
+        say(f"upgraded the schema from {before} to {after}")
+        if copy is not None:
+            say(f"older releases need the backup {copy}")
+    return EXIT_OK
+
+
+def move_queues(args: Namespace) -> int:
+    if args.file is None and (app := load_app(args)) is not None:
+        args.file = file_of(app)._path
+    elif args.file is None or args.app:
+        raise ValidationError("move takes either FILE or --app, and then the ADDRESS")
+    if args.at or args.serializer:
+        raise ValidationError(
+            "move takes no --at, and no --serializer: it does not decode job data"
+        )
+    if is_postgres_address(args.file) or not is_postgres_address(args.address):
+        raise ValidationError("move goes from a file to a database: move jobs.db postgresql://...")
+    storage = database_at(args.address)
+    from bunqueue_py.engines.postgres.move import move
+
+    moved = move(args.file, storage)
+    if args.json:
+        print_json(moved._asdict())
+    else:
+        say(
+            f"moved {counted(moved.jobs, 'job')}, {counted(moved.schedules, 'schedule')} and "
+            f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
+        )
+    say("the file is unchanged: do not run workers on it again, or its jobs will run twice")
+    return EXIT_OK
