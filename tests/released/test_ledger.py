@@ -9,16 +9,18 @@ import os
 import subprocess
 import sys
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from bunqueue_py import PostgresStorage, QueueManager
+from bunqueue_py import PostgresStorage, QueueManager, StorageError
 from bunqueue_py.engines.postgres.schema import CURRENT, stored_level
 from tests.engines.postgres import tools
 from tests.support import ROOT
 from tests.support.old_releases import export_release
+from tests.support.postgres_server import find_programs, needs_programs
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -39,7 +41,7 @@ def old_package(tmp_path_factory):
     return export_release(RELEASE, tmp_path_factory.mktemp("release"))
 
 
-def create_schema(package, url):
+def open_with(package, url):
     program = "import sys, bunqueue_py; bunqueue_py.QueueManager(sys.argv[1]).close()"
     subprocess.run([sys.executable, "-c", program, url], cwd=package, check=True, timeout=TIMEOUT)
 
@@ -161,7 +163,7 @@ class Shop:
 def shop(old_package, address, url, schema, role, sql):
     """The last release has created the schema. Processes use a role that does not own it."""
     pytest.importorskip("pydantic")
-    create_schema(old_package, url)
+    open_with(old_package, url)
     grant_as_in_the_manual(sql, schema, role)
     with ExitStack() as cleanup:
         yield Shop({"old": old_package, "new": ROOT}, address, schema, role, sql, cleanup)
@@ -215,6 +217,26 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
     assert checked_totals("rollback", shop, url)["begun by new, finished by old"] > 0
 
 
+@needs_programs
+def test_pg_dump_delays_the_upgrade_and_not_the_old_processes(shop, url, address, schema):
+    shop.start("old", "producer", "worker")
+    command = [find_programs() / "pg_dump", "--schema", schema, address]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as dump:
+        # The dump has its locks when it begins to write, and keeps them while the pipe is full.
+        dump.stdout.read(1)
+        with pytest.raises(StorageError, match=r"\(pg_dump\) holds .*Lock on bunqueue_schema"):
+            QueueManager(PostgresStorage(url, timeout=1))
+        with ThreadPoolExecutor(1) as pool:
+            opening = pool.submit(QueueManager, PostgresStorage(url, timeout=TIMEOUT))
+            shop.await_progress()
+            assert not opening.done()
+            dump.communicate()
+            opening.result().close()
+    assert dump.returncode == 0
+    shop.finish("old")
+    checked_totals("upgrade during pg_dump", shop, url)
+
+
 # -- the shape of an upgraded schema ---------------------------------------------------------------
 
 FUNCTIONS = """
@@ -259,7 +281,7 @@ def catalog(sql, schema, *queries):
 
 
 def test_an_upgrade_keeps_the_signatures_and_columns_of_the_release(old_package, url, sql, schema):
-    create_schema(old_package, url)
+    open_with(old_package, url)
     signatures, columns = catalog(sql, schema, FUNCTIONS, ENUMS), catalog(sql, schema, COLUMNS)
     QueueManager(url).close()
     assert signatures - catalog(sql, schema, FUNCTIONS, ENUMS) == set()
@@ -276,7 +298,7 @@ def test_an_upgrade_keeps_the_signatures_and_columns_of_the_release(old_package,
 
 def test_an_upgraded_schema_equals_a_new_one(old_package, url, sql, schema, role):
     everything = (FUNCTIONS, COLUMNS, ENUMS, DEFINITIONS, GRANTS)
-    create_schema(old_package, url)
+    open_with(old_package, url)
     grant_as_in_the_manual(sql, schema, role)
     QueueManager(url).close()
     upgraded = catalog(sql, schema, *everything)
@@ -285,3 +307,19 @@ def test_an_upgraded_schema_equals_a_new_one(old_package, url, sql, schema, role
     QueueManager(url).close()
     grant_as_in_the_manual(sql, schema, role)
     assert upgraded == catalog(sql, schema, *everything)
+
+
+def test_a_manager_repairs_a_renamed_schema_that_the_release_has_opened(
+    old_package, url, sql, schema
+):
+    QueueManager(url).close()
+    expected = catalog(sql, schema, DEFINITIONS)
+    sql(f"drop schema {schema} cascade")
+    QueueManager(f"{url}_before").close()
+    sql(f"alter schema {schema}_before rename to {schema}")
+
+    open_with(old_package, url)  # replaces all functions with its own
+    assert stored_level(PostgresStorage(url)) == RELEASED_LEVEL
+    QueueManager(url).close()
+    assert stored_level(PostgresStorage(url)) == CURRENT
+    assert catalog(sql, schema, DEFINITIONS) == expected
