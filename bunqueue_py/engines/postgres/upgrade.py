@@ -25,12 +25,11 @@ from bunqueue_py.storage.postgres import PostgresStorage
 
 TABLE_LOCK_MS = 50
 """How long one try waits for a table. The calls of workers queue up behind that try."""
-UPGRADE_LOCK_MS = 2_000
-"""How long one try waits for the upgrade of another process. If that process builds an index, it
-waits for the try in turn."""
 PAUSE_S = 0.45
+"""The pause between two tries, in which the workers catch up."""
 LONG_WAIT_S = 30
-"""The least time that one statement, or the upgrade of another process, may take."""
+"""How long a process waits for one statement, or for the upgrade of another process. A longer
+`timeout` of the storage extends this."""
 
 _LOCK_ERRORS = ("55P03", "40P01")
 """Lock timeout and deadlock."""
@@ -55,7 +54,8 @@ select oid, 'function', oid::regprocedure::text, proname, proowner,
 from pg_proc where pronamespace = $1::regnamespace
 """
 
-# The statements that give each object not in $2 the owner and the grants of an old one of its kind.
+# Returns statements that give each new object the owner and the grants of `job`, `positions` or
+# `add_ready_job`, whichever is of its kind. $2 lists the objects that are not new.
 # Tables come before sequences, because an identity sequence changes its owner only with its table.
 _INHERIT = f"""
 with objects as ({_OBJECTS})
@@ -81,8 +81,13 @@ select json_agg(json_build_array(virtualtransaction, pid, application_name, mode
 from pg_locks join pg_stat_activity using (pid) left join pg_class on pg_class.oid = relation
 where granted and datname = current_database() and pid <> pg_backend_pid() and (
   relnamespace = to_regnamespace($1) and relkind in ('r', 'v')
-  or locktype = 'virtualxid' and backend_xmin is not null
-    and wait_event is distinct from 'advisory')
+  or locktype = 'virtualxid' and backend_xmin is not null)
+"""
+
+_UPGRADER = """
+select pid from pg_locks join pg_database d on d.oid = database
+where locktype = 'advisory' and granted and datname = current_database()
+  and (classid::bigint << 32) | objid::bigint = hashtextextended($1, 0)
 """
 
 
@@ -209,14 +214,14 @@ class Upgrade:
             function_names(),
         )
         db.run(";".join(f"alter function {name} set {self._path} {_SETTINGS}" for name in called))
-        # their callers set it: `change_unless_locked`, and the application
+        # `change_unless_locked` and the application set their own lock timeouts for these two.
         for name in ("add_jobs", "add_jobs_joined"):
             db.run(f"alter function {name} reset lock_timeout")
         db.run("update bunqueue_schema set revision = $1", CURRENT.revision)
 
     def _build_index(self, name: str, statement: str) -> None:
-        """A concurrent build cannot be part of a transaction, so it gets a connection of its own.
-        Its waits hold up no worker, so they may be long."""
+        """Builds an index on a second connection, because a concurrent build cannot be part of a
+        transaction. A build that waits for a lock holds up no worker, so it may wait long."""
         db, index = self._db, f"{self._db.quoted}.{name}"
         if db.value("select indisvalid from pg_index where indexrelid = to_regclass($1)", index):
             return
@@ -226,7 +231,7 @@ class Upgrade:
         self._last_script = statement
         with closing(db.address.connect()) as builder:
             run = partial(builder.run, values=None, should_abort=lambda: False)
-            # behind a pooler, other clients would get these settings
+            # Behind a pooler, other clients would inherit these settings.
             if builder.is_direct(lambda: False):
                 run(f"set lock_timeout = {round(db.timeout_s * 1000)}; set statement_timeout = 0")
             run(f"drop index concurrently if exists {index}")  # the remains of a failed build
@@ -243,42 +248,53 @@ class Upgrade:
         # The lock for upgrades stays held between the tries, so that only one process at a time
         # gets in the way of the workers.
         db.run(f"set local lock_timeout = {TABLE_LOCK_MS}; savepoint try")
-        if is_needed and not self._retry(change, "rollback to try", db.timeout_s):
+        if is_needed and not self._retry(change):
             raise self._gave_up(self._describe_holder())
         db.run("commit")
         return is_needed
 
     def _begin(self) -> None:
-        """Begins a transaction that keeps other processes from changing the schema."""
-        db = self._db
-        # the role's timeouts are meant for the application's queries
-        begin = (
-            f"{BEGIN}; set local statement_timeout = 0; set local lock_timeout = {UPGRADE_LOCK_MS};"
-            f"set local {self._path}; set local check_function_bodies = off;"
-            f"select pg_advisory_xact_lock(hashtextextended('{db.name} migration', 0))"
-        )
-        if not self._retry(partial(db.run, begin), "rollback", db.statement_timeout_s):
-            raise self._gave_up("another process holds the advisory lock for upgrades")
+        """Begins a transaction that keeps other processes from changing the schema.
 
-    def _retry(self, action: Callable[[], object], undo: str, seconds: float) -> bool:
-        """Repeats the action until it gets its locks, or until `seconds` have passed. Runs the
-        statement `undo` after each failure."""
-        deadline = elapsed.monotonic() + seconds
+        This process waits for its turn outside of a transaction. Otherwise, behind a pooler, a few
+        waiting processes would occupy all the connections that the workers need.
+        """
+        db, lock = self._db, f"{self._db.name} migration"
+        deadline = elapsed.monotonic() + db.statement_timeout_s
+        while True:
+            # The role's timeouts are meant for the application's queries.
+            db.run(
+                f"{BEGIN}; set local statement_timeout = 0; set local lock_timeout = 0;"
+                f"set local {self._path}; set local check_function_bodies = off"
+            )
+            if db.value("pg_try_advisory_xact_lock(hashtextextended($1, 0))", lock):
+                return
+            db.run("rollback")
+            if elapsed.monotonic() >= deadline:
+                pid = db.value(_UPGRADER, lock)
+                holder = f"the server process {pid}" if pid else "another process"
+                raise self._gave_up(f"{holder} holds the advisory lock for upgrades")
+            threading.Event().wait(PAUSE_S)
+
+    def _retry(self, change: Callable[[], None]) -> bool:
+        """Repeats the change until it gets its locks. Returns False after the storage's timeout."""
+        deadline = elapsed.monotonic() + self._db.timeout_s
         while True:
             try:
-                action()
+                change()
                 return True
             except ServerError as error:
                 if error.code not in _LOCK_ERRORS:
                     raise
-            self._db.run(undo)
+            self._db.run("rollback to try")
             if elapsed.monotonic() >= deadline:
                 return False
             threading.Event().wait(PAUSE_S)
 
     def _describe_holder(self) -> str:
-        """The server does not say which lock has timed out. So this looks for a transaction that
-        outlasts a pause, at best one with a lock on a table that the last script names."""
+        """Names the transaction that is in the way. The server does not say which lock has timed
+        out, so this looks for transactions that outlast a pause, and prefers one that has locked a
+        table which the last script names."""
         db = self._db
         earlier = db.value(_HOLDERS, db.quoted) or []
         threading.Event().wait(PAUSE_S)

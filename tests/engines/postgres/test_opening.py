@@ -229,8 +229,8 @@ def test_a_first_start_waits_for_a_concurrent_one_despite_the_timeouts_of_the_ro
     schema = f"short_{limit}"
     storage = PostgresStorage(f"{server.address}&options=-c{limit}%3D1000", schema=schema)
     waited = (
-        "select from pg_stat_activity where wait_event = 'advisory' "
-        "and query_start < now() - interval '1.1 s'"
+        "select from pg_stat_activity where query = 'rollback' "  # the end of a try
+        "and query_start > backend_start + interval '1.1 s'"
     )
     with ThreadPoolExecutor(1) as pool, psycopg.connect(server.address) as other:
         other.execute(f"select pg_advisory_xact_lock(hashtextextended('{schema} migration', 0))")

@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -81,6 +82,29 @@ def test_jobs_results_and_events_pass_between_managers(server, pooler, direct):
         until(lambda: runner.health().ok, "it is healthy")
         assert adder.verify().ok
     assert "statement: prepare" not in server.log.read_text()
+
+
+def test_processes_that_wait_for_an_upgrade_leave_the_pool_to_the_workers(server, pooler):
+    waiting = "select count(*) from pg_locks where locktype = 'advisory' and not granted"
+    with (
+        QueueManager(pooler, background=False) as running,
+        ThreadPoolExecutor(4) as pool,
+        psycopg.connect(server.address) as report,
+    ):
+        server.sql("update bunqueue.bunqueue_schema set revision = 0")
+        report.execute("select from bunqueue.bunqueue_schema")
+        server.log.write_text("")
+        openings = [pool.submit(lambda: QueueManager(pooler).close()) for _ in range(4)]
+
+        def has_retried():
+            assert server.sql(waiting) == [(0,)]  # each would occupy a connection of the pool
+            running.push("q")
+            return server.log.read_text().count("rollback to try") >= 2
+
+        until(has_retried, "the upgrade has tried twice")
+        report.rollback()
+        for opening in openings:
+            opening.result(TIMEOUT)
 
 
 def test_calls_survive_a_server_restart_behind_the_pooler(server, pooler):

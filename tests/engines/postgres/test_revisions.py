@@ -1,6 +1,8 @@
 """Applying a revision beside running processes. The tests play a later release by adding a script
 to those of this one."""
 
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -214,3 +216,46 @@ def test_several_processes_apply_a_revision_once(running, storage, later_release
         list(pool.map(open_once, [storage] * 3))
     assert caplog.text.count("was upgraded") == 1
     run_a_job(running)
+
+
+LATER_PROGRAM = """
+import sys
+from bunqueue_py import PostgresStorage, QueueManager
+from bunqueue_py.engines.postgres import schema, scripts, upgrade
+
+address, name, revision = sys.argv[1:]
+schema.CURRENT = upgrade.CURRENT = scripts.CURRENT._replace(revision=scripts.CURRENT.revision + 1)
+upgrade.scripts = lambda folder: scripts.scripts(folder) + [revision] * (folder == "revisions")
+QueueManager(PostgresStorage(address, schema=name))
+"""
+
+
+def test_an_upgrade_that_is_killed_during_an_index_build_can_be_repeated(
+    running, address, storage, schema, sql, later_release
+):
+    index = f"from pg_index where indexrelid = to_regclass('{schema}.job_by_name')"
+    command = [sys.executable, "-c", LATER_PROGRAM, address, schema, TABLE + INDEX]
+    with psycopg.connect(address) as application:
+        with running.joining(application):
+            running.push("other")  # the build waits for this transaction
+        with subprocess.Popen(command) as process:
+            try:
+                until(lambda: value(sql, f"select exists (select {index})"), "the build begins")
+            finally:
+                process.kill()
+        run_a_job(running)
+        assert schema_module.stored_level(storage) == NOW
+    with later_release(TABLE + INDEX):
+        open_once(storage)
+    assert schema_module.stored_level(storage) == NEXT
+    assert value(sql, f"select indisvalid {index}")
+
+
+def test_the_error_names_the_process_whose_upgrade_is_in_the_way(
+    running, address, schema, later_release, monkeypatch
+):
+    monkeypatch.setattr(upgrade, "LONG_WAIT_S", 1)
+    with later_release(TABLE), psycopg.connect(address) as other:
+        other.execute(f"select pg_advisory_xact_lock(hashtextextended('{schema} migration', 0))")
+        with pytest.raises(StorageError, match=rf"process {other.info.backend_pid} .* upgrades"):
+            open_once(PostgresStorage(address, schema=schema, timeout=1))
