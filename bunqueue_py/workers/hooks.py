@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, contextmanager
 from inspect import isasyncgenfunction, iscoroutine, iscoroutinefunction, isgeneratorfunction
 from types import TracebackType
 from typing import Any
@@ -120,8 +120,9 @@ class _HookRun:
         """Suppresses the end of the generator, and `thrown`, which the caller raises anyway."""
         trace: TracebackType | None = None if thrown is None else thrown.__traceback__
         try:
-            with suppress(StopIteration, StopAsyncIteration):
-                yield
+            yield
+        except (StopIteration, StopAsyncIteration):
+            pass  # `suppress` would replace an exception group by a copy
         except BaseException as error:
             # Python replaces these two when they leave a generator
             is_replaced = isinstance(thrown, (StopIteration, StopAsyncIteration))

@@ -1,6 +1,7 @@
 """Hooks around the runs of handlers and tasks."""
 
 import asyncio
+import sys
 import threading
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -219,3 +220,32 @@ def test_the_hook_of_a_batch_gets_the_list(queue):
         pytest.raises(JobFailedError, match="2 jobs"),
     ):
         jobs[1].result(TIMEOUT)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs ExceptionGroup")
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_exception_group_passes_through_hooks_unchanged(h, is_async):
+    class Refused(ExceptionGroup):  # noqa: F821
+        pass
+
+    raised, seen = Refused("two fields", [KeyError("a"), StopIteration()]), []
+
+    def hook(job):
+        try:
+            yield
+        except Exception as error:
+            seen.append(error)
+            raise
+
+    def refuse(job):
+        raise raised
+
+    async def refuse_async(job):
+        raise raised
+
+    job = h.queue("q").add("n", attempts=3)
+    h.worker("q", refuse_async if is_async else refuse, around=[hook, hook], no_retry_on=Refused)
+    h.run_until_idle()
+    assert seen == [raised, raised]
+    assert job.refresh().state == "failed"
+    assert "Raised by the hook" not in "".join(job.stacktrace)
