@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterable, Generator, Iterable
-from contextlib import suppress
-from functools import partial
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import (
+    BacklogFullError,
     BunqueueError,
     JobFailedError,
     JobNotFoundError,
     JobStateError,
+    ManagerClosedError,
+    ResultExpiredError,
     ValidationError,
 )
 from bunqueue_py.job import Job
+from bunqueue_py.model.events import DirectMailbox, RawEvent
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, checked_bool, checked_int
 from bunqueue_py.types import Duration, JobState
 
@@ -33,6 +37,53 @@ _Input = tuple[Any, ...] | Exception | None
 _STARTED = (JobState.ACTIVE, JobState.COMPLETED, JobState.FAILED)
 
 
+class _KeptResults:
+    """Keeps the encoded results of a map's jobs from their completion until they are read. The
+    engine's own results are limited, and later results may push earlier ones out."""
+
+    def __init__(self) -> None:
+        #: by id, the result of each unread job; `None` until it has one
+        self.results: dict[str, bytes | None] = {}
+        #: the size of the largest result so far
+        self.largest = 1
+        #: during an add, the results of all jobs, because the ids of ours are not known yet
+        self._early: dict[str, bytes] | None = None
+        self._engine: Engine | None = None
+        self.unsubscribe: Callable[[], None] = lambda: None
+
+    @contextmanager
+    def adding(self, engine: Engine, queue: str) -> Iterator[list[Job]]:
+        """The block appends the jobs that it adds to the list."""
+        # a database keeps results whatever their size
+        if engine is not self._engine and not engine.is_remote:
+            self.unsubscribe()
+            self._engine = engine
+            mailbox = DirectMailbox(self._note_result)
+            self.unsubscribe = engine.listen(mailbox, queue, frozenset({"completed"}))
+        jobs: list[Job] = []
+        self._early = early = dict[str, bytes]()
+        try:
+            yield jobs
+            for job in jobs:
+                self.results.setdefault(job.id, None)
+                if job.id in early:
+                    self._keep(job.id, early[job.id])
+        finally:
+            self._early = None
+
+    def _note_result(self, event: RawEvent) -> None:
+        job_id, data, early = event[2], (event[5] or {}).get("result"), self._early
+        if job_id is not None and data is not None:
+            if early is not None:
+                early[job_id] = data
+            if job_id in self.results:
+                self._keep(job_id, data)
+
+    def _keep(self, job_id: str, data: bytes) -> None:
+        self.results[job_id] = data
+        self.largest = max(self.largest, len(data))
+
+
 class Window:
     """The jobs of one `map` whose results are unread, in the order of their inputs."""
 
@@ -45,26 +96,28 @@ class Window:
         self._timeout_ms, self._deadline = timeout_to_ms(timeout), 0
         self._return_exceptions = checked_bool(return_exceptions, "return_exceptions")
         self._jobs: deque[Job] = deque()
+        #: the inputs that were read, but did not fit into the backlog yet
+        self._unadded: list[JobSpec] = []
+        #: how few jobs must be unread before `_unadded` is tried again
+        self._retry_at = self._size
+        self._kept = _KeptResults()
 
     def results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
         manager, rest = self._begin(self._task._tasks.manager), iter(inputs)
         try:
             while True:
-                if specs := self._specs(islice(rest, self._room())):
-                    self._add(specs)
+                if self._prepare(islice(rest, self._room())):
+                    self._add()
                 if not self._jobs:
                     return
                 try:
                     result = self._jobs[0].result(self._time_left())
-                except JobFailedError as error:
-                    if not self._return_exceptions:
-                        raise
-                    result = error
-                self._jobs.popleft()
+                except BunqueueError as error:
+                    result = self._result_after(error)
+                self._forget_first()
                 yield result
         finally:
-            if self._jobs:
-                manager._outside_locks(self._remove_waiting)
+            manager._outside_locks(self._close)
 
     async def results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
         import asyncio
@@ -76,26 +129,24 @@ class Window:
         adding: asyncio.Future[None] | None = None
         try:
             while True:
-                if specs := self._specs(await self._take(inputs)):
+                if self._prepare(await self._take(inputs)):
                     # a cancelled add still takes effect, and its jobs must be removed too
-                    adding = asyncio.ensure_future(manager._add_async(partial(self._add, specs)))
+                    adding = asyncio.ensure_future(manager._add_async(self._add))
                     await asyncio.shield(adding)
                 if not self._jobs:
                     return
                 try:
                     result = await manager.wait_for_async(self._jobs[0], self._time_left())
-                except JobFailedError as error:
-                    if not self._return_exceptions:
-                        raise
-                    result = error
-                self._jobs.popleft()
+                except BunqueueError as error:
+                    result = self._result_after(error)
+                self._forget_first()
                 yield result
         finally:
             reading.cancel()
             if adding is not None and not adding.done():
                 await asyncio.wait([adding])
-            if self._jobs:
-                await manager._call_async(self._remove_waiting)
+            with suppress(ManagerClosedError):
+                await manager._call_async(self._close)
 
     async def _take(self, inputs: asyncio.Queue[_Input]) -> list[tuple[Any, ...]]:
         """The inputs that have arrived. Waits for one only if there is no job to wait for."""
@@ -123,26 +174,64 @@ class Window:
         return manager
 
     def _room(self) -> int:
-        """How many jobs to add now. Adding half a window at once is faster than single adds."""
-        return self._size - len(self._jobs) if len(self._jobs) <= self._size // 2 else 0
+        """How many inputs to read now. Adding half a window at once is faster than single adds."""
+        fitting = self._manager._config.max_completed_bytes // 2 // self._kept.largest
+        size, unread = max(1, min(self._size, fitting)), len(self._jobs)
+        return size - unread if unread <= size // 2 and not self._unadded else 0
 
-    def _specs(self, inputs: Iterable[tuple[Any, ...]]) -> list[JobSpec]:
-        return [self._task.spec(*arguments) for arguments in inputs]
+    def _prepare(self, inputs: Iterable[tuple[Any, ...]]) -> bool:
+        """Makes the specs of the inputs. Returns whether to add jobs now."""
+        self._unadded += [self._task.spec(*arguments) for arguments in inputs]
+        return bool(self._unadded) and len(self._jobs) <= self._retry_at
 
-    def _add(self, specs: list[JobSpec]) -> None:
-        try:
-            self._jobs += self._manager.push_batch(self._task.queue, specs)
-        except BunqueueError as error:
-            if isinstance(accepted := getattr(error, "accepted", None), (list, tuple)):
-                self._jobs += accepted
-            raise
+    def _add(self) -> None:
+        """Adds as many jobs as the backlog takes. The others wait until our own jobs make room."""
+        count = len(self._unadded)
+        while True:
+            try:
+                self._push(self._unadded[:count])
+            except BacklogFullError:
+                if count > 1:
+                    count //= 2
+                    continue
+                if not self._jobs:
+                    raise
+            else:
+                del self._unadded[:count]
+            self._retry_at = len(self._jobs) // 2 if self._unadded else self._size
+            return
+
+    def _push(self, specs: list[JobSpec]) -> None:
+        with self._kept.adding(self._manager.backend, self._task.queue) as jobs:
+            try:
+                jobs += self._manager.push_batch(self._task.queue, specs)
+            except BunqueueError as error:
+                if isinstance(accepted := getattr(error, "accepted", None), (list, tuple)):
+                    jobs += accepted
+                raise
+            finally:
+                self._jobs += jobs
+
+    def _result_after(self, error: BunqueueError) -> Any:
+        """What to yield after the wait for the first job has raised that error."""
+        data = self._kept.results.get(self._jobs[0].id)
+        if isinstance(error, (ResultExpiredError, JobNotFoundError)) and data is not None:
+            return self._manager.decode(data)
+        if isinstance(error, JobFailedError) and self._return_exceptions:
+            return error
+        raise error
+
+    def _forget_first(self) -> None:
+        self._kept.results.pop(self._jobs.popleft().id, None)
 
     def _time_left(self) -> float | None:
         if self._timeout_ms is None:
             return None
         return max(0, self._deadline - self._manager.backend.clock.timeline_ms()) / 1000
 
-    def _remove_waiting(self) -> None:
+    def _close(self) -> None:
+        """Removes the jobs that have not started."""
+        self._kept.unsubscribe()
         # a closed manager or an outage must not hide the error that has ended the map
         with suppress(BunqueueError):
             for job in self._jobs:

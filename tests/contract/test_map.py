@@ -9,6 +9,7 @@ from itertools import count, islice
 import pytest
 
 from bunqueue_py import (
+    BacklogFullError,
     BunqueueError,
     JobFailedError,
     JobSpec,
@@ -241,3 +242,40 @@ def test_no_asynchronous_add_opens_or_writes_a_storage_on_the_loop(engine, path,
         asyncio.run(main(opened if engine == "memory" else Tasks(opened)))
     assert len(threads) == 3 + (engine == "memory")
     assert threading.current_thread() not in threads
+
+
+@pytest.mark.parametrize("config", [ManagerConfig(max_completed_bytes=10_000)])
+@pytest.mark.parametrize("method", ["map", "amap"])
+def test_large_results_wait_for_a_slow_first_job_and_narrow_the_window(tasks, method):
+    others_are_done, read = threading.Event(), []
+
+    @tasks.task
+    def render(page):
+        if page == 0:
+            assert others_are_done.wait(TIMEOUT)
+        elif page == 19:
+            others_are_done.set()
+        return f"{page:2000}"
+
+    def pages():
+        for page in range(40):
+            read.append(tasks.manager.counts("q").waiting)
+            yield page
+
+    with tasks.workers(concurrency=2, prefetch=1):
+        if method == "map":
+            results = list(render.map(pages(), window=20))
+        else:
+            results = collect(render.amap(pages(), window=40))
+    assert list(map(int, results)) == list(range(40))
+    if method == "map" and not tasks.manager.backend.is_remote:
+        assert max(read[20:]) <= 2
+
+
+@pytest.mark.differs_on("postgres", "Backlog", reason="it refuses max_backlog_bytes")
+@pytest.mark.parametrize("config", [ManagerConfig(max_backlog_bytes=100)])
+def test_a_backlog_limit_slows_a_map_down(tasks, mapped):
+    with tasks.workers():
+        assert mapped(range(60)) == list(range(60))
+        with pytest.raises(BacklogFullError):
+            mapped([10**200])
