@@ -497,6 +497,8 @@ class ThreadExecutor(Executor):
                 self._shared_acks.append((job, data))
                 if not self._for_idle:
                     self._flush_shared(slot)
+                else:  # the next jobs of all slots may be long
+                    self._engine.beat_at(self._engine.clock.timeline_ms() + self._engine.batch_ms)
             else:
                 slot.unacked.append((job, data))
                 if not slot.prefetched or job._id in self._watched:
@@ -518,7 +520,7 @@ class ThreadExecutor(Executor):
         While `_for_idle` has jobs, a slot puts its ack into `_shared_acks` and takes the next job,
         so that short jobs share one call. The slot that finds no job calls this before it claims,
         pauses or ends. The lock makes it wait for acks that are being sent; otherwise a worker
-        could have more active jobs than slots.
+        could have more active jobs than slots. If all slots stay busy, `beat` calls this.
         """
         with self._shared_acks_lock:
             for _ in range(len(self._shared_acks)):
@@ -611,6 +613,8 @@ class ThreadExecutor(Executor):
                 begun += self._check_slot(slot, now)
             if begun:
                 self._engine.mark_begun(begun)
+            if self._shared_acks:
+                self._flush_shared(self.slots[0])
         finally:  # an ack that keeps failing must not cost the running jobs their locks
             renewed, due = self._renew(self._held_jobs())
         if self._claim_lock.is_kept or any(

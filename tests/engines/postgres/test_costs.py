@@ -139,6 +139,27 @@ def test_threads_share_claims_while_jobs_cannot_be_prefetched(manager, queue, cl
 
 
 @pytest.mark.threads
+def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
+    may_end = threading.Event()
+    first, second = queue.add_bulk([JobSpec("short"), JobSpec("long")])
+
+    def handler(job):
+        if job == first:
+            # as if this claim had also brought a job for a thread that is slow to take it
+            worker._executor._for_idle.append(queue._manager.pull(queue.name))
+        else:
+            may_end.wait(TIMEOUT)
+
+    worker = Worker(queue, handler, prefetch=1)
+    with worker:
+        try:
+            until(lambda: first.refresh().state == "completed", "the ack has arrived", 5)
+            assert second.refresh().state == "active"
+        finally:
+            may_end.set()
+
+
+@pytest.mark.threads
 def test_prefetching_resumes_after_jobs_with_a_timeout(queue, claims):
     queue.add_bulk([JobSpec("job", timeout=3600)] * 16 + [JobSpec("job")] * 100)
     with Worker(queue, lambda job: None, concurrency=4, prefetch=20):
