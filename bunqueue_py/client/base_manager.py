@@ -335,6 +335,7 @@ class BaseManager(QueueOperations):
             error,
             unrecoverable=unrecoverable,
             error_type=type_of_error(error),
+            wait_ms=self._engine.back_off_here(job, error) if isinstance(job, Job) else None,
         ).outcome
 
     def release(self, job: Job | str, *, token: str | None = None, delay: Duration = 0) -> bool:
@@ -781,7 +782,10 @@ class BaseManager(QueueOperations):
     def _save_step(
         self, job: Job, key: StepKey, status: StepStatus, value: bytes | None
     ) -> StepRow | None:
-        return self._engine.save_step(job._id, job.token, *key, status, value)
+        stands = self._engine.save_step(job._id, job.token, *key, status, value)
+        if stands is None:
+            job._forgive_attempts()
+        return stands
 
     def _start_step(self, job: Job, name: str, node: FlowNode) -> str:
         """Returns the id of the step's child, which an earlier call may have added."""
@@ -789,6 +793,7 @@ class BaseManager(QueueOperations):
             with suppress(DuplicateJobError):
                 # after a takeover, a child that has been deleted already comes back as `None`
                 if child := self.add_child(job, node, _step=name):
+                    job._forgive_attempts()
                     return child._id
         except JobStateError as error:
             raise LockError(str(error), job_id=job._id) from None

@@ -126,6 +126,11 @@ class Engine(Operations):
     def next_due(self) -> int | None:
         """When `run_pending` will have something to do, even without further calls."""
 
+    def back_off_here(self, job: Job, error: BaseException | str) -> int | None:
+        """The argument `wait_ms` of `fail`, for a run of this process. It is `None` if `fail` calls
+        the job's custom back-off in this process anyway."""
+        return None
+
     may_block: bool
     """Whether a call may have to wait for a disk, or for another process."""
 

@@ -276,6 +276,7 @@ class Operations(Queries):
         work_done: bool = False,
         cause: FailureReason = FailureReason.UNKNOWN,
         error_type: str | None = None,
+        wait_ms: int | None = None,
     ) -> FailResult:
         """Ends a run that failed. Counts the attempt, then schedules a retry or fails the job.
 
@@ -284,7 +285,7 @@ class Operations(Queries):
         could not be used. Then even a run that was declared lost fails its job while that is
         pending, so that the work is not done twice. Raises `StorageError` with `accepted` if a
         durable job has failed permanently and that could not be written yet. A dead letter keeps
-        `steps_to_redo(error)` for its retry.
+        `steps_to_redo(error)` for its retry. `wait_ms`: the back-off, if it is known already.
         """
 
     @abstractmethod

@@ -467,6 +467,7 @@ class Executor:
                 work_done=work_done,
                 error_type=type_of_error(error),
                 cause=cause or FailureReason.UNKNOWN,
+                wait_ms=self._engine.back_off_here(job, error),
             )
         except StorageError as problem:
             if not problem.accepted:

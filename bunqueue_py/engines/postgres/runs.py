@@ -341,6 +341,7 @@ def fail(
     work_done: bool = False,
     cause: FailureReason = FailureReason.UNKNOWN,
     error_type: str | None = None,
+    wait_ms: int | None = None,
 ) -> FailResult:
     run = engine.db.value(
         "select json_build_array(attempts_made - $._forgiven(extras), options::text, "
@@ -348,7 +349,8 @@ def fail(
         job_id,
         token,
     )
-    wait_ms = back_off(engine, run[0], run[1], error) if run and run[2] else 0
+    if wait_ms is None:
+        wait_ms = back_off(engine, run[0], run[1], error) if run and run[2] else 0
     stored_stack = trimmed(stack, options_from(run[1], 1).stack_trace_limit) if run else ()
     reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
     if undecodable_of(error) == job_id:

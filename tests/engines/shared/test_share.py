@@ -16,6 +16,7 @@ import pytest
 
 from bunqueue_py import (
     Ack,
+    Backoff,
     FlowNode,
     FlowProducer,
     ManagerClosedError,
@@ -31,6 +32,7 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
     Worker,
+    steps,
 )
 from bunqueue_py.engines.shared import channel, links, sharing, sockets, takeover
 from tests.engines.shared.programs import Program, impatient, program
@@ -826,3 +828,32 @@ def test_the_death_of_an_owner_is_detected_even_if_its_forked_child_is_alive(pat
             owner.read()
             owner.kill()
             until(lambda: "joined to" not in repr(manager), "it has taken over without a call")
+
+
+class Throttled(Exception):
+    hours = 1
+
+
+def by_error(attempt: int, error: Any) -> float:
+    """In a module that the owner cannot import."""
+    return attempt * error.hours * 3600
+
+
+def test_a_worker_computes_a_custom_back_off_itself(manager: QueueManager) -> None:
+    def handler(job: Any) -> None:
+        if job.attempt == 3:
+            steps.run("progress", int)  # the back-off begins anew
+        raise Throttled
+
+    def hours_to_wait() -> int:
+        return round((job.refresh().run_at - manager.now).total_seconds() / 3600)
+
+    job = manager.push("q", attempts=5, backoff=Backoff.custom(by_error))
+    manager.fail(manager.pull("q"), Throttled())
+    waits = [hours_to_wait()]
+    with Worker("q", handler, manager=manager):
+        for attempts in (2, 3):
+            job.promote()
+            until(lambda n=attempts: job.refresh().attempts_made == n, "the attempt has failed")
+            waits.append(hours_to_wait())
+    assert waits == [1, 2, 1]
