@@ -77,7 +77,7 @@ class JsonSerializer:
     def __init__(self) -> None:
         self._encode = _make_encode()
         self._tags = Tags()
-        self._registered: dict[type, None] = {}
+        self._registered: dict[str, type] = {}
 
     def register(self, cls: _Class) -> _Class:
         """Allows values of an `Enum` class, a dataclass or a pydantic model. Returns the class, so
@@ -85,13 +85,13 @@ class JsonSerializer:
 
         Values are stored with the module and name of the class. Enum members are stored by name,
         dataclass instances by their fields. Decoding does not call `__init__`, and fields that are
-        not stored get their defaults. A model is stored as its own JSON and validated when it is
-        decoded; one that would not be decoded as an equal model is refused. Raises
+        not stored get their defaults. A model is decoded with the same field values, or refused
+        when it is stored. A class that its module defines again replaces the earlier one. Raises
         `ValidationError` for another kind of class, or if the name is taken.
         """
         _check_registrable(cls)
-        self._tags.declare(cls)
-        self._registered[cls] = None
+        self._tags.redefine(cls)
+        self._registered[f"{cls.__module__}:{cls.__qualname__}"] = cls
         return cls
 
     def _allow(self, classes: Iterable[type]) -> None:
@@ -104,13 +104,14 @@ class JsonSerializer:
 
     def _adopt(self, other: JsonSerializer) -> None:
         """Registers the classes of another serializer, unless their names are taken."""
-        for cls in list(other._registered):
+        for path, cls in list(other._registered.items()):
             with suppress(ValidationError):
-                self.register(cls)
+                self._tags.declare(cls)
+                self._registered[path] = cls
 
     def registered(self) -> list[str]:
         """Returns the import paths of the registered classes, `module:qualified.name`."""
-        return [f"{cls.__module__}:{cls.__qualname__}" for cls in self._registered]
+        return list(self._registered)
 
     def dumps(self, value: Any) -> bytes:
         """Encodes a value as JSON in UTF-8. Raises `SerializationError` if a part of it has an

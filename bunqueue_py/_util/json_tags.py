@@ -39,8 +39,8 @@ MAX_DEPTH = 500
 
 _MICROSECOND = timedelta(microseconds=1)
 _SEQUENCES: dict[type, str] = {list: "list", tuple: "tuple", set: "set", frozenset: "frozenset"}
-_KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model"}
-"""The tags of the application's classes."""
+_KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model", "fields": "a model"}
+"""The tags of the application's classes. A model is stored as its own JSON, or by its fields."""
 _SCRIPTS = ("__main__", "__mp_main__")
 _FOR_DISPLAY = ContextVar("bunqueue_py decodes for display", default=False)
 _COPYABLE = (str, int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
@@ -107,6 +107,13 @@ class Tags:
                 "apart. Give one of them another name."
             )
         self._names[cls] = name
+
+    def redefine(self, cls: type) -> None:
+        """`declare` for a class whose definition may be running again, as in a notebook. A
+        decorator sees the new class while the module still has the old one."""
+        if isinstance(_loaded_class(cls.__module__, cls.__qualname__), type):
+            self._classes[f"{cls.__module__}.{cls.__qualname__}"] = cls
+        self.declare(cls, may_replace=True)
 
     def parts_of(self, value: Any) -> Collection[Any]:
         """The values directly inside a sequence, a set or a registered dataclass."""
@@ -191,7 +198,7 @@ class Tags:
                 return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
             elif kind is set or kind is frozenset:
                 return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
-            elif kind not in self._names and not self._is_new_version(kind):
+            elif kind not in self._names and not self._is_implied(kind):
                 base = _base_of(kind)
                 if base is not None:
                     top.put(_LEAVES[base](_as_base(child, base)))
@@ -202,25 +209,50 @@ class Tags:
             elif issubclass(kind, Enum):
                 top.put(["enum", self._names[kind], _member_key(child)])
             elif models.is_model(kind):
-                try:
-                    text, unset = models.dump(child)
-                except models.ModelError as error:
-                    raise _Refusal(str(error), error.path) from error.__cause__
-                unset = {path: ["list", *names] for path, names in unset.items()}
-                top.put(["model", self._names[kind], text, unset])
+                if (dumped := models.dump(child)) is None:
+                    return self._open_model(child)
+                unset = {path: ["list", *names] for path, names in dumped[1].items()}
+                top.put(["model", self._names[kind], dumped[0], unset])
             else:
                 return _OpenContainer(
                     child, _stored_fields(child), ["dataclass", self._names[kind]]
                 )
         return None
 
-    def _is_new_version(self, cls: type) -> bool:
-        """Allows a class that has replaced an allowed one, when its notebook cell ran again."""
-        if f"{cls.__module__}.{cls.__qualname__}" not in self._classes or _kind_of(cls) is None:
+    def _open_model(self, model: Any) -> _OpenContainer:
+        try:
+            notes, values = models.dump_fields(model)
+        except models.ModelError as error:
+            raise _Refusal(str(error), error.path) from None
+        head = ["fields", self._names[type(model)], json.dumps(notes, separators=(",", ":"))]
+        return _OpenContainer(model, iter(values.items()), head)
+
+    def _is_implied(self, cls: type) -> bool:
+        """Allows a class that has replaced an allowed one, when its notebook cell ran again, or
+        that a field of an allowed model names."""
+        if _kind_of(cls) is None:
             return False
-        with suppress(ValidationError):
-            self.declare(cls, may_replace=True)
+        if f"{cls.__module__}.{cls.__qualname__}" in self._classes:
+            with suppress(ValidationError):
+                self.declare(cls, may_replace=True)
+        else:
+            self._declare_classes_in_models()
         return cls in self._names
+
+    def _declare_classes_in_models(self) -> None:
+        """Runs only when a class is missing, because a model's fields may name classes that are
+        defined after the model was declared."""
+        for cls in models.classes_in_fields([c for c in list(self._names) if models.is_model(c)]):
+            kind = _kind_of(cls)
+            # A dataclass with a `__new__` of its own may hold data outside of its fields.
+            if (
+                kind == "dataclass"
+                and getattr_static(cls, "__new__") is not vars(object)["__new__"]
+            ):
+                continue
+            if kind is not None and cls not in self._names:
+                with suppress(ValidationError):
+                    self.declare(cls)
 
     def _build(self, node: list[Any]) -> Any:
         """Decodes one tagged array, whose items are decoded already."""
@@ -250,7 +282,9 @@ class Tags:
         if tag == "dataclass":
             return _instance(cls, node)
         try:
-            return models.load(cls, node[2], node[3])
+            if tag == "model":
+                return models.load(cls, node[2], node[3])
+            return _model(cls, json.loads(node[2]), _pairs(node[3:]))
         except models.ModelError as error:
             raise SerializationError(
                 f"The payload holds a {cls.__qualname__} that is no longer valid: "
@@ -260,19 +294,27 @@ class Tags:
     def _build_for_display(self, node: list[Any]) -> Any:
         if node[0] == "model":
             return json.loads(node[2])
+        if node[0] == "fields":
+            return models.shown_fields(json.loads(node[2]), _pairs(node[3:]))
         try:
             return self._object(node)
         except SerializationError:
-            return node[2] if node[0] == "enum" else dict(zip(node[2::2], node[3::2], strict=True))
+            return node[2] if node[0] == "enum" else _pairs(node[2:])
 
     def _class(self, name: str, tag: str) -> type:
         cls = self._classes.get(name) or self._moved_class(name)
+        if cls is None:
+            self._declare_classes_in_models()
+            cls = self._classes.get(name) or self._moved_class(name)
         if cls is None:
             raise SerializationError(
                 f"The payload holds {brief(str(name))}, which is not registered. Name the class in "
                 "a task's type hints, or declare it with serializer.register before reading."
             )
-        if _kind_of(cls) != tag:
+        newest = _loaded_class(cls.__module__, cls.__qualname__)
+        if isinstance(newest, type) and newest not in self._names and _replaces(newest, cls):
+            self.declare(cls := newest, may_replace=True)
+        if _kind_of(cls) != ("model" if tag == "fields" else tag):
             raise SerializationError(
                 f"The payload holds {brief(name)} as {_KINDS[tag]}, which it no longer is. "
                 f"Register {_KINDS[tag]} of that name to read it."
@@ -313,6 +355,11 @@ def _kind_of(cls: type) -> str | None:
     if models.is_model(cls):
         return "model"
     return "dataclass" if "__dataclass_fields__" in vars(cls) else None
+
+
+def _replaces(new: type, old: type) -> bool:
+    same_name = (new.__module__, new.__qualname__) == (old.__module__, old.__qualname__)
+    return same_name and _kind_of(new) == _kind_of(old)
 
 
 def _is_running_script(module: str) -> bool:
@@ -392,6 +439,8 @@ def _advice(kind: type) -> str:
             "Name exactly this class in the task's type hints, or declare it with "
             f"serializer.register({kind.__name__})."
         )
+    if hasattr(kind, "get_secret_value"):
+        return "A secret would be stored as plain text. Let the task look the secret up."
     if issubclass(kind, (bytearray, memoryview)):
         return "Convert it with bytes(...)."
     if kind is GeneratorType:
@@ -500,26 +549,47 @@ def _stored_fields(value: Any) -> Iterator[tuple[str, Any]]:
         raise _Refusal(f"a field of it has no value ({brief(str(fault))}).") from fault
 
 
-def _instance(cls: Any, node: list[Any]) -> Any:
-    """Creates an instance of a dataclass from its stored fields, without calling `__init__`."""
-    stored = dict(zip(node[2::2], node[3::2], strict=True))
-    missing = []
-    fields = {field.name: field for field in dataclasses.fields(cls)}
-    for name, field in fields.items():
-        if name in stored:
-            continue
-        if field.default is not dataclasses.MISSING:
-            stored[name] = field.default
+def _pairs(items: list[Any]) -> dict[str, Any]:
+    return dict(zip(items[::2], items[1::2], strict=True))
+
+
+def _add_defaults(
+    cls: Any, fields: dict[str, Any], stored: dict[str, Any], others: Collection[str] = ()
+) -> list[str]:
+    """Adds the fields that the class has gained since the value was stored, and returns their
+    names. `others` are names that may be stored without being fields."""
+    added = [name for name in fields if name not in stored]
+    for name in added:
+        field = fields[name]
+        if not isinstance(field, dataclasses.Field):
+            stored[name] = models.default_of(field, stored)
         elif field.default_factory is not dataclasses.MISSING:
             stored[name] = field.default_factory()
         else:
-            missing.append(name)
-    gone = [name for name in stored if name not in fields]
+            stored[name] = field.default
+    missing = [name for name in added if stored[name] is dataclasses.MISSING]
+    gone = [name for name in stored if name not in fields and name not in others]
     if gone or missing:
         raise SerializationError(
             f"The payload holds a {cls.__qualname__} of another shape. Fields that no longer "
             f"exist: {brief(repr(gone))}; without a value or default: {brief(repr(missing))}."
         )
+    return added
+
+
+def _model(cls: Any, notes: dict[str, Any], stored: dict[str, Any]) -> Any:
+    others = [*notes["extra"], *cls.__private_attributes__]
+    models.read_json_fields(cls, notes, stored)
+    notes["unset"].setdefault("", []).extend(_add_defaults(cls, cls.model_fields, stored, others))
+    return models.load_fields(cls, notes, stored)
+
+
+def _instance(cls: Any, node: list[Any]) -> Any:
+    """Creates an instance of a dataclass from its stored fields, without calling `__init__`."""
+    stored = _pairs(node[2:])
+    # A pydantic dataclass keeps the defaults that were given with `Field` in its own table.
+    own = vars(cls).get("__pydantic_fields__", {})
+    _add_defaults(cls, {f.name: own.get(f.name, f) for f in dataclasses.fields(cls)}, stored)
     instance = object.__new__(cls)
     for name, item in stored.items():
         object.__setattr__(instance, name, item)

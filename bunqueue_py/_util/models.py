@@ -1,14 +1,24 @@
-"""Stores pydantic models as their own JSON, without importing pydantic. No message here contains a
-value, since that may be a secret."""
+"""Stores pydantic models: as their own JSON if that gives the same values again, otherwise field by
+field. No message here contains a value, since that may be a secret."""
 
 from __future__ import annotations
 
 import dataclasses
+import json
+from collections import deque
 from collections.abc import Iterator
-from typing import Any
+from contextlib import suppress
+from datetime import datetime, time
+from enum import Enum
+from functools import cached_property, lru_cache
+from importlib import import_module
+from inspect import getattr_static
+from typing import Any, get_args, get_origin, get_type_hints
 
 Unset = dict[str, list[str]]
 """By the path of a model within the outermost one: its fields that were not set explicitly."""
+
+_SCALARS = frozenset({str, int, bool, type(None)})
 
 
 class ModelError(Exception):
@@ -23,36 +33,16 @@ def is_model(cls: type) -> bool:
     return hasattr(cls, "model_dump_json") and hasattr(cls, "model_validate_json")
 
 
-def dump(model: Any) -> tuple[str, Unset]:
-    """Raises `ModelError` unless `load` would return an equal model."""
-    unset = {
-        path: names
-        for path, each in _models_in(model)
-        if (names := [name for name in _fields(each) if name not in each.model_fields_set])
-    }
-    problems = []
-    # a field whose alias is only for output is read by its name
+def dump(model: Any) -> tuple[str, Unset] | None:
+    """The model's own JSON, or `None` unless `load` would return the same values."""
+    unset = _unset_in(model)
+    # A field whose alias is only for output is read by its name.
     for by_alias in (True, False):
-        try:
+        with suppress(Exception):  # The model's validators and serializers may raise anything.
             text = model.model_dump_json(by_alias=by_alias, round_trip=True, warnings=False)
-        except ValueError as error:
-            raise ModelError(f"the model has no JSON form ({error}).") from error
-        try:
-            copy = load(type(model), text, unset)
-        except ModelError as error:
-            problems.append(ModelError(f"it would not validate again ({error}).", error.path))
-            continue
-        if copy == model:
-            return text, unset
-        problems.append(
-            ModelError(
-                "it would not come back from the model's JSON as it is. Common causes are a "
-                "SecretStr, a subclass, a private attribute, a field of the type Any, an ambiguous "
-                "union and a validator that changes its value.",
-                _difference(model, copy),
-            )
-        )
-    raise problems[0]
+            if _is_same(model, load(type(model), text, unset)):
+                return text, unset
+    return None
 
 
 def load(cls: Any, text: str, unset: Unset) -> Any:
@@ -65,6 +55,128 @@ def load(cls: Any, text: str, unset: Unset) -> Any:
         faults = [(_path_of(fault["loc"]), fault["msg"]) for fault in error.errors()]
         reason = "; ".join(f"{path.lstrip('.') or cls.__name__}: {why}" for path, why in faults)
         raise ModelError(reason, faults[0][0]) from None
+    return _with_unset(model, unset)
+
+
+def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns notes for `load_fields`, and the values by name. A value that its field's type can
+    restore, such as a URL, is given as JSON. Raises `ModelError`."""
+    cls: Any = type(model)
+    fields, values = _fields(model), _parts(model)
+    extra = list(model.__pydantic_extra__ or ())
+    if missing := [name for name in fields if name not in vars(model)]:
+        advice = " A commit expires an ORM row: refresh the row, or pass its id." * _is_row(cls)
+        raise ModelError(f"the field has no value.{advice}", f".{missing[0]}")
+    for name in extra:
+        if name in fields or name in cls.__private_attributes__:
+            raise ModelError("an extra value has the name of a declared attribute.", f".{name}")
+    for name in () if _is_row(cls) else vars(model):
+        if name not in fields and not isinstance(getattr_static(cls, name, None), cached_property):
+            raise ModelError("the attribute is not a field and would be lost.", f".{name}")
+    as_json = []
+    for name in fields:
+        with suppress(Exception):  # The caller stores the value with tags, or says why it cannot.
+            adapter, value = _adapter(cls, name), [values[name]]
+            text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
+            if type(value[0]) not in _SCALARS and _is_same(value, adapter.validate_json(text)):
+                values[name] = text.decode()[1:-1]
+                as_json.append(name)
+    aliases = {n: f.serialization_alias for n, f in fields.items() if f.serialization_alias}
+    return {"json": as_json, "extra": extra, "unset": _unset_in(model), "aliases": aliases}, values
+
+
+def read_json_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> None:
+    """Replaces the values that `dump_fields` gave as JSON. Raises `ModelError`."""
+    for name in cls.model_fields.keys() & notes["json"]:
+        try:
+            (values[name],) = _adapter(cls, name).validate_json(f"[{values[name]}]")
+        except ValueError:
+            raise ModelError(f"{name}: the value does not fit the field's type") from None
+
+
+def load_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> Any:
+    """Creates a model without its validators, which have seen the values already."""
+    # SQLAlchemy adds its state to a row in `__init__`, which validates nothing there.
+    model = cls() if _is_row(cls) else cls.__new__(cls)
+    extra = {name: values.pop(name) for name in notes["extra"] if name not in cls.model_fields}
+    private = {name: values.pop(name) for name in cls.__private_attributes__ if name in values}
+    for name in cls.__private_attributes__.keys() - private.keys():
+        attribute = cls.__private_attributes__[name]
+        default = (attribute.default_factory or attribute.get_default)()
+        if default is not import_module("pydantic_core").PydanticUndefined:
+            private[name] = default
+    state = {
+        "__dict__": vars(model) | {name: values[name] for name in cls.model_fields},
+        "__pydantic_fields_set__": {*values, *extra},
+        "__pydantic_extra__": extra if extra or cls.model_config.get("extra") == "allow" else None,
+        "__pydantic_private__": private if cls.__private_attributes__ else None,
+    }
+    for name, part in state.items():
+        object.__setattr__(model, name, part)
+    return _with_unset(model, notes["unset"])
+
+
+def shown_fields(notes: dict[str, Any], values: dict[str, Any]) -> dict[str, Any]:
+    """Uses aliases like the model's own JSON, so that the dashboard hides the same keys."""
+    values |= {name: json.loads(values[name], parse_constant=str) for name in notes["json"]}
+    public = [name for name in values if name in notes["extra"] or not name.startswith("_")]
+    return {notes["aliases"].get(name, name): values[name] for name in public}
+
+
+def default_of(field: Any, values: dict[str, Any]) -> Any:
+    """The default of pydantic's `FieldInfo`, or `dataclasses.MISSING`."""
+    if field.is_required():
+        return dataclasses.MISSING
+    if getattr(field, "default_factory_takes_validated_data", False):
+        return field.default_factory(values)
+    return field.get_default(call_default_factory=True)
+
+
+def classes_in_fields(models: list[type]) -> list[type]:
+    """The classes that the fields of the models name, at any depth."""
+    pending: list[Any] = list(models)
+    seen: dict[int, Any] = {}
+    while pending:
+        hint = pending.pop()
+        if id(hint) in seen:
+            continue
+        seen[id(hint)] = hint
+        with suppress(Exception):  # A hint can be any expression.
+            if isinstance(hint, Enum):  # The member is an argument of `Literal`.
+                pending.append(type(hint))
+            elif get_origin(hint) or not isinstance(hint, type):
+                pending += [get_origin(hint), *get_args(hint)]
+                pending += [getattr(hint, name, None) for name in ("__value__", "__supertype__")]
+            elif is_model(hint):
+                model: Any = hint
+                model.model_rebuild(raise_errors=False)  # This resolves forward references.
+                pending += [field.annotation for field in model.model_fields.values()]
+            elif dataclasses.is_dataclass(hint) or hasattr(hint, "__total__"):
+                pending += get_type_hints(hint).values()
+    return [hint for hint in seen.values() if isinstance(hint, type) and not get_origin(hint)]
+
+
+@lru_cache(maxsize=1024)
+def _adapter(cls: Any, name: str) -> Any:
+    """Converts a list that holds the field's value. Pydantic takes no config for a bare model."""
+    hint = list.__class_getitem__(cls.model_fields[name].rebuild_annotation())
+    config = {"ser_json_inf_nan": "constants", "arbitrary_types_allowed": True}
+    return import_module("pydantic").TypeAdapter(hint, config=config)
+
+
+def _is_row(cls: type) -> bool:
+    return hasattr(cls, "_sa_class_manager")
+
+
+def _unset_in(model: Any) -> Unset:
+    return {
+        path: names
+        for path, each in _models_in(model)
+        if (names := [name for name in _fields(each) if name not in each.model_fields_set])
+    }
+
+
+def _with_unset(model: Any, unset: Unset) -> Any:
     for path, each in _models_in(model) if unset else ():
         each.model_fields_set.difference_update(unset.get(path, ()))
     return model
@@ -98,28 +210,67 @@ def _parts(value: Any) -> dict[Any, Any]:
 
 
 def _models_in(model: Any) -> Iterator[tuple[str, Any]]:
-    pending: list[tuple[tuple[Any, ...], Any]] = [((), model)]
-    seen = set()  # a cycle is left to pydantic, which refuses it
+    pending: list[tuple[tuple[Any, ...], tuple[int, ...], Any]] = [((), (), model)]
     while pending:
-        keys, value = pending.pop()
+        keys, outer, value = pending.pop()
+        if id(value) in outer:  # The encoder refuses the cycle later.
+            continue
         if is_model(type(value)):
             yield _path_of(keys), value
-        if len(keys) > 50:
-            if id(value) in seen:
-                continue
-            seen.add(id(value))
         pending += [
-            ((*keys, key), part)
+            ((*keys, key), (*outer, id(value)), part)
             for key, part in _parts(value).items()
             if not isinstance(part, (str, int, float))
         ]
 
 
-def _difference(original: Any, copy: Any) -> str:
-    """The path to the first part in which the two differ."""
-    if type(original) is type(copy):
-        copied = _parts(copy)
-        for key, part in _parts(original).items():
-            if key not in copied or part != copied[key]:
-                return _path_of((key,)) + _difference(part, copied.get(key))
-    return ""
+def _is_same(value: Any, copy: Any) -> bool:
+    """Compares part by part, because a class's own `==` may ignore fields. An equal value of
+    another type counts as the same, such as 0.0 for the default 0, unless one is an enum member."""
+    kind = type(value)
+    if kind in _SCALARS and kind is type(copy):
+        return bool(value == copy)
+    if isinstance(value, Enum) or isinstance(copy, Enum):
+        return kind is type(copy) and bool(value == copy)
+    if is_model(kind):
+        # A generic model equals the same model with type arguments.
+        return (
+            _origin(kind) is _origin(type(copy))
+            and (value.model_fields_set - copy.model_fields_set).isdisjoint(_fields(value))
+            and all(
+                _is_same(*(vars(m).get(name, ...) for m in (value, copy)))
+                for name in _fields(value)
+            )
+            and _is_same(value.__pydantic_extra__ or {}, copy.__pydantic_extra__ or {})
+            # Private attributes are not fields, so the class may say that they do not matter.
+            and (_is_same(value.__pydantic_private__, copy.__pydantic_private__) or value == copy)
+        )
+    if dataclasses.is_dataclass(kind):
+        return kind is type(copy) and _is_same(_parts(value), _parts(copy))
+    if isinstance(value, (dict, set, frozenset)):
+        if not isinstance(copy, dict if isinstance(value, dict) else (set, frozenset)):
+            return False
+        keys = {key: key for key in copy}
+        return len(value) == len(keys) and all(
+            key in keys
+            and _is_same(key, keys[key])
+            and (not isinstance(value, dict) or _is_same(value[key], copy[key]))  # type: ignore[index]
+            for key in value
+        )
+    for base in (list, tuple, deque):
+        if isinstance(value, base):
+            return (
+                isinstance(copy, base)
+                and len(value) == len(copy)
+                and all(map(_is_same, value, copy))
+            )
+    if isinstance(value, (datetime, time)) and isinstance(copy, (datetime, time)):
+        if value.utcoffset() is None:
+            return value == copy and value.fold == copy.fold
+        # In the hour that autumn repeats, Python calls a time unequal to those of all other zones.
+        return value == copy or value.isoformat() == copy.isoformat()
+    return bool(value == copy) or (kind is type(copy) and value != value and copy != copy)
+
+
+def _origin(cls: type) -> type:
+    return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls

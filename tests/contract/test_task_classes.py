@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 import sys
 from dataclasses import dataclass
+from datetime import datetime
 from enum import Enum
 from types import ModuleType
 from typing import TYPE_CHECKING, Annotated, Any, Literal, TypedDict
+from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -18,7 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 try:
-    from pydantic import BaseModel, Field, PrivateAttr, SecretStr
+    import pydantic
+    from pydantic import BaseModel, Field, HttpUrl, PrivateAttr, SecretStr
 except ImportError:
     pytest.skip("needs pydantic", allow_module_level=True)
 
@@ -61,6 +65,37 @@ class Account(BaseModel):
     password: SecretStr | None = None
     anything: Any = None
     _visits: int = PrivateAttr(0)
+
+
+class Login(BaseModel):
+    password: SecretStr
+
+    def __eq__(self, other):
+        return True
+
+
+class Upload(BaseModel):
+    user_id: int = Field(validation_alias="userId", serialization_alias="user")
+    copy_to: str = None
+    picture: bytes = b""
+    source: HttpUrl | None = None
+    most: float = float("inf")
+    parts: list[Part] = []
+    _token: str = "private"
+
+
+class Part(BaseModel):
+    size: Size = Field(validation_alias="partSize")
+
+
+class Visit(BaseModel):
+    at: datetime
+
+
+def upload():
+    return Upload(
+        userId=1, picture=b"\x89PNG", source="https://example.org/", parts=[{"partSize": 1}]
+    )
 
 
 @pytest.fixture
@@ -119,21 +154,142 @@ def with_visits():
     ("make", "path"),
     [
         (lambda: Account(password="hunter2"), "$.value.password"),
-        (lambda: Account(anything=(1, 2)), "$.value.anything"),
-        (lambda: Account(anything=object()), "$.value"),
-        (with_visits, "$.value._visits"),
-        (lambda: Order.model_construct(orderNumber="hunter2"), "$.value.orderNumber"),
+        (lambda: Login(password="hunter2"), "$.value.password"),
+        (lambda: Account(anything=[Color.RED]), "$.value.anything[0]"),
+        (lambda: Account(anything=object()), "$.value.anything"),
+        (lambda: Order.model_construct(note="hunter2"), "$.value.number"),
         (lambda: Order(orderNumber=1, lines=[GiftLine(item="tea")]), "$.value.lines[0]"),
     ],
 )
 def test_a_model_that_would_change_is_refused_with_its_field(h, tasks, make, path):
     @tasks.task
-    def take(value: Account | Order) -> None: ...
+    def take(value: Account | Order | Login) -> None: ...
 
     with pytest.raises(SerializationError) as caught:
         take.delay(make())
     assert (caught.value.path, h.manager.counts().total) == (path, 0)
     assert "hunter2" not in str(caught.value)
+
+
+def test_a_model_that_its_own_json_would_change_arrives_unchanged(h, tasks):
+    @tasks.task
+    def echo(account: Account) -> Account:
+        return account
+
+    for account in (with_visits(), Account(anything=(1, b"\x89PNG"))):
+        assert run(h, tasks, echo.delay(account)).result() == account
+
+
+def test_a_model_with_input_aliases_binary_data_and_loose_defaults_arrives(h, tasks):
+    @tasks.task
+    def echo(value: Upload) -> Upload:
+        return value
+
+    result = run(h, tasks, echo.delay(upload())).result()
+    assert (result, result.model_fields_set) == (upload(), upload().model_fields_set)
+
+
+def serializer_of(*classes):
+    serializer = JsonSerializer()
+    for cls in classes:
+        serializer.register(cls)
+    return serializer
+
+
+def test_only_allowed_models_and_the_classes_of_their_fields_are_built():
+    stored = serializer_of(Upload).dumps(upload())
+    assert serializer_of(Upload).loads(stored) == upload()
+    with pytest.raises(SerializationError, match="Upload, which is not registered"):
+        serializer_of(Part).loads(stored)
+    with pytest.raises(SerializationError, match="Line, which is not registered"):
+        serializer_of(Upload).loads(stored.replace(b".Part", b".Line"))
+
+
+def test_a_time_in_the_repeated_hour_keeps_its_instant():
+    serializer = serializer_of(Visit)
+    for fold in (0, 1):
+        at = datetime(2026, 10, 25, 2, 30, fold=fold, tzinfo=ZoneInfo("Europe/Berlin"))
+        assert serializer.loads(serializer.dumps(Visit(at=at))).at.timestamp() == at.timestamp()
+
+
+def test_a_model_that_contains_itself_twice_is_refused():
+    account = Account()
+    account.anything = [account, account]
+    with pytest.raises(SerializationError, match=r"\$\.anything\[0\]: it is a cycle"):
+        serializer_of(Account).dumps(account)
+
+
+@pytest.mark.slow
+def test_a_sqlmodel_row_arrives_unless_a_commit_has_expired_it(h, tasks):
+    sqlmodel = pytest.importorskip("sqlmodel")
+
+    class Base(sqlmodel.SQLModel, registry=sqlmodel.main.registry()): ...
+
+    class Customer(Base, table=True):
+        id: UUID = sqlmodel.Field(default_factory=uuid4, primary_key=True)
+        name: str | None = None
+
+    @tasks.task
+    def rename(customer):
+        customer.name += "!"
+        return customer.id.hex, customer.name
+
+    h.manager.backend.serializer.register(Customer)
+    engine = sqlmodel.create_engine("sqlite://")
+    Base.metadata.create_all(engine)
+    with sqlmodel.Session(engine) as session:
+        session.add(customer := Customer(name="Ada"))
+        session.commit()
+        with pytest.raises(SerializationError, match=r"customer\.id: .*refresh the row"):
+            rename.delay(customer)
+        session.refresh(customer)
+        assert run(h, tasks, rename.delay(customer)).result() == (customer.id.hex, "Ada!")
+    engine.dispose()
+
+
+def test_a_field_that_a_pydantic_dataclass_has_gained_gets_its_default():
+    @pydantic.dataclasses.dataclass
+    class Mail:
+        to: str
+
+    stored = serializer_of(Mail).dumps(Mail("ada"))
+
+    @pydantic.dataclasses.dataclass
+    class Mail:
+        to: str
+        is_urgent: bool = Field(default=False)
+        copies: list[str] = Field(default_factory=list)
+
+    assert serializer_of(Mail).loads(stored) == Mail("ada")
+
+    @pydantic.dataclasses.dataclass
+    class Mail:
+        to: str
+        subject: str = Field(min_length=1)
+
+    with pytest.raises(SerializationError, match=r"without a value or default: \['subject'\]"):
+        serializer_of(Mail).loads(stored)
+
+
+def test_a_model_stored_by_its_fields_gains_defaults_and_loses_no_field():
+    class Mail(BaseModel):
+        body: bytes
+
+    stored = serializer_of(Mail).dumps(Mail(body=b"\xff"))
+
+    class Mail(BaseModel):
+        body: bytes
+        copies: list[str] = []
+        _tries: int = 0
+
+    mail = serializer_of(Mail).loads(stored)
+    assert (mail, mail.model_fields_set) == (Mail(body=b"\xff"), {"body"})
+
+    class Mail(BaseModel):
+        text: str = ""
+
+    with pytest.raises(SerializationError, match=r"no longer exist: \['body'\]"):
+        serializer_of(Mail).loads(stored)
 
 
 def test_a_field_with_an_alias_for_output_survives(tasks):
