@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from argparse import Namespace
-from functools import lru_cache
-from importlib import import_module
+from contextlib import suppress
 from typing import Any
 
 from bunqueue_py._util.display import counted
@@ -14,13 +14,13 @@ from bunqueue_py.cli.commands import job_fields
 from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, print_json, print_lines, say
+from bunqueue_py.cli.task_arguments import build_arguments
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import merged_options
-from bunqueue_py.errors import BulkAddError, ValidationError
+from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.options import MAX_BATCH, JobSpec
 from bunqueue_py.tasks import Task
-from bunqueue_py.tasks.hints import hints_with_classes
 
 
 def add_jobs(args: Namespace) -> int:
@@ -30,7 +30,7 @@ def add_jobs(args: Namespace) -> int:
         raise ValidationError("--custom-id names one job, and cannot be used with --lines")
     location = find_location(args)
     task = _find_task(args, location.app)
-    payloads = _read_lines(args, task) if args.lines else [_read_one(args, task)]
+    payloads = _read_lines(args, task) if args.lines else {1: _read_one(args, task)}
     names = ("delay", "priority", "attempts", "custom_id")
     options = {name: getattr(args, name) for name in names if getattr(args, name) is not None}
     options = merged_options({} if task is None else task._options, options)
@@ -59,18 +59,31 @@ def add_jobs(args: Namespace) -> int:
 
 
 def _add(
-    args: Namespace, manager: QueueManager, payloads: list[Any], options: dict[str, Any]
+    args: Namespace, manager: QueueManager, payloads: dict[int, Any], options: dict[str, Any]
 ) -> list[Job]:
     if not args.lines:
-        job = manager.push(args.queue, payloads[0], name=args.name, **options)
+        job = manager.push(args.queue, payloads[1], name=args.name, **options)
         if job.duplicate:
             say(f"nothing was added: job {job.id} has this custom id or key, and is unfinished")
         return [job]
+    numbers = list(payloads)
+    specs = [JobSpec(args.name, data, **options) for data in payloads.values()]
     try:
-        return manager.push_batch(args.queue, [JobSpec(args.name, d, **options) for d in payloads])
-    except BulkAddError:
-        say("the jobs of the lines before the refused one were added")
+        jobs = manager.push_batch(args.queue, specs)
+    except BunqueueError as error:
+        if isinstance(error, BulkAddError):
+            say("the jobs of the lines before the refused one were added")
+        if entry := re.match(r"jobs\[(\d+)\]", str(error)):
+            outcome = "" if isinstance(error, BulkAddError) else "; nothing was added"
+            error.args = (f"line {numbers[int(entry[1])]}{str(error)[entry.end() :]}{outcome}",)
         raise
+    if duplicates := [str(n) for n, job in zip(numbers, jobs, strict=True) if job.duplicate]:
+        say(
+            f"added {counted(len(jobs) - len(duplicates), 'job')}, and skipped "
+            f"{counted(len(duplicates), 'line')} whose deduplication key another job has: "
+            f"{some_of(duplicates)}"
+        )
+    return jobs
 
 
 def _print_results(args: Namespace, manager: QueueManager, jobs: list[Job]) -> None:
@@ -110,40 +123,32 @@ def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
     )
 
 
-def _read_lines(args: Namespace, task: Task[..., Any] | None) -> list[Any]:
-    """Reads all lines first, so that a bad one adds nothing."""
-    payloads = []
+def _read_lines(args: Namespace, task: Task[..., Any] | None) -> dict[int, Any]:
+    """The data by line number. Reads all lines first, so that a bad one adds nothing."""
+    text, payloads = read_text(args.data or "-"), {}
+    line_end = "\r" if "\r" in text.strip() and "\n" not in text.strip() else "\n"
     # not `splitlines`, which also splits at characters that a JSON string may contain
-    for number, line in enumerate(read_text(args.data or "-").split("\n"), 1):
+    for number, line in enumerate(text.split(line_end), 1):
         if line.strip():
             try:
-                payloads.append(_checked(line, task))
+                payloads[number] = _checked(line, task)
             except ValidationError as error:
-                raise ValidationError(f"line {number}: {error}; nothing was added") from None
+                cause = _wrong_layout(text, line) or f"line {number}: {error}"
+                raise ValidationError(f"{cause}; nothing was added") from None
     if not 0 < len(payloads) <= MAX_BATCH:
         raise ValidationError(f"--lines takes 1 to {MAX_BATCH:,} lines, not {len(payloads):,}")
     return payloads
 
 
+def _wrong_layout(text: str, bad_line: str) -> str | None:
+    """Explains an input that is one JSON document rather than JSON Lines."""
+    with suppress(ValidationError):
+        if isinstance(parse_json(text), list):
+            return "the input is a JSON array, but --lines takes one job per line (jq -c '.[]')"
+        if bad_line.strip() != text.strip():
+            return "one JSON value spans several lines, but --lines takes one job per line (jq -c)"
+    return None
+
+
 def _checked(text: str, task: Task[..., Any] | None) -> Any:
-    data = parse_json(text)
-    if task is None:
-        return data
-    if not isinstance(data, dict | None):
-        raise ValidationError(f"give the arguments of {task.name!r} by name, as a JSON object")
-    try:
-        arguments = task._parameters.by_name((), data or {})
-        for name, hint in hints_with_classes(task._fn).items():
-            if name in arguments:
-                arguments[name] = _type_adapter(hint).validate_python(arguments[name])
-    except (TypeError, ValueError) as error:
-        raise ValidationError(" ".join(str(error).split())) from None
-    return arguments
-
-
-@lru_cache
-def _type_adapter(hint: Any) -> Any:
-    try:
-        return import_module("pydantic").TypeAdapter(hint)
-    except (ImportError, AttributeError):
-        raise ValidationError(f"install pydantic 2 to make a {hint} from JSON") from None
+    return parse_json(text) if task is None else build_arguments(task, text)

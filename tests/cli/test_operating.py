@@ -352,3 +352,113 @@ def test_add_validates_a_pydantic_model(command, shop):
     tasks = sys.modules["shop"].tasks
     with tasks.manager, tasks.workers():
         assert tasks.manager.wait_for(job_id, TIMEOUT) == 2
+
+
+BILLING = """
+from __future__ import annotations
+from dataclasses import dataclass
+from datetime import date, datetime
+from typing import TYPE_CHECKING
+from uuid import UUID
+from bunqueue_py import Deduplication, Tasks
+
+if TYPE_CHECKING:
+    from decimal import Decimal
+
+tasks = Tasks("jobs.db")
+
+@tasks.task
+def bill(day: date = None, at: datetime | None = None, key: UUID = None, note="", **sums: Decimal):
+    ...
+
+@tasks.task(deduplication=Deduplication("sync"))
+def sync(to): ...
+"""
+
+MODELS = """
+from decimal import Decimal
+from pydantic import BaseModel
+
+@dataclass
+class Purge:
+    dry_run: bool = False
+
+class Period(BaseModel, strict=True):
+    day: date
+
+class Transfer(BaseModel, extra="allow"):
+    amount: Decimal = Decimal(0)
+    period: Period | None = None
+
+@tasks.task
+def show(purge: Purge = None, transfer: Transfer = None, days: list[date] = ()): ...
+"""
+
+
+def built(command, task, text):
+    """The `repr` of the only argument that the job got, or the error."""
+    code, out, err = command("add", "--app", "shop:tasks", "default", task, text)
+    if code:
+        assert code == 2
+        return err
+    with sys.modules["shop"].tasks.manager as manager:
+        (value,) = manager.get_job(out.strip()).data.values()
+    return repr(value)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('{"day": "2030-01-02"}', "datetime.date(2030, 1, 2)"),
+        ('{"day": null}', "None"),
+        ('{"day": 20300102}', "day: 20300102 is not a date"),
+        ('{"at": "2030-01-02T03:04:00Z"}', "datetime.datetime(2030, 1, 2, 3, 4, tzinfo="),
+        ('{"at": "2030-01-02T03:04:05.1234567"}', "at: "),
+        ('{"key": "12345678123456781234567812345678"}', "UUID('12345678-1234-"),
+        ('{"note": "2030-01-02"}', "'2030-01-02'"),
+        ('{"net": 1.1234567890123456780}', "Decimal('1.1234567890123456780')"),
+        ('{"net": "much"}', "is not a Decimal"),
+    ],
+)
+def test_add_builds_standard_types_without_pydantic(command, shop, monkeypatch, text, expected):
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    shop(BILLING)
+    QueueManager("jobs.db").close()
+    assert expected in built(command, "bill", text)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('{"days": ["2030-01-02"]}', "[datetime.date(2030, 1, 2)]"),
+        ('{"purge": {"dryrun": true}}', "purge: there is no field dryrun"),
+        ('{"transfer": {"memo": "rent"}}', "memo='rent'"),
+        ('{"transfer": {"amount": 0.1}}', "Decimal('0.1')"),
+        ('{"transfer": {"amount": 1.123456789012345678}}', "write the number in quotes"),
+        ('{"transfer": {"amount": "1.123456789012345678"}}', "Decimal('1.123456789012345678')"),
+        ('{"transfer": {"period": {"day": "2030-01-02"}}}', "day=datetime.date(2030, 1, 2)"),
+        ('{"transfer": {"period": {"day": "2030-01-02", "x": 1}}}', "no field period.x"),
+    ],
+)
+def test_add_builds_classes_exactly_or_refuses(command, shop, text, expected):
+    pytest.importorskip("pydantic", "2.12")
+    shop(BILLING + MODELS)
+    QueueManager("jobs.db").close()
+    assert expected in built(command, "show", text)
+
+
+@pytest.mark.parametrize(
+    ("lines", "code", "expected"),
+    [
+        (b'[\n{"to": 1},\n{"to": 2}\n]', 2, "is a JSON array"),
+        (b'{\n"to": 1\n}', 2, "spans several lines"),
+        (b'{"to": 1}\n\n{"to": "\\ud83d"}', 2, "line 3: "),
+        (b'{"to": 1}\r{"to": 2}\r\r{"to": 3}\r', 0, "added 1 job, and skipped 2 lines"),
+    ],
+)
+def test_add_lines_names_the_cause_the_line_and_the_counts(command, shop, lines, code, expected):
+    shop(BILLING)
+    QueueManager("jobs.db").close()
+    done = command("add", "--app", "shop:tasks", "default", "sync", "--lines", stdin=lines)
+    assert (done[0], expected in done[2]) == (code, True), done
