@@ -508,7 +508,10 @@ class Job(JobSnapshot, Generic[R]):
         }
 
     def _gone(self) -> JobNotFoundError:
-        return JobNotFoundError(f"job {self._id} no longer exists", job_id=self._id)
+        return JobNotFoundError(
+            f"job {self._id} no longer exists, or its transaction has not committed",
+            job_id=self._id,
+        )
 
 
 class Ack(NamedTuple):

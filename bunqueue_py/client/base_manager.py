@@ -3,6 +3,7 @@ engine, and converts the result."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -28,6 +29,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
 from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
+from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded, describe, type_of_error
 from bunqueue_py.model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
@@ -72,6 +74,14 @@ _TRANSACTIONS: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextV
 )
 """The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
 asyncio task that was created inside keeps a copy of this tuple."""
+
+_ENDED_ELSEWHERE = (
+    "a joining() block ended in another context than it began in, as in a FastAPI dependency that "
+    "is a plain def. Jobs that were added in other contexts, such as the route, were not part of "
+    "the transaction. Enter joining() in the function that adds the jobs"
+)
+
+_log = logging.getLogger("bunqueue_py")
 
 
 class BaseManager(QueueOperations):
@@ -126,6 +136,8 @@ class BaseManager(QueueOperations):
             yield
         finally:
             block.clear()
+            if not any(each is block for each in _TRANSACTIONS.get()):
+                log(_log, logging.WARNING, _ENDED_ELSEWHERE)
             # not `reset`: a framework may end the block in another context
             _TRANSACTIONS.set(tuple(filter(None, _TRANSACTIONS.get())))
 

@@ -53,6 +53,7 @@ from bunqueue_py.observe.metrics import Metrics
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.storage.async_connections import is_async_connection
 from bunqueue_py.storage.base import MemoryStorage, Storage
+from bunqueue_py.storage.outbox import beginning_before_savepoints
 from bunqueue_py.storage.postgres import PostgresStorage, check_no_url_object, is_postgres_address
 from bunqueue_py.storage.sqlite.paths import PathInput, absolute, without_address
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
@@ -404,7 +405,8 @@ class QueueManager(BaseManager):
                 f"{type(connection).__name__} is asynchronous: use "
                 "`async with manager.aio.joining(connection):`"
             )
-        with self._adding_to(self._engine.transaction(connection)):
+        transaction = self._engine.transaction(connection)
+        with self._adding_to(transaction), beginning_before_savepoints(connection):
             yield
 
     def backup(self, path: PathInput) -> None:
@@ -589,7 +591,7 @@ class AsyncCalls:
         manager.backend.check_open()
         transaction = AsyncTransaction(manager, connection)
         await transaction.begin()
-        with manager._adding_to(transaction):
+        with manager._adding_to(transaction), beginning_before_savepoints(connection):
             try:
                 yield
             finally:

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
+from functools import partial
 from itertools import count
 from queue import SimpleQueue
 from re import sub
@@ -38,6 +39,13 @@ def is_instance(value: Any, module: str, *classes: str) -> bool:
     """`isinstance` for classes of a library that may not be installed."""
     loaded = sys.modules.get(module)
     return any(isinstance(value, getattr(loaded, name, ())) for name in classes)
+
+
+def is_idle_psycopg(connection: Any, kind: str) -> bool:
+    """Whether this is a psycopg connection of that class, outside a transaction."""
+    return is_instance(connection, "psycopg", kind) and (
+        connection.info.transaction_status.name == "IDLE"
+    )
 
 
 def _is_of_sqlalchemy(connection: Any) -> bool:
@@ -125,16 +133,46 @@ class ConnectionBridge:
             )
         return _ASK.get()(lambda: connection.run_sync(fn, *arguments))  # type: ignore[no-any-return]
 
-    def fetch_value(self, query: str, values: tuple[Any, ...]) -> Any:
-        """For PostgreSQL: runs a query with `%s` parameters in the connection's transaction."""
+    def fetch_value(self, query: str, values: tuple[Any, ...], *, probing: bool) -> Any:
+        """For PostgreSQL: runs a query with `%s` parameters in the connection's transaction. With
+        `probing`, a transaction that began for the query is ended again."""
+        fetch = _probe if probing else _fetch_value
         try:
-            return _ASK.get()(lambda: _fetch_value(self._connection, query, values))
+            return _ASK.get()(lambda: fetch(self._connection, query, values))
         except BunqueueError:
             raise
         except Exception as error:  # each library has error classes of its own
             # SQLAlchemy's own text would list the parameters, and so the data of the jobs
             cause = getattr(error, "orig", None) or error
             raise StorageError(f"jobs cannot be written through the connection: {cause}") from cause
+
+
+async def _probe(connection: Any, query: str, values: tuple[Any, ...]) -> Any:
+    if is_idle_psycopg(connection, "AsyncConnection"):
+        try:
+            return await _fetch_value(connection, query, values)
+        finally:
+            await connection.commit()  # A rollback would discard psycopg's prepared statements.
+    if not _is_of_sqlalchemy(connection) or _is_in_transaction(connection):
+        return await _fetch_value(connection, query, values)
+    if _is_of_sqlalchemy(getattr(connection, "bind", None)):
+        return await _probe(connection.bind, query, values)
+    try:
+        await connection.begin()
+    except Exception as error:
+        raise ValidationError(f"the connection cannot be used: {error}") from error
+    try:
+        return await _fetch_value(connection, query, values)
+    finally:
+        # Unlike a commit or a rollback, `close` does not expire the objects of a session.
+        await connection.run_sync(lambda target: target.get_transaction().close())
+
+
+def _is_in_transaction(connection: Any) -> bool:
+    try:
+        return bool(connection.in_transaction())
+    except Exception as error:  # An `AsyncConnection` raises if it was never started.
+        raise ValidationError(f"the connection cannot be used: {error}") from error
 
 
 async def _fetch_value(connection: Any, query: str, values: tuple[Any, ...]) -> Any:
@@ -215,7 +253,12 @@ class AdaptedSqlite:
     @property
     def autocommit(self) -> Any:
         # aiosqlite does not pass on this attribute of Python 3.12
-        return getattr(getattr(self._driver, "_conn", None), "autocommit", None)
+        read = partial(getattr, getattr(self._driver, "_conn", None), "autocommit", None)
+        try:
+            return read()
+        except sys.modules["sqlite3"].ProgrammingError:
+            # With `check_same_thread`, only the thread of aiosqlite may read the attribute.
+            return self._adapter.run_async(lambda driver: driver._execute(read))
 
     def cursor(self) -> AdaptedSqlite:
         return self

@@ -4,9 +4,10 @@ connection, read and emptied through connections of the relay."""
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import closing, contextmanager, nullcontext
-from typing import Any, NamedTuple, cast
+import sys
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import closing, contextmanager, nullcontext, suppress
+from typing import Any, NamedTuple, TypeVar, cast
 
 from bunqueue_py._util import forks
 from bunqueue_py.errors import StorageError, ValidationError
@@ -32,6 +33,8 @@ _INSERT = """INSERT INTO main.bunqueue_outbox (number, id, target, body) VALUES 
 _DELETE = "DELETE FROM main.bunqueue_outbox WHERE id = ?"
 _PAGE_BYTES = 2**20
 
+_T = TypeVar("_T")
+
 
 class Row(NamedTuple):
     """A row of the table. SQLite has one writer at a time, so `number` rises with the commits."""
@@ -47,6 +50,34 @@ class DatabaseLocked(Exception):
 
 
 # -- through the application's connection ----------------------------------------------------------
+
+
+def probe(app_connection: Any, check: Callable[[Any], _T]) -> _T:
+    """Calls `check` with the connection, and ends a transaction that SQLAlchemy began for it.
+    Otherwise the application's own `begin()` would fail."""
+    target = _sqlalchemy_object(app_connection)
+    if target is None or target.in_transaction():
+        return check(app_connection)
+    if is_instance(getattr(target, "bind", None), "sqlalchemy.engine", "Connection"):
+        return probe(target.bind, check)  # That connection may be in a transaction of its own.
+    with _refusing_errors():
+        transaction = target.begin()
+    # Unlike a commit or a rollback, `close` does not expire the objects of a session.
+    with closing(transaction):
+        return check(target)
+
+
+def _sqlalchemy_object(app_connection: Any) -> Any:
+    """The synchronous `Session` or `Connection`, or `None` for another library's connection."""
+    target = app_connection
+    if is_instance(target, "sqlalchemy.orm", "scoped_session") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "async_scoped_session"
+    ):
+        with _refusing_errors():
+            target = target()
+    target = getattr(target, "sync_session", getattr(target, "sync_connection", target))
+    is_session = is_instance(target, "sqlalchemy.orm", "Session")
+    return target if is_session or is_instance(target, "sqlalchemy.engine", "Connection") else None
 
 
 def database_of(app_connection: Any) -> str:
@@ -74,9 +105,36 @@ def keeps_snapshots(app_connection: Any) -> bool:
 def begin_for_sqlalchemy(app_connection: Any) -> None:
     """SQLAlchemy leaves BEGIN to the driver, which sends none before a SAVEPOINT. The end of a
     `begin_nested()` would then commit its jobs, whatever becomes of the outer transaction."""
-    if hasattr(app_connection, "begin_nested"):
-        with _cursor_of(_outside_savepoints(app_connection)) as cursor:
+    target = _sqlalchemy_object(app_connection)
+    if target is not None and target.in_transaction():
+        with _cursor_of(_outside_savepoints(target)) as cursor:
             _begin(cursor)
+
+
+@contextmanager
+def beginning_before_savepoints(app_connection: Any) -> Iterator[None]:
+    """Applies `begin_for_sqlalchemy` to the SQLite transactions that begin inside the block."""
+    target = _sqlalchemy_object(app_connection)
+    if target is None:
+        yield
+        return
+    is_session = hasattr(target, "get_bind")
+
+    def begin(_: Any, savepoint: Any) -> None:
+        if is_session and not savepoint.nested:
+            return
+        if (target.get_bind() if is_session else target).dialect.name == "sqlite":
+            connection = target.get_transaction().connection(None) if is_session else target
+            with suppress(ValidationError):  # The next add refuses an unusable connection.
+                begin_for_sqlalchemy(connection)
+
+    event = sys.modules["sqlalchemy.event"]
+    listener = target, "after_transaction_create" if is_session else "savepoint", begin
+    event.listen(*listener)
+    try:
+        yield
+    finally:
+        event.remove(*listener)
 
 
 def _outside_savepoints(app_connection: Any) -> Any:

@@ -215,3 +215,40 @@ def test_the_harness_runs_a_job_after_the_commit(database):
         job = asyncio.run(main())
         h.run_until_idle()
         assert job.result() == "done"
+
+
+def test_joining_may_come_before_the_transaction_block(database, manager, queue):
+    async def main():
+        async with database.connect() as connection:
+            async with manager.aio.joining(connection), database.begin(connection):
+                await queue.aio.add("committed")
+            with pytest.raises(RollBack):
+                async with manager.aio.joining(connection), database.begin(connection):
+                    async with database.savepoint(connection):
+                        await queue.aio.add("rolled back")
+                    raise RollBack
+
+    if (database.driver, database.kind) == ("asyncpg", "plain"):
+        with pytest.raises(ValidationError, match="begin one first"):
+            asyncio.run(main())
+    else:
+        asyncio.run(main())
+        assert enqueued(manager) == ["committed"]
+
+
+def test_an_aiosqlite_connection_may_be_bound_to_its_thread(tmp_path):
+    aiosqlite, shop = pytest.importorskip("aiosqlite"), tmp_path / "shop.db"
+
+    async def main(manager):
+        engine = alchemy.create_async_engine(
+            f"sqlite+aiosqlite:///{shop}", async_creator=lambda: aiosqlite.connect(shop)
+        )
+        try:
+            async with engine.begin() as connection, manager.aio.joining(connection):
+                await manager.aio.push("q", name="n")
+        finally:
+            await engine.dispose()
+
+    with QueueManager() as manager:
+        asyncio.run(main(manager))
+        assert enqueued(manager) == ["n"]

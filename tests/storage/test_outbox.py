@@ -9,6 +9,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from contextvars import copy_context
 from datetime import timedelta
 
 import pytest
@@ -666,3 +667,32 @@ def test_the_recipe_keeps_alembic_from_dropping_the_table(manager, shop, tmp_pat
         context = migration.MigrationContext.configure(connection, opts=options)
         changes = autogenerate.compare_metadata(context, sqlalchemy.MetaData())
     assert [(change, table.name) for change, table in changes] == [("remove_table", "orders")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["session", "scoped session", "connection"])
+def test_joining_may_come_before_the_begin_of_sqlalchemy(manager, shop, tmp_path, kind):
+    sqlalchemy, orm = pytest.importorskip("sqlalchemy"), pytest.importorskip("sqlalchemy.orm")
+    url = f"sqlite:///{tmp_path}/shop.db"
+    engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool)
+    make = engine.connect if kind == "connection" else orm.sessionmaker(engine)
+    with closing(orm.scoped_session(make) if kind == "scoped session" else make()) as target:
+        with manager.joining(target), target.begin():
+            manager.push("q", "committed")
+        with suppress(Undo), manager.joining(target), target.begin():
+            with target.begin_nested():
+                target.execute(sqlalchemy.text("INSERT INTO orders VALUES (17)"))
+                manager.push("q", "rolled back")
+            raise Undo
+    assert arrived(manager) == ["committed"]
+    assert shop.execute("SELECT * FROM orders").fetchall() == []
+
+
+def test_a_block_that_ends_in_another_context_warns(manager, shop, caplog):
+    with manager.joining(shop), manager.joining(shop):
+        assert not shop.in_transaction
+    assert not caplog.records
+    block = manager.joining(shop)
+    copy_context().run(block.__enter__)
+    copy_context().run(block.__exit__, None, None, None)
+    assert "Enter joining() in the function that adds the jobs" in caplog.text

@@ -25,6 +25,7 @@ from bunqueue_py.engines.postgres.connection import (
     ServerError,
     psycopg,
 )
+from bunqueue_py.engines.rules.errors import OR_UNCOMMITTED
 from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.errors import (
     BunqueueError,
@@ -452,7 +453,10 @@ BEGIN = "begin isolation level read committed; set local idle_in_transaction_ses
 def error_from(described: dict[str, Any]) -> BunqueueError:
     """The exception that `_error` in SQL describes."""
     kind: type[BunqueueError] = getattr(errors, described["class"])
-    return kind(described["message"], **described["attributes"])
+    message = described["message"]
+    if kind is errors.JobNotFoundError and message.endswith("never existed or was removed"):
+        message += OR_UNCOMMITTED
+    return kind(message, **described["attributes"])
 
 
 def _on_job_path(statement: str) -> str | None:

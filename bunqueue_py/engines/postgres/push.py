@@ -20,6 +20,7 @@ import json
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -42,8 +43,8 @@ from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of
 from bunqueue_py.model.links import checked_policy, edge
 from bunqueue_py.model.options import JobSpec, PerJobOptions
 from bunqueue_py.model.rows import dedup_row, row_of
-from bunqueue_py.storage.async_connections import ConnectionBridge
-from bunqueue_py.storage.outbox import driver_connection
+from bunqueue_py.storage.async_connections import ConnectionBridge, is_idle_psycopg
+from bunqueue_py.storage.outbox import driver_connection, probe
 from bunqueue_py.types import FailureReason, JobState
 
 if TYPE_CHECKING:
@@ -308,7 +309,7 @@ class TransactionAdder(Adder):
         super().__init__(engine)
         self._connection = connection
         self._queues: set[str] = set()
-        identity = _ask(connection, IDENTITY)
+        identity = probe(connection, _identity_of)
         if identity != engine.server.identity:  # the server may have restarted or failed over
             engine.check_open()
             engine.server = engine.server._replace(identity=engine.db.value(IDENTITY))
@@ -335,10 +336,23 @@ class TransactionAdder(Adder):
         return answer
 
 
-def _ask(app_connection: Any, query: str, *values: Any) -> Any:
+def _identity_of(app_connection: Any) -> Any:
+    """Ends a transaction that psycopg began for the query. Otherwise the application's
+    `transaction()` block would be only a savepoint, and would commit nothing."""
+    connection = driver_connection(app_connection)
+    if hasattr(app_connection, "begin_nested") or not is_idle_psycopg(connection, "Connection"):
+        return _ask(app_connection, IDENTITY, probing=True)
+    try:
+        return _ask(connection, IDENTITY)
+    finally:
+        with suppress(psycopg.Error):  # The next statement reports a lost connection.
+            connection.commit()  # A rollback would discard psycopg's prepared statements.
+
+
+def _ask(app_connection: Any, query: str, *values: Any, probing: bool = False) -> Any:
     query = f"select convert_to(({query}), 'UTF8')"  # the connection may have any encoding
     if isinstance(app_connection, ConnectionBridge):
-        return app_connection.fetch_value(query, values).decode()
+        return app_connection.fetch_value(query, values, probing=probing).decode()
     connection = driver_connection(app_connection)
     if not isinstance(connection, psycopg.Connection):
         kind = type(connection)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.engines.postgres import query
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.rules import explain
-from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.rules.errors import not_visible_error
 from bunqueue_py.engines.values import LimitsView
 from bunqueue_py.job import Job
 from bunqueue_py.model.figures import MAX_PAUSED_GROUPS
@@ -36,7 +36,7 @@ round-robin at the last claim."""
 def why_waiting(engine: PostgresEngine, job_id: str) -> str | None:
     job = query.get_job(engine, job_id)
     if job is None:
-        raise not_found_error(job_id)
+        raise not_visible_error(job_id)
     obstacles = partial(job_obstacles, engine, job)
     return explain.why_waiting(record_of(job), job.state, describe(engine, job), obstacles)
 

@@ -6,7 +6,7 @@ import json
 from binascii import a2b_base64
 from typing import TYPE_CHECKING
 
-from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.rules.errors import not_visible_error
 from bunqueue_py.model.steps import StepKind, StepRow, StepStatus
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def read_steps(engine: PostgresEngine, job_id: str) -> list[StepRow]:
     else:
         rows = db.rows("read_steps", job_id)
     if not rows:
-        raise not_found_error(job_id)
+        raise not_visible_error(job_id)
     return [StepRow._make([*json.loads(fields), value]) for fields, value in rows if fields]
 
 

@@ -14,7 +14,7 @@ from bunqueue_py.engines.postgres import query, reasons
 from bunqueue_py.engines.postgres.runs import Claim, release_unstarted
 from bunqueue_py.engines.postgres.signals import Signal
 from bunqueue_py.engines.rules import explain
-from bunqueue_py.engines.rules.errors import not_found_error
+from bunqueue_py.engines.rules.errors import not_visible_error
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
 from bunqueue_py.job import Job
@@ -165,7 +165,7 @@ class _OutcomeWait:
         engine.check_open()
         rows = engine.db.rows("await_outcome", job_id)
         if not rows:
-            raise explain.removed_error(job_id) if self._has_existed else not_found_error(job_id)
+            raise explain.removed_error(job_id) if self._has_existed else not_visible_error(job_id)
         _, tag, data, failure = rows[0]
         if tag == b"failed":
             raise JobFailedError(job_id, *json.loads(failure))

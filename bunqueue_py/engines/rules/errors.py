@@ -17,6 +17,8 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.types import FailureReason
 
+OR_UNCOMMITTED = ", or it was added inside joining() and the transaction has not committed"
+
 CHILDLESS = Failure(
     FailureReason.UNRECOVERABLE,
     "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
@@ -40,6 +42,11 @@ def not_found_error(job_id: str) -> JobNotFoundError:
     return JobNotFoundError(
         f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
     )
+
+
+def not_visible_error(job_id: str) -> JobNotFoundError:
+    """`not_found_error` for PostgreSQL, which cannot tell a missing job from an uncommitted one."""
+    return JobNotFoundError(f"{not_found_error(job_id)}{OR_UNCOMMITTED}", job_id=job_id)
 
 
 def not_issued_error(job_id: str) -> LockError:

@@ -15,6 +15,7 @@ from bunqueue_py import (
     FlowNode,
     FlowProducer,
     GroupFullError,
+    JobNotFoundError,
     Queue,
     StorageError,
     ValidationError,
@@ -133,6 +134,7 @@ def test_a_connection_that_cannot_be_joined_is_refused(address, manager):
     ):
         with pytest.raises(ValidationError, match=why), manager.joining(made):
             pass
+        assert isinstance(made, sqlite3.Connection) or made.info.transaction_status.name == "IDLE"
         made.close()
 
 
@@ -156,6 +158,39 @@ def test_sqlalchemy_sessions_and_their_savepoints(address, manager):
         connection.commit()
     engine.dispose()
     assert [job.data for job in manager.get_jobs("q")] == ["kept", "also kept"]
+
+
+def test_joining_may_come_before_the_transaction_block(manager, connection):
+    with manager.joining(connection), connection.transaction():
+        job = manager.push("q")
+    assert connection.info.transaction_status.name == "IDLE"
+    assert manager.get_jobs("q") == [job]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["session", "connection", "bound session"])
+def test_joining_may_come_before_the_begin_of_sqlalchemy(address, manager, kind):
+    orm = pytest.importorskip("sqlalchemy.orm")
+    import sqlalchemy
+
+    engine = sqlalchemy.create_engine(
+        "postgresql+psycopg://", creator=lambda: psycopg.connect(address)
+    )
+    with engine.connect() as connection:
+        bind = connection if kind == "bound session" else engine
+        target = connection if kind == "connection" else orm.Session(bind)
+        with manager.joining(target), target.begin():
+            job = manager.push("q")
+        assert manager.get_jobs("q") == [job]
+    engine.dispose()
+
+
+def test_a_call_before_the_commit_names_the_commit(manager, connection):
+    with manager.joining(connection):
+        job = manager.push("q")
+    for call in (lambda: job.result(timeout=0), job.refresh, job.promote, job.why_waiting):
+        with pytest.raises(JobNotFoundError, match="has not committed"):
+            call()
 
 
 DJANGO = """
