@@ -13,7 +13,8 @@ A thread that holds a lock may only take one of a higher rank:
 | 1020  | an SQLite connection, a child's pipe  | nothing; taken under 10, 40, 50   |
 
 A lock that is created while the environment variable `BUNQUEUE_CHECK_LOCKS` is 1 checks this at
-every use, and raises `LockOrderError`. Otherwise it is a plain `threading.Lock`.
+every use, and raises `LockOrderError`. Otherwise it is a plain `threading.Lock`, or on
+Python 3.14 an `InterruptSafeLock`.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ import traceback
 from collections.abc import Callable
 from contextvars import Context, copy_context
 from functools import partial
-from itertools import repeat
+from itertools import repeat, starmap
 from queue import SimpleQueue
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
@@ -126,6 +127,27 @@ class CheckingLock:
         return f"<CheckingLock {self.name} rank {self.rank}>"
 
 
+class InterruptSafeLock:
+    """A `threading.Lock` for Python 3.14, where `with lock:` handles signals after a C method has
+    taken the lock but before the block is protected, so that Ctrl-C can keep the lock (CPython
+    issue 148874). Signals are not handled after a step of an iterator, or after a Python method
+    returns. `__exit__` stays the C method, because a Python method can be interrupted on entry.
+    """
+
+    __slots__ = ("__exit__", "_acquisitions", "acquire", "locked", "release")
+
+    def __init__(self) -> None:
+        lock = threading.Lock()
+        self.acquire, self.release, self.locked = lock.acquire, lock.release, lock.locked
+        self.__exit__: Any = lock.__exit__
+        self._acquisitions = starmap(lock.acquire, repeat(()))
+
+    def __enter__(self) -> bool:
+        for taken in self._acquisitions:
+            return taken
+        raise AssertionError("the iterator is endless")
+
+
 def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
     """Stops the garbage collector while the function creates very many objects. It would examine
     all of them again and again, which takes longer than creating them.
@@ -165,7 +187,7 @@ def make_lock(name: str, rank: int) -> AnyLock:
     """Creates a lock: a plain one, or with `BUNQUEUE_CHECK_LOCKS=1` a `CheckingLock`."""
     if os.environ.get("BUNQUEUE_CHECK_LOCKS") == "1":
         return CheckingLock(name, rank)
-    return threading.Lock()
+    return InterruptSafeLock() if sys.version_info[:2] == (3, 14) else threading.Lock()
 
 
 def contention(lock: AnyLock) -> Callable[[], bool]:

@@ -105,7 +105,8 @@ class Listeners:
         with self._lock:
             entries = self.by_event.get(event, ())
             remaining = tuple(entry for entry in entries if not matches(entry))
-            others = {name: kept for name, kept in self.by_event.items() if name != event}
+            others = self.by_event.copy()
+            others.pop(event, None)
             self.by_event = {**others, event: remaining} if remaining else others
             self._on_change(frozenset(self.by_event))
             return len(remaining) < len(entries)

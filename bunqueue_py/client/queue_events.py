@@ -177,9 +177,9 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
         inbox = _IteratorInbox(self._engine)
         inbox.unsubscribe = self._engine.listen(inbox, self._queue, None)
         with self._lock:
-            abandoned = [old for old in self._inboxes if old.is_abandoned]
+            abandoned = list(old for old in self._inboxes if old.is_abandoned)
             self._lost_before += sum(old.lost for old in abandoned)
-            self._inboxes = [old for old in self._inboxes if not old.is_abandoned]
+            self._inboxes = list(old for old in self._inboxes if not old.is_abandoned)
             self._inboxes.append(inbox)
             closed = self._closed
         for old in abandoned:

@@ -91,6 +91,7 @@ class Cancellation:
             for wakeup in self._wakeups:
                 if wakeup.locked():
                     wakeup.release()
+                continue  # Without this, Ctrl-C can keep the lock (see locking.md).
             call = self._call
         if call is not None:
             call(reason)

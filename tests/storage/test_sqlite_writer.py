@@ -7,6 +7,7 @@ import os
 import sqlite3
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -494,9 +495,15 @@ def test_a_new_reason_for_a_persistent_failure_is_logged(
     assert len(caplog.records) == 3
 
 
+def off_main_thread(call: Callable[[], object]) -> object:
+    """On the main thread, an unexpected error propagates, as it may be from a signal handler."""
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(call).result()
+
+
 def test_a_setting_that_json_cannot_encode_is_reported(bench: Bench) -> None:
     bench.keep("emails", object())
-    assert not bench.writer.step()
+    assert not off_main_thread(bench.writer.step)
     assert "TypeError" in str(bench.writer.health().error)
     bench.keep("emails", {})
     assert bench.writer.step()
@@ -582,7 +589,7 @@ def test_flush_raises_if_no_cut_can_be_made(make: Callable[..., Bench], with_thr
     bench.collect_fault = RuntimeError("a bug")
     bench.add("a")
     with pytest.raises(StorageError, match="writing failed with RuntimeError: a bug"):
-        bench.writer.flush()
+        off_main_thread(bench.writer.flush)
     bench.collect_fault = None
     bench.writer.flush()
     assert bench.ids() == ["a"]

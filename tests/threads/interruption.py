@@ -70,9 +70,8 @@ def lock_lines(path: str) -> frozenset[int]:
 
 
 def jumps_back(frame: FrameType) -> bool:
-    """Whether the frame stands at the end of a loop's round. What a trace function raises there,
-    in a comprehension, escapes the `try` around it on CPython 3.13; what a signal raises does
-    not. Loops for which that is otherwise are found by the test of conditional loops below."""
+    """Whether the frame stands at the end of a loop's round. An exception there can escape the
+    `try` around it on CPython 3.13 and 3.14. test_bytecode.py checks the loops under locks."""
     code = frame.f_code.co_code
     return dis.opname[code[frame.f_lasti]].startswith("JUMP_BACKWARD")
 

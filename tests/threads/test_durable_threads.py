@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+import types
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,7 @@ from bunqueue_py import (
     StorageError,
     Worker,
 )
+from bunqueue_py.engines.memory.ops import pull
 from tests.support.faulty_disk import Disk, on_disk
 from tests.threads.interruption import PACKAGE, Trap
 
@@ -233,6 +235,77 @@ def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: 
                 break
         assert "(succeeded)" in stopped_in
         assert manager.health().ok
+
+
+class Shutdown(Exception):
+    """What an application's signal handler raises."""
+
+
+@pytest.mark.parametrize("error", [Shutdown, TimeoutError])
+@pytest.mark.parametrize(
+    ("statement", "background"),
+    [("COMMIT", True), ("COMMIT", False), ("PRAGMA wal_checkpoint", True)],
+)
+def test_the_exception_of_a_signal_handler_in_a_durable_add_reaches_the_program(
+    statement: str, error: type[Exception], background: bool, disk: Disk, tmp_path: Path
+) -> None:
+    path = tmp_path / "jobs.db"
+    storage = SqliteStorage(path, flush_interval=HOUR, max_lag=HOUR)
+    with QueueManager(storage, background=background) as manager:
+        interrupt(disk, {statement: error})
+        with pytest.raises(error):
+            add_durable_jobs(manager)
+        assert manager.health().ok
+        manager.push("q", durable=True)
+        assert len(on_disk(path)) == manager.counts("q").waiting
+
+
+def test_a_second_signal_during_the_rollback_does_not_fail_the_next_add(
+    disk: Disk, tmp_path: Path
+) -> None:
+    path = tmp_path / "jobs.db"
+    with QueueManager(SqliteStorage(path, flush_interval=HOUR, max_lag=HOUR)) as manager:
+        interrupt(disk, {"COMMIT": KeyboardInterrupt, "ROLLBACK": SystemExit})
+        with pytest.raises(SystemExit):
+            add_durable_jobs(manager)
+        manager.push("q", durable=True)
+        assert len(on_disk(path)) == manager.counts("q").waiting
+
+
+def add_durable_jobs(manager: QueueManager) -> None:
+    for _ in range(1000):
+        manager.push("q", "x" * 10_000, durable=True)
+
+
+def interrupt(disk: Disk, errors: dict[str, type[BaseException]]) -> None:
+    """Raises each error once, on the main thread, before the statement that begins like its key."""
+    execute = disk.connection.execute
+
+    def interrupted(text: str, *parameters: Any) -> Any:
+        for beginning in list(errors):
+            if text.startswith(beginning) and threading.current_thread() is threading.main_thread():
+                raise errors.pop(beginning)
+        return execute(text, *parameters)
+
+    disk.connection.execute = interrupted
+
+
+def test_a_commit_requeues_the_job_of_an_abandoned_coroutine_without_waiting_for_itself(
+    tmp_path: Path,
+) -> None:
+    @types.coroutine
+    def never_ends(call: object) -> Any:
+        yield
+
+    with QueueManager(tmp_path / "jobs.db", background=False) as manager:
+        manager.push("q")
+        state, jobs = manager._state, manager.pull_batch("q", 1)
+        coroutine = pull._hand_over_async(state, state.queues["q"], jobs, never_ends)
+        coroutine.send(None)
+        coroutine.close()
+        manager._state.storage._writer.step()  # type: ignore[union-attr]
+        assert manager.health().ok
+        assert manager.counts("q").waiting == 1
 
 
 def test_many_small_commits_overwrite_a_short_log(tmp_path: Path) -> None:

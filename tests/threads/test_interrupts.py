@@ -6,7 +6,6 @@ working threads. After each, the manager is used again, and every job must be ac
 
 from __future__ import annotations
 
-import ast
 import ctypes
 import gc
 import logging
@@ -15,7 +14,7 @@ import signal
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
 from queue import SimpleQueue
@@ -33,6 +32,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
+from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.memory.ops import persist
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.testing import SeededIds, VirtualClock
@@ -40,7 +40,7 @@ from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, until
 from tests.threads.interrupted_groups import OF_FLOWS, groups_to_spare
 from tests.threads.interrupted_jobs import one_owner, some_neighbours
-from tests.threads.interruption import LEASE, PACKAGE, SCENARIOS, Trap, World, len_ready
+from tests.threads.interruption import LEASE, SCENARIOS, Trap, World, len_ready
 
 
 def sweep(
@@ -271,6 +271,12 @@ def test_an_exception_while_surplus_jobs_are_deleted_does_not_disable_keep_compl
     assert not broken, "\n".join(broken)
 
 
+def test_the_generator_of_a_batch_runs_with_the_garbage_collector_on() -> None:
+    with QueueManager(background=False) as manager:
+        jobs = Queue("q", manager).add_bulk(("job", gc.isenabled()) for _ in range(2))
+        assert [job.data for job in jobs] == [True, True]
+
+
 # -- blocked threads -------------------------------------------------------------------------
 
 
@@ -406,33 +412,6 @@ def test_an_exception_while_a_limit_is_changed_loses_no_wake_up(
     assert at > 5
 
 
-# -- a hole in the interpreter ---------------------------------------------------------------
-
-
-def conditional_loops(node: ast.AST) -> Iterator[ast.While]:
-    """The `while` loops with a condition inside the node, those of inner functions left out."""
-    for child in ast.iter_child_nodes(node):
-        if isinstance(child, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
-            continue
-        if isinstance(child, ast.While) and not isinstance(child.test, ast.Constant):
-            yield child
-        yield from conditional_loops(child)
-
-
-def test_no_conditional_while_loop_sits_directly_in_a_locked_section() -> None:
-    """CPython 3.13 (3.13.0 was tried) does not guard the jump back of `while condition:` by the
-    `with` or `try` around it: a Ctrl-C that lands there would keep the lock for ever. A `for`
-    loop, `while True` and a loop in a called function are guarded."""
-    found = []
-    for path in sorted(Path(PACKAGE).rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text("utf-8"))):
-            if isinstance(node, ast.With) and any(
-                "lock" in ast.unparse(item.context_expr) for item in node.items
-            ):
-                found += [f"{path.name}:{loop.lineno}" for loop in conditional_loops(node)]
-    assert found == []
-
-
 # -- at random moments -----------------------------------------------------------------------
 
 
@@ -445,7 +424,7 @@ class Victim:
 
     def __init__(self, step: Callable[[], None]) -> None:
         self._step = step
-        self._gate = threading.Lock()
+        self._gate = make_lock("gate", LEAF)
         self._ready = False
         self.stop = False
         self.caught = 0
@@ -710,6 +689,34 @@ def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
     finally:
         armed = False
         signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, before)
+
+
+@pytest.mark.slow
+@IGNORED
+@pytest.mark.posix
+def test_a_signal_just_after_a_lock_is_taken_does_not_keep_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Python 3.14 has a gap between taking a `threading.Lock` and the start of the block."""
+    monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
+    lock = make_lock("interrupted", LEAF)
+
+    def take_until_hit() -> None:
+        signal.setitimer(signal.ITIMER_REAL, 1e-4, 0.5)
+        while True:
+            with lock:
+                pass
+
+    before = signal.signal(signal.SIGALRM, signal.default_int_handler)
+    try:
+        for _ in range(500):
+            try:
+                take_until_hit()
+            except KeyboardInterrupt:
+                signal.setitimer(signal.ITIMER_REAL, 0)
+            assert not lock.locked()
+    finally:
         signal.signal(signal.SIGALRM, before)
 
 

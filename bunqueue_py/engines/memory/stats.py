@@ -208,7 +208,7 @@ def _counted_hours(state: State, first: int) -> Iterator[tuple[int, list[int]]]:
     for shard in state.shards.shards:
         with shard.lock:
             check_status(state, shard)
-            counters = [(q.counters, totals_of(q)) for q in shard.queues.values() if q.counters]
+            counters = list((q.counters, totals_of(q)) for q in shard.queues.values() if q.counters)
             counters += [(kept, Totals()) for kept in shard.deleted_counters.values()]
             copies = [(c.hour, c.open_minutes(totals), c.closed.copy()) for c, totals in counters]
         for hour, minutes, closed in copies:

@@ -172,8 +172,8 @@ class Runs:
     def _hand_over(self, mine: _Acks, batch: list[_Acks]) -> None:
         """Wakes the threads whose acks are answered, and the one that makes the next call."""
         with self._lock:
-            done = [a for a in batch if a is mine or a.outcomes is not None or a.error]
-            self._acks = [a for a in self._acks if a not in done]
+            done = list(a for a in batch if a is mine or a.outcomes is not None or a.error)
+            self._acks = list(a for a in self._acks if a not in done)
             if len(self._acks) < self._last_batch_size:
                 self._batch_is_full.clear()
             for acks in (*done, *self._acks[:1]):

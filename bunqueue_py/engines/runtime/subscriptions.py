@@ -77,7 +77,7 @@ class Subscriptions:
         the registrations whose reader is gone."""
         with self._lock:
             before = self.registrations
-            if self._closed if old is None else all(entry is not old for entry in before):
+            if self._closed if old is None else id(old) not in map(id, before):
                 return False
             had_health_listener = self.has_health_listener
             entries = [new if entry is old else entry for entry in before]

@@ -109,6 +109,9 @@ class Committer:
         if self._broken:
             self._reconnect()
         try:
+            if self.connection.in_transaction:
+                # A second signal has interrupted the rollback after the first.
+                self.connection.execute("ROLLBACK")
             self._write(self._statements_for(marks))
         except sqlite3.Error as error:
             self._broken = code_of(error) not in _CONNECTION_IS_GOOD

@@ -99,6 +99,7 @@ def push_heads(state: State, shard: Shard, names: Sequence[str], *, begin: bool)
             queue = shard.queues.get(name)
             if queue is not None:
                 shard.oldest_completed.push(queue)
+            continue  # Without this, Ctrl-C can keep the lock (see locking.md).
 
 
 def end_heads(state: State, shard: Shard) -> int:
@@ -132,6 +133,7 @@ def clean_up_queues(
             queue = shard.queues.get(name)
             if queue is not None:
                 results.append((name, _clean_up_queue(queue, now)))
+            continue  # Without this, Ctrl-C can keep the lock (see locking.md).
     return results
 
 
@@ -385,6 +387,7 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
                         if (found := steps[job_id]) is not None:
                             mark_steps_deleted(queue, job_id, found.rows)
                         gone.append(job_id)
+                    continue  # Without this, Ctrl-C can keep the lock (see locking.md).
         for _, _, job_id in rows:
             if job_id not in state.index and job_id not in state.dependencies.dependents:
                 state.results.drop(job_id)

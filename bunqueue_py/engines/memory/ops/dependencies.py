@@ -227,7 +227,9 @@ def apply_effects(state: State, *, force: bool = False) -> int:
     # loop sees the effect.
     while pending and dependencies.begin(force=force):
         try:
-            while pending:
+            while True:  # With a condition here, Ctrl-C can keep the lock (see locking.md).
+                if not pending:
+                    break
                 effects = _next_effects(pending)
                 _apply_same_kind(state, effects)
                 # they stay in the list until they are applied; a forced call may be applying the
@@ -235,6 +237,7 @@ def apply_effects(state: State, *, force: bool = False) -> int:
                 for effect in effects:
                     if pending and pending[0] is effect:
                         pending.popleft()
+                    continue  # Without this, Ctrl-C can keep the lock (see locking.md).
                 applied += len(effects)
         except ManagerClosedError:
             # the outcomes of the jobs are in the file, and the next open applies them
@@ -383,7 +386,7 @@ def review_all(state: State) -> None:
         shard = queue.shard
         with queue.lock, changing(state, shard):
             links = links_of(record)
-            unknown = [other for other in others if links is None or other not in links.edges]
+            unknown = list(other for other in others if links is None or other not in links.edges)
             if unknown:
                 state.dependencies.unregister(job_id, unknown)
             if links is None or record.state not in (PENDING, BLOCKED, ACTIVE, FAILED):

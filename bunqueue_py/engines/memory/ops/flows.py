@@ -454,7 +454,7 @@ def _remove_edges(
         if links is None:
             return []
         before = len(links.edges)
-        dropped = [other for other in others if links.drop(other)]
+        dropped = list(other for other in others if links.drop(other))
         if dropped:
             _edges_removed(state, queue, record, links, dropped, before)
         if record.state == BLOCKED:

@@ -63,7 +63,7 @@ def not_empty_error(state: State, queue: QueueState) -> WaitTimeoutError:
         left = queue.counts(now, state.wall())
         if caller is None and queue.pending:
             groups = () if queue.groups is None else queue.groups.by_name.values()
-            with_jobs = [group_facts(queue, group, now) for group in groups if len(group.ready)]
+            with_jobs = list(group_facts(queue, group, now) for group in groups if len(group.ready))
             causes = explain.queue_obstacles(queue_facts(state, queue, workers), with_jobs)
             due = None if queue.ready_count else queue.next_due(now, state.wall())
     return explain.not_empty_error(queue.name, left, causes, None if due is None else due - now)

@@ -273,6 +273,7 @@ def _release_batch(state: State, queue: QueueState, batch: list[Delivery]) -> in
             if record.delivery is delivery:
                 requeue_run(state, queue, record, now, 0, started=delivery.begun)
                 released += 1
+            continue  # Without this, Ctrl-C can keep the lock (see locking.md).
     after_change(state, shard)
     return released
 

@@ -68,6 +68,7 @@ class Dependencies:
                 elif ids != job_id:
                     # a new dictionary: other threads read the old value without the lock
                     dependents[other] = {ids: None, job_id: None}
+                continue  # Without this, Ctrl-C can keep the lock (see locking.md).
 
     def unregister(self, job_id: str, waited_for: Iterable[str]) -> list[str]:
         """Removes the job from the dependents of those others. Returns those without a dependent
@@ -85,6 +86,7 @@ class Dependencies:
                     if not ids:
                         del dependents[other]
                         freed.append(other)
+                continue  # Without this, Ctrl-C can keep the lock (see locking.md).
         return freed
 
     def waiting_for(self, job_id: str) -> tuple[str, ...]:

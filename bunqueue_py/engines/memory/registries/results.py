@@ -157,6 +157,7 @@ class TombstoneStore:
                 fields = chunk.get(job_id)
                 if fields is not None:
                     return Tombstone(*fields)
+                continue  # Without this, Ctrl-C can keep the lock (see locking.md).
         return None
 
     def pin(self, job_id: str, tombstone: Tombstone) -> None:

@@ -279,7 +279,7 @@ class Schedules:
     def problems(self) -> list[tuple[Schedule, str]]:
         """The schedulers that fail, or whose next time cannot be computed here, and why."""
         with self._lock:
-            armed = [each for each in self._members.values() if each.armed_ms is not None]
+            armed = list(each for each in self._members.values() if each.armed_ms is not None)
         checked = ((each, each.definition.timing.problem() or each.error) for each in armed)
         return [(each, problem) for each, problem in checked if problem is not None]
 
@@ -318,9 +318,9 @@ class Schedules:
             assert {s.number for s in schedules} == set(self._members), "members"
             assert all(self._members[s.number] is s and not s.gone for s in schedules), "members"
             for by_wall, index in ((False, self._by_time), (True, self._by_wall)):
-                wanted = [
+                wanted = list(
                     s for s in schedules if s.armed_ms is not None and s.armed_by_wall is by_wall
-                ]
+                )
                 standing = [schedule for _, schedule in index.standing()]
                 assert standing == sorted(wanted, key=_by_due), "index"
                 index.check()
