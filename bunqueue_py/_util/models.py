@@ -82,7 +82,10 @@ def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
                 values[name] = text.decode()[1:-1]
                 as_json.append(name)
     aliases = {n: f.serialization_alias for n, f in fields.items() if f.serialization_alias}
-    return {"json": as_json, "extra": extra, "unset": _unset_in(model), "aliases": aliases}, values
+    notes = {"json": as_json, "extra": extra, "unset": _unset_in(model), "aliases": aliases}
+    if excluded := [name for name, field in fields.items() if field.exclude]:
+        notes["excluded"] = excluded
+    return notes, values
 
 
 def read_json_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> None:
@@ -117,10 +120,12 @@ def load_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> Any:
 
 
 def shown_fields(notes: dict[str, Any], values: dict[str, Any]) -> dict[str, Any]:
-    """Uses aliases like the model's own JSON, so that the dashboard hides the same keys."""
+    """The values for display. As in the model's own JSON, private attributes and excluded fields
+    are left out, and keys are aliases, so that the dashboard hides the same keys."""
     values |= {name: json.loads(values[name], parse_constant=str) for name in notes["json"]}
     public = [name for name in values if name in notes["extra"] or not name.startswith("_")]
-    return {notes["aliases"].get(name, name): values[name] for name in public}
+    shown = [name for name in public if name not in notes.get("excluded", ())]
+    return {notes["aliases"].get(name, name): values[name] for name in shown}
 
 
 def default_of(field: Any, values: dict[str, Any]) -> Any:

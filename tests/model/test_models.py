@@ -53,10 +53,12 @@ def test_tools_show_a_model_that_is_stored_by_its_fields(tmp_path, capsys, monke
         body: bytes
         source: pydantic.HttpUrl
         account: str = pydantic.Field(alias="iban")
+        password: str = pydantic.Field("", exclude=True)
         _token: str = "PRIVATE"
 
     path = tmp_path / "jobs.db"
     upload = Upload(body=b"\xff", source="https://example.org/a", iban="HIDDEN")
+    upload.password = "PRIVATE"
     with QueueManager(path, config=ManagerConfig(serializer=serializer_for(upload))) as manager:
         job = manager.push("q", upload)
     code, out, _ = run_command(capsys, monkeypatch, "--at", path, "job", job.id)
