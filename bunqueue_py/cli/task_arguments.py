@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import json
 import re
+from collections import abc
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
@@ -21,7 +22,7 @@ from bunqueue_py.cli.inputs import parse_json
 from bunqueue_py.cli.output import say
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Task
-from bunqueue_py.tasks.hints import _annotations_of, _Names, _parts_of, hints_with_classes
+from bunqueue_py.tasks.hints import Names, annotations_of, classes_in, parts_of
 
 _PARSERS: dict[type, Callable[[str], Any]] = {
     date: date.fromisoformat,
@@ -33,6 +34,9 @@ _PARSERS: dict[type, Callable[[str], Any]] = {
 """The types that need no pydantic."""
 
 _STANDARD = (*_PARSERS, timedelta)
+
+_COMMON_NAMES = {cls.__name__: cls for cls in (*_STANDARD, abc.Mapping, abc.Sequence)}
+"""Modules often import these names only for type checkers."""
 
 
 def build_arguments(task: Task[..., Any], text: str) -> dict[str, Any]:
@@ -57,13 +61,9 @@ def build_arguments(task: Task[..., Any], text: str) -> dict[str, Any]:
 @lru_cache
 def _hints_to_build(fn: Callable[..., Any]) -> tuple[dict[str, Any], Any]:
     """The hints by parameter, and the hint of `**kwargs`. `None` stands for the JSON value."""
-    inner, hints = inspect.unwrap(fn), hints_with_classes(fn)
-    # The module may import the standard types only for type checkers.
-    names = {cls.__name__: cls for cls in _STANDARD} | getattr(inner, "__globals__", {})
-    for name, hint in _annotations_of(inner).items():
-        with suppress(Exception):  # A hint can be any expression.
-            if _has_standard_type(hint, names, []):
-                hints[name] = eval(hint, {}, _Names(names)) if isinstance(hint, str) else hint
+    inner = inspect.unwrap(fn)
+    names = _COMMON_NAMES | getattr(inner, "__globals__", {})
+    hints = {name: _resolve(hint, names) for name, hint in annotations_of(inner).items()}
     by_name, other_hint = {}, None
     for name, parameter in inspect.signature(fn).parameters.items():
         hint = hints.get(name)
@@ -75,11 +75,22 @@ def _hints_to_build(fn: Callable[..., Any]) -> tuple[dict[str, Any], Any]:
     return by_name, other_hint
 
 
+def _resolve(hint: Any, names: dict[str, Any]) -> Any:
+    """The evaluated hint, or `None` if the task can take the JSON value as it is."""
+    if classes_in([(hint, names)]):
+        return eval(hint, {}, Names(names)) if isinstance(hint, str) else hint
+    with suppress(Exception):  # A hint can be any expression.
+        if _has_standard_type(hint, names, []):
+            # An unknown name must not refuse or convert the JSON value that is given for it.
+            return eval(hint, {}, Names(names, Any)) if isinstance(hint, str) else hint
+    return None
+
+
 def _has_standard_type(hint: Any, names: dict[str, Any], seen: list[Any]) -> bool:
     if hint in seen:
         return False
     seen.append(hint)
-    return hint in _STANDARD or any(_has_standard_type(*p, seen) for p in _parts_of(hint, names))
+    return hint in _STANDARD or any(_has_standard_type(*p, seen) for p in parts_of(hint, names))
 
 
 def _build(hint: Any, value: Any, exact: Any) -> Any:
@@ -119,6 +130,9 @@ def _type_adapter(hint: Any) -> tuple[Any, bool]:
         adapter = import_module("pydantic").TypeAdapter(hint)
     except (ImportError, AttributeError):
         raise ValidationError(f"install pydantic 2 to make a {hint} from JSON") from None
+    except Exception as error:  # The base class of pydantic's error depends on its version.
+        cause = str(error).partition("\n")[0]
+        raise ValidationError(f"pydantic cannot make a {hint} from JSON: {cause}") from None
     finds_unknown_fields = "extra" in inspect.signature(adapter.validate_json).parameters
     if not finds_unknown_fields:
         say("warning: misspelt fields are detected only with pydantic 2.12 or newer")
@@ -126,7 +140,8 @@ def _type_adapter(hint: Any) -> tuple[Any, bool]:
 
 
 def _check_precision(exact: Any, built: Any) -> None:
-    """pydantic reads a JSON number as a float first, and times have only microseconds."""
+    """Refuses a rounded value: pydantic reads a JSON number as a float first, and times have only
+    microseconds."""
     for given in _values_in(exact):
         if isinstance(given, Decimal) and given != (rounded := Decimal(repr(float(given)))):
             if any(type(v) in (Decimal, int) and v == rounded for v in _values_in(built)):

@@ -20,21 +20,10 @@ _Hint = tuple[Any, dict[str, Any]]
 def classes_in_hints(fn: Callable[..., Any]) -> list[type]:
     """Goes through containers, unions, aliases and fields. Skips what cannot be resolved."""
     inner = inspect.unwrap(fn)
-    return _classes_in(_hints_of(inner, getattr(inner, "__globals__", {})))
+    return classes_in(_hints_of(inner, getattr(inner, "__globals__", {})))
 
 
-def hints_with_classes(fn: Callable[..., Any]) -> dict[str, Any]:
-    """The resolved hints that contain such a class, by parameter."""
-    inner = inspect.unwrap(fn)
-    names = getattr(inner, "__globals__", {})
-    return {
-        parameter: eval(hint, {}, _Names(names)) if isinstance(hint, str) else hint
-        for parameter, hint in _annotations_of(inner).items()
-        if _classes_in([(hint, names)])
-    }
-
-
-def _classes_in(pending: list[_Hint]) -> list[type]:
+def classes_in(pending: list[_Hint]) -> list[type]:
     found: list[type] = []
     seen: dict[object, Any] = {}  # it keeps each hint alive, so that no id is used twice
     while pending:
@@ -43,7 +32,7 @@ def _classes_in(pending: list[_Hint]) -> list[type]:
         if key not in seen:
             seen[key] = hint
             with suppress(Exception):  # a hint can be any expression
-                pending += _parts_of(hint, names)
+                pending += parts_of(hint, names)
                 if isinstance(hint, type) and get_origin(hint) is None and _is_storable(hint):
                     found.append(hint)
     return found
@@ -53,11 +42,11 @@ def _is_storable(cls: type) -> bool:
     return issubclass(cls, Enum) or dataclasses.is_dataclass(cls) or is_model(cls)
 
 
-def _parts_of(hint: Any, names: dict[str, Any]) -> list[_Hint]:
+def parts_of(hint: Any, names: dict[str, Any]) -> list[_Hint]:
     origin, arguments = get_origin(hint), get_args(hint)
     parts: list[Any] = []
     if isinstance(hint, str):
-        parts = [eval(hint, {}, _Names(names))]
+        parts = [eval(hint, {}, Names(names))]
     elif isinstance(hint, ForwardRef):
         parts, names = [hint.__forward_arg__], _globals_of(hint.__forward_module__) or names
     elif origin is Literal:
@@ -80,10 +69,10 @@ def _globals_of(module: str | None) -> dict[str, Any]:
 
 
 def _hints_of(owner: Any, names: dict[str, Any]) -> list[_Hint]:
-    return [(hint, names) for hint in _annotations_of(owner).values()]
+    return [(hint, names) for hint in annotations_of(owner).values()]
 
 
-def _annotations_of(owner: Any) -> dict[str, Any]:
+def annotations_of(owner: Any) -> dict[str, Any]:
     try:
         return inspect.get_annotations(owner)
     except Exception:  # since Python 3.14, this evaluates them
@@ -95,12 +84,12 @@ def _annotations_of(owner: Any) -> dict[str, Any]:
             return get_annotations(owner, format=Format.STRING)
 
 
-class _Names(dict[str, Any]):
-    """A name that only type checkers know stands for `tuple`, which allows `[...]` and `|`. So
-    `Sequence[Order]` still leads to `Order`."""
+class Names(dict[str, Any]):
+    """A namespace in which a name that only type checkers know stands for `unknown`. The default,
+    `tuple`, allows `[...]` and `|`, so `Sequence[Order]` still leads to `Order`."""
 
-    def __init__(self, names: dict[str, Any]) -> None:
-        self._names = names
+    def __init__(self, names: dict[str, Any], unknown: Any = tuple) -> None:
+        self._names, self._unknown = names, unknown
 
     def __missing__(self, name: str) -> Any:
-        return self._names.get(name, getattr(builtins, name, tuple))
+        return self._names.get(name, getattr(builtins, name, self._unknown))

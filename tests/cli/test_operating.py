@@ -392,6 +392,15 @@ class Transfer(BaseModel, extra="allow"):
 
 @tasks.task
 def show(purge: Purge = None, transfer: Transfer = None, days: list[date] = ()): ...
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from elsewhere import Plan
+
+class Cursor: ...
+
+@tasks.task
+def plan(days: Sequence[date] = (), by: Plan | UUID = None, since: Cursor | date = None): ...
 """
 
 
@@ -446,6 +455,23 @@ def test_add_builds_classes_exactly_or_refuses(command, shop, text, expected):
     shop(BILLING + MODELS)
     QueueManager("jobs.db").close()
     assert expected in built(command, "show", text)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('{"days": ["2030-01-02", "2030-01-03"]}', "[datetime.date(2030, 1, 2), datetime.date("),
+        ('{"by": {"step": 1}}', "{'step': 1}"),
+        ('{"by": [1]}', "[1]"),
+        ('{"since": "2030-01-02"}', "since: pydantic cannot make a "),
+    ],
+)
+def test_add_handles_hints_that_pydantic_does_not_know(command, shop, text, expected):
+    pytest.importorskip("pydantic", "2.12")
+    shop(BILLING + MODELS)
+    QueueManager("jobs.db").close()
+    assert expected in built(command, "plan", text)
 
 
 @pytest.mark.parametrize(
