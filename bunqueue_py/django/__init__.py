@@ -1,10 +1,18 @@
 """A backend for `django.tasks`, and the Django app that has the command `manage.py bunqueue`."""
 
-from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any
 
-if find_spec("django") is None or find_spec("django.tasks") is None:
-    raise ImportError("bunqueue_py.django needs Python 3.12 and Django 6: pip install 'django>=6'")
-
-from bunqueue_py.django.backend import Backend
+if TYPE_CHECKING:
+    from bunqueue_py.django.backend import Backend
 
 __all__ = ["Backend"]
+
+
+def __getattr__(name: str) -> Any:
+    # The backend is imported at its first use, because the app must also load in a project that
+    # uses `Tasks` and has neither `django.tasks` nor its backport.
+    if name != "Backend":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from bunqueue_py.django.backend import Backend
+
+    return Backend

@@ -8,19 +8,21 @@ import os
 import sys
 import warnings
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from django.conf import settings
 from django.core import checks
-from django.tasks.backends.base import BaseTaskBackend
 
 from bunqueue_py.client.manager import checked_storage
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
+if TYPE_CHECKING:
+    from bunqueue_py.django.backend import Backend
 
-def check_overlap(backend: BaseTaskBackend, other: BaseTaskBackend) -> list[checks.Warning]:
+
+def check_overlap(backend: Backend, other: Backend) -> list[checks.Warning]:
     """Warns if two backends have a queue in common. A job does not store its backend."""
     key = _storage_key(backend.options)
     # an empty QUEUES allows any name
@@ -56,17 +58,22 @@ def _storage_key(options: Mapping[str, Any]) -> object:
     )
 
 
-def warn_if_testing(backend: BaseTaskBackend) -> None:
-    """Warns if a test is about to add a job to the storage that the project's settings name."""
+def is_testing() -> bool:
+    """Returns whether Django's test runner or pytest-django has set up its test environment."""
     # `setup_test_environment` creates the outbox, for Django's runner and for pytest-django. So
     # does the mail backend `locmem`, which is also used outside of tests
     mail = sys.modules.get("django.core.mail")
-    if "django.test.utils" not in sys.modules or not hasattr(mail, "outbox"):
+    return "django.test.utils" in sys.modules and hasattr(mail, "outbox")
+
+
+def warn_if_testing(backend: Backend) -> None:
+    """Warns if a test is about to add a job to the storage that the project's settings name."""
+    if not is_testing():
         return
     project = settings
     while hasattr(inner := getattr(project, "default_settings", None), "is_overridden"):
         project = inner  # what `override_settings` has wrapped
-    options = project.TASKS.get(backend.alias, {}).get("OPTIONS", {})
+    options = getattr(project, "TASKS", {}).get(backend.alias, {}).get("OPTIONS", {})
     if options.get("path") is None or not backend.options.get("warn_in_tests", True):
         return
     key = _storage_key(options)

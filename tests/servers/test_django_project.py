@@ -5,8 +5,6 @@ import shutil
 import signal
 import subprocess
 import sys
-from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -97,10 +95,3 @@ count_users.enqueue()
 def test_a_project_with_in_memory_mail_is_not_mistaken_for_a_test(project: Path) -> None:
     settings = "import os; os.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'"
     python(project, "-W", "error::RuntimeWarning", "-c", settings + MAIL_IN_MEMORY)
-
-
-def test_importing_without_django_6_names_the_requirement() -> None:
-    if find_spec("django") and find_spec("django.tasks"):
-        pytest.skip("needs an older Django, or none")
-    with pytest.raises(ImportError, match=r"needs Python 3\.12 and Django 6"):
-        import_module("bunqueue_py.django")
