@@ -59,9 +59,9 @@ class JsonSerializer:
     it is stored.
 
     Supports `None`, `bool`, `int`, `float`, `str`, `list`, `dict` with `str` keys, `tuple`, `set`,
-    `frozenset`, `bytes`, `datetime`, `date`, `time`, `timedelta`, `Decimal`, `UUID` and classes
-    given to `register`, nested in any way. A `ZoneInfo` is preserved; any other time zone becomes
-    its UTC offset.
+    `frozenset`, `bytes`, `datetime`, `date`, `time`, `timedelta`, `Decimal`, `UUID`, the paths of
+    `pathlib` and classes given to `register`, nested in any way. A `ZoneInfo` is preserved; any
+    other time zone becomes its UTC offset.
 
     >>> serializer = JsonSerializer()
     >>> serializer.dumps({"to": "ada@example.com", "n": 3})

@@ -13,6 +13,8 @@ from typing import Any
 from uuid import UUID
 
 HIDDEN = "(hidden)"
+PATH_MODULES = ("pathlib", "pathlib._local")
+"""Paths are recognised by their module, so that a program without paths need not import it."""
 MAX_DEPTH = 100
 
 _UNSAFE = re.compile(
@@ -77,7 +79,7 @@ def as_json_value(value: Any, hides: Callable[[str], object] | None = None, dept
         return value.isoformat()
     if isinstance(value, timedelta):
         return value.total_seconds()
-    if isinstance(value, (bytes, Decimal, UUID)):
+    if isinstance(value, (bytes, Decimal, UUID)) or type(value).__module__ in PATH_MODULES:
         return str(value)
     if is_dataclass(value):
         value = {field.name: getattr(value, field.name, None) for field in fields(value)}

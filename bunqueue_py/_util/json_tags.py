@@ -11,6 +11,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import logging
+import os
 import sys
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Collection, Iterator
@@ -29,6 +30,7 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from bunqueue_py._util import models
+from bunqueue_py._util.display import PATH_MODULES
 from bunqueue_py._util.durations import find_zone
 from bunqueue_py.errors import SerializationError, ValidationError
 
@@ -198,6 +200,8 @@ class Tags:
                 return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
             elif kind is set or kind is frozenset:
                 return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
+            elif kind.__module__ in PATH_MODULES and isinstance(child, os.PathLike):
+                top.put(_path(child))
             elif kind not in self._names and not self._is_implied(kind):
                 base = _base_of(kind)
                 if base is not None:
@@ -603,6 +607,21 @@ def _distinct(kind: Callable[[Any], Any], *items: Any) -> Any:
     return built
 
 
+def _path(value: Any) -> list[str]:
+    system = "windows" if "Windows" in type(value).__name__ else "posix"
+    is_pure = type(value).__name__.startswith("Pure")
+    return ["path", f"pure {system}" if is_pure else system, _text(str(value))]
+
+
+def _build_path(kind: str, text: str) -> object:
+    """A path of another system is decoded as a pure path, since it names no file here."""
+    from pathlib import Path, PurePosixPath, PureWindowsPath
+
+    if kind == ("windows" if os.name == "nt" else "posix"):
+        return Path(text)
+    return {"posix": PurePosixPath, "windows": PureWindowsPath}[kind.removeprefix("pure ")](text)
+
+
 _LEAVES: dict[type, Callable[[Any], Any]] = {
     type(None): lambda v: v,
     bool: lambda v: v,
@@ -637,4 +656,5 @@ _BUILDERS: dict[str, Callable[..., Any]] = {
     "decimal": Decimal,
     "uuid": UUID,
     "bytes": lambda text: b64decode(text, validate=True),
+    "path": _build_path,
 }

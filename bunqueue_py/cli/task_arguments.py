@@ -13,6 +13,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import lru_cache
 from importlib import import_module
+from pathlib import Path
 from types import UnionType
 from typing import Any, Union, get_args, get_origin
 from uuid import UUID
@@ -30,6 +31,7 @@ _PARSERS: dict[type, Callable[[str], Any]] = {
     time: lambda text: time.fromisoformat(re.sub("Z$", "+00:00", text)),
     UUID: UUID,
     Decimal: Decimal,
+    Path: Path,
 }
 """The types that need no pydantic."""
 
@@ -104,7 +106,7 @@ def _build(hint: Any, value: Any, exact: Any) -> Any:
     if isinstance(value, str) or (cls is Decimal and type(value) in (int, float)):
         with suppress(ValueError, ArithmeticError):
             return _PARSERS[cls](exact)
-    form = " in ISO 8601" * (cls not in (UUID, Decimal))
+    form = " in ISO 8601" * (cls in (date, datetime, time))
     raise ValueError(f"{json.dumps(value)} is not a {cls.__name__}{form}")
 
 

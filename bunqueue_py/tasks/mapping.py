@@ -181,7 +181,7 @@ class Window:
 
     def _prepare(self, inputs: Iterable[tuple[Any, ...]]) -> bool:
         """Makes the specs of the inputs. Returns whether to add jobs now."""
-        self._unadded += [self._task.spec(*arguments) for arguments in inputs]
+        self._unadded += [self._task._spec_to_enqueue(arguments, {}) for arguments in inputs]
         return bool(self._unadded) and len(self._jobs) <= self._retry_at
 
     def _add(self) -> None:

@@ -5,8 +5,11 @@ from __future__ import annotations
 import inspect
 import logging
 import sys
+import warnings
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
+from functools import partial
+from types import EllipsisType
 from typing import Any, Literal, overload
 from weakref import WeakSet
 
@@ -23,7 +26,9 @@ from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue, check_defaults, merged_options
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.model.options import JobOptions, checked_name, checked_queue_name
+from bunqueue_py.model.checks import checked_int, is_function
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.options import JobOptions, JobSpec, checked_name, checked_queue_name
 from bunqueue_py.model.schedule import option_parts
 from bunqueue_py.model.timing import checked_timing
 from bunqueue_py.serializers import JsonSerializer, Serializer
@@ -35,14 +40,23 @@ from bunqueue_py.tasks.functions import Definition, is_imported_again, why_no_ta
 from bunqueue_py.tasks.hints import classes_in_hints
 from bunqueue_py.tasks.task import P, R, Task, TaskDecorator
 from bunqueue_py.tasks.workers import TaskWorkerOptions, TaskWorkers
-from bunqueue_py.types import Duration
+from bunqueue_py.types import Duration, RateLimit
 from bunqueue_py.workers.hooks import Hook, check_async_hooks, checked_hooks
-from bunqueue_py.workers.options import checked_executor
+from bunqueue_py.workers.options import (
+    ErrorClasses,
+    RetryRules,
+    checked_executor,
+    checked_rate,
+    checked_retry_rules,
+)
 from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.schedules")
 
+EnqueueHook = Callable[[JobSpec], JobSpec | None]
+
 _HookT = TypeVar("_HookT", bound=Hook)
+_EnqueueHookT = TypeVar("_EnqueueHookT", bound=EnqueueHook)
 
 Executor = Literal["thread", "process"]
 
@@ -95,6 +109,9 @@ class Tasks:
         self._by_queue: dict[str, dict[str, Task[..., Any]]] = {}
         self._executors: dict[str, str] = {}
         self._hooks: list[tuple[Hook, Definition]] = []
+        self._enqueue_hooks: list[tuple[EnqueueHook, Definition]] = []
+        #: by queue: the arguments of `limits` that were given
+        self._limits: dict[str, dict[str, Any]] = {}
         #: the manager whose serializer knows the classes in the hints of all tasks
         self._prepared: QueueManager | None = None
         #: they also get the classes of tasks that are defined later
@@ -152,12 +169,27 @@ class Tasks:
         own, other = self._own_serializer(), manager.backend.serializer
         if isinstance(own, JsonSerializer) and isinstance(other, JsonSerializer):
             other._adopt(own)
+        if manager.backend.executor_class is not None:
+            self._warn_of_other_serializer(own, other)
         before, self._given_manager, self._prepared = self._given_manager, manager, None
         try:
             self._prepare_given_manager()
             yield self
         finally:
             self._given_manager = before
+
+    def _warn_of_other_serializer(self, own: Serializer | None, other: Serializer) -> None:
+        if own is None and self._lazy_manager is None:
+            return  # the application may still configure the default manager
+        name = JsonSerializer.name if own is None else own.name
+        if name != other.name:
+            warnings.warn(
+                f"the tasks use the serializer {name!r} and the Harness {other.name!r}, so the "
+                "test accepts other values than the application: pass the application's "
+                "ManagerConfig as Harness(config=...)",
+                RuntimeWarning,
+                stacklevel=4,  # the `with` statement
+            )
 
     def close(self, timeout: Duration | None = None) -> bool:
         """Closes the manager, if this object has opened it; see `QueueManager.close`. The manager
@@ -178,6 +210,8 @@ class Tasks:
         queue: str | None = None,
         name: str | None = None,
         executor: Executor | None = None,
+        retry_on: ErrorClasses | None = None,
+        no_retry_on: ErrorClasses | None = None,
         **options: Unpack[JobOptions],
     ) -> TaskDecorator: ...
     def task(
@@ -188,6 +222,8 @@ class Tasks:
         queue: str | None = None,
         name: str | None = None,
         executor: Executor | None = None,
+        retry_on: ErrorClasses | None = None,
+        no_retry_on: ErrorClasses | None = None,
         **options: Unpack[JobOptions],
     ) -> Any:
         """Turns a function into a `Task`: `@tasks.task`, or
@@ -195,12 +231,14 @@ class Tasks:
 
         `name`: the name of the task's jobs, by default the function's name; it must be unique in
         the queue. `executor`: the executor of the queue's worker, which applies to all tasks of the
-        queue. For the job options, see `Queue.add`. Raises `TypeError` for anything but a plain or
-        coroutine function whose parameters can be passed by name.
+        queue. `retry_on` and `no_retry_on`: as for `Worker`; a task that sets either ignores both
+        of the worker's. For the job options, see `Queue.add`. Raises `TypeError` for anything but a
+        plain or coroutine function whose parameters can be passed by name.
         """
+        rules = checked_retry_rules(retry_on, no_retry_on)
 
         def decorate(fn: Callable[..., Any]) -> Task[..., Any]:
-            return self._register(self._new_task(fn, queue, name, {**options}), executor)
+            return self._register(self._new_task(fn, queue, name, {**options}, rules), executor)
 
         return decorate if fn is None else decorate(fn)
 
@@ -216,11 +254,14 @@ class Tasks:
         queue: str | None = None,
         name: str | None = None,
         executor: Executor | None = None,
+        retry_on: ErrorClasses | None = None,
+        no_retry_on: ErrorClasses | None = None,
         **options: Unpack[JobOptions],
     ) -> TaskDecorator:
         """Like `task`, for a function that needs no arguments and runs at scheduled times; see
         `QueueSchedulers.upsert`. The schedule takes effect when workers start."""
         checked_timing(every, cron, tz)
+        rules = checked_retry_rules(retry_on, no_retry_on)
         schedule = {
             "every": every,
             "cron": cron,
@@ -231,7 +272,7 @@ class Tasks:
         }
 
         def decorate(fn: Any) -> Any:
-            task = self._new_task(fn, queue, name, {**options})
+            task = self._new_task(fn, queue, name, {**options}, rules)
             option_parts(task.spec().options)  # raises now if a scheduler could not add the job
             task = self._register(task, executor)
             self._schedules[task.queue, task.name] = schedule
@@ -240,7 +281,12 @@ class Tasks:
         return decorate
 
     def _new_task(
-        self, fn: Any, queue: str | None, name: str | None, options: dict[str, Any]
+        self,
+        fn: Any,
+        queue: str | None,
+        name: str | None,
+        options: dict[str, Any],
+        rules: RetryRules,
     ) -> Task[..., Any]:
         problem = "it is already a task" if isinstance(fn, Task) else why_no_task(fn)
         if problem is not None:
@@ -248,9 +294,11 @@ class Tasks:
         options = merged_options(self._options, options)
         check_defaults(options)
         name = checked_name(fn.__name__ if name is None else name, "name")
-        return Task(
-            self, fn, name, self._queue if queue is None else checked_queue_name(queue), options
-        )
+        queue = self._queue if queue is None else checked_queue_name(queue)
+        task: Task[..., Any] = Task(self, fn, name, queue, options)
+        if rules != (None, None):
+            task._retry_rules = rules
+        return task
 
     def _register(self, task: Task[..., Any], executor: str | None) -> Task[..., Any]:
         others = self._by_queue.get(task.queue, {})
@@ -286,13 +334,43 @@ class Tasks:
         Returns the hook, so it can be a decorator; see `around` of `Worker`. The first hook is the
         outermost. Calling a task directly runs no hooks."""
         checked_hooks([hook])
-        new = hook, Definition.of(hook)
-        for i, (_, definition) in enumerate(self._hooks):
-            if new[1].replaces(definition):
-                self._hooks[i] = new
-                return hook
-        self._hooks.append(new)
+        _add_hook(self._hooks, hook)
         return hook
+
+    def enqueuing(self, hook: _EnqueueHookT) -> _EnqueueHookT:
+        """Calls `hook(spec)` in the caller before a task enqueues a job: in `delay`, `after`, `at`,
+        their `aio` forms, `map` and `amap`. Returns the hook, so it can be a decorator.
+
+        The hook may change the `JobSpec` or return another one. If it raises, the job is not
+        enqueued. Hooks run in the order of their registration.
+        """
+        kinds = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+        if not callable(hook) or any(is_function(is_kind, hook) for is_kind in kinds):
+            raise ValidationError(
+                f"enqueuing needs a plain function that takes a JobSpec, not {shown(hook)}"
+            )
+        _add_hook(self._enqueue_hooks, hook)
+        return hook
+
+    def limits(
+        self,
+        queue: str,
+        *,
+        rate_limit: RateLimit | EllipsisType | None = ...,
+        concurrency: int | EllipsisType | None = ...,
+    ) -> None:
+        """Declares the limits of a queue, which apply to all its workers together; see
+        `QueueLimits`. They take effect when workers for that queue start. An omitted limit is left
+        alone, and `None` removes a limit."""
+        declared: dict[str, Any] = {}
+        if rate_limit is not ...:
+            checked_rate(rate_limit)
+            declared["rate_limit"] = rate_limit
+        if concurrency is not ...:
+            if concurrency is not None:
+                checked_int(concurrency, "concurrency", 1, MAX_PER_WINDOW)
+            declared["concurrency"] = concurrency
+        self._limits.setdefault(checked_queue_name(queue), {}).update(declared)
 
     def workers(
         self, *queues: str, executor: Executor = "thread", **options: Unpack[TaskWorkerOptions]
@@ -326,8 +404,14 @@ class Tasks:
             if kind == "thread" and "process" in executors.values():
                 worker_options["recycle"] = None  # it applies only to the queues that use processes
             handlers = {name: task._handler(kind) for name, task in self._by_queue[queue].items()}
-            workers.append(Worker(Queue(queue, manager), handlers, **worker_options))
-        return TaskWorkers(workers, lambda: self._sync_schedules(manager, queues))
+            worker = Worker(Queue(queue, manager), handlers, **worker_options)
+            worker._executor.retry_rules_of = partial(self._retry_rules_of, queue)
+            workers.append(worker)
+        return TaskWorkers(workers, partial(self._store_declarations, manager, queues))
+
+    def _retry_rules_of(self, queue: str, name: str) -> RetryRules | None:
+        task = self._by_queue[queue].get(name)
+        return None if task is None else task._retry_rules
 
     def _adopt_second_import(self) -> None:
         """If this object is in `__main__`, modules that import it get a second instance, and
@@ -339,18 +423,24 @@ class Tasks:
                 self._by_queue[queue] = {**tasks, **self._by_queue.get(queue, {})}
             self._executors.update(other._executors)
             self._schedules.update(other._schedules)
-            own = {definition[:2] for _, definition in self._hooks}
-            self._hooks += [
-                (hook, definition)
-                for hook, definition in other._hooks
-                if definition.module != module and definition[:2] not in own
-            ]
+            self._limits.update(other._limits)
+            _adopt_hooks(self._hooks, other._hooks, module)
+            _adopt_hooks(self._enqueue_hooks, other._enqueue_hooks, module)
             self._prepared = None
+
+    def _store_declarations(self, manager: QueueManager, only: tuple[str, ...]) -> None:
+        """Stores the limits and schedules of those queues (empty: of all)."""
+        if manager.backend.is_inert:
+            return
+        for queue, declared in self._limits.items():
+            if queue in (only or self._by_queue):
+                _store_limits(Queue(queue, manager), declared)
+            elif not only:
+                _log.warning("the limits of queue %r are not applied: it has no task", queue)
+        self._sync_schedules(manager, only)
 
     def _sync_schedules(self, manager: QueueManager, only: tuple[str, ...]) -> None:
         """Updates the stored schedulers of those queues (empty: of all) to match the decorators."""
-        if manager.backend.is_inert:
-            return
         queues, path = only or self._by_queue, self._import_path()
         for old in manager.scheduler_list(with_data=False):
             if old.id.startswith(PERIODIC_PREFIX):
@@ -380,3 +470,30 @@ class Tasks:
         module = (inspect.getmodulename(file) or "__main__") if spec is None else spec.name
         names = [name for name, value in list(self._globals.items()) if value is self]
         return f"{module}:{names[0]}" if names else None
+
+
+def _add_hook(hooks: list[tuple[Any, Definition]], hook: Any) -> None:
+    """A hook whose notebook cell or module runs again replaces its earlier version."""
+    new = hook, Definition.of(hook)
+    for i, (_, definition) in enumerate(hooks):
+        if new[1].replaces(definition):
+            hooks[i] = new
+            return
+    hooks.append(new)
+
+
+def _adopt_hooks(
+    hooks: list[tuple[Any, Definition]], others: list[tuple[Any, Definition]], script: str
+) -> None:
+    """Appends the hooks that other modules have given to the second import of the script."""
+    own = {definition[:2] for _, definition in hooks}
+    hooks += [each for each in others if each[1].module != script and each[1][:2] not in own]
+
+
+def _store_limits(queue: Queue, declared: dict[str, Any]) -> None:
+    if "concurrency" in declared:
+        queue.limits.set_concurrency(declared["concurrency"])
+    if rate := declared.get("rate_limit"):
+        queue.limits.set_rate_limit(rate.max, rate.per)
+    elif "rate_limit" in declared:
+        queue.limits.clear_rate_limit()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, ov
 
 from typing_extensions import Self, TypeVar, Unpack
 
+from bunqueue_py._util.durations import shown
 from bunqueue_py.client.completion import WINDOW
 from bunqueue_py.client.queue import merged_options
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
@@ -26,6 +27,7 @@ from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     from bunqueue_py.tasks.registry import Tasks
+    from bunqueue_py.workers.options import RetryRules
 
 
 P = ParamSpec("P")
@@ -53,6 +55,8 @@ class Task(Generic[P, R, Called]):
         self._parameters = Parameters(fn)
         self._is_async = inspect.iscoroutinefunction(fn)
         self._definition = Definition.of(fn)
+        #: set if the task has a `retry_on` or `no_retry_on` of its own
+        self._retry_rules: RetryRules | None = None
 
     def __repr__(self) -> str:
         return f"<Task {self.name!r} of {self.queue!r}>"
@@ -62,8 +66,27 @@ class Task(Generic[P, R, Called]):
 
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a job that calls the function with these arguments."""
+        if self._tasks._enqueue_hooks:
+            return self._push(self._spec_to_enqueue(args, kwargs))
         data = self._parameters.by_name(args, kwargs)
         return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)
+
+    def _spec_to_enqueue(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> JobSpec:
+        """The job for that call, as the hooks of `Tasks.enqueuing` leave it."""
+        spec = JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
+        for hook, _ in self._tasks._enqueue_hooks:
+            # A hook that appends to the tags must not change those of the task.
+            spec.options = {k: copy(v) if type(v) is list else v for k, v in spec.options.items()}
+            changed = hook(spec)
+            if not isinstance(changed, JobSpec | None):
+                raise ValidationError(
+                    f"the hook {shown(hook)} must return a JobSpec or None, not {shown(changed)}"
+                )
+            spec = changed or spec
+        return spec
+
+    def _push(self, spec: JobSpec) -> Job[R]:
+        return self._tasks.manager.push(self.queue, spec.data, name=spec.name, **spec.options)
 
     def after(self, delay: Duration, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a job that calls the function after `delay`."""
@@ -274,7 +297,8 @@ class AsyncTask(Generic[P, R]):
     async def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """See `Task.delay`."""
         manager = await self._task._tasks._manager_off_loop()
-        return await manager._add_async(lambda: self._task.delay(*args, **kwargs))
+        spec = self._task._spec_to_enqueue(args, kwargs)
+        return await manager._add_async(lambda: self._task._push(spec))
 
     async def after(self, delay: Duration, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """See `Task.after`."""

@@ -54,7 +54,7 @@ class TaskWorkers:
         return iter(self._workers)
 
     def start(self) -> Self:
-        """Updates the schedulers of periodic tasks, and starts the workers."""
+        """Stores the declared limits and schedules, and starts the workers."""
         self._sync_schedules()
         with ExitStack() as started:
             for worker in self:

@@ -78,7 +78,9 @@ class Harness:
     The engine is the real one: encoding, locks, retries, limits, timeouts, clean-up, and the code
     of the workers. `storage` and `config` as for `QueueManager`. `start`: the initial time.
     `seed`: the seed for ids and jitter. `immediate=True` runs each job as it is added; a job that a
-    handler adds runs after that handler. Use a harness from one thread, as a context manager.
+    handler adds runs after that handler. With `raise_errors=True` as well, the add raises the
+    exception of a job whose first attempt fails. Use a harness from one thread, as a context
+    manager.
 
     With a `postgresql://` address the harness creates a temporary schema, and drops it on closing.
     The schema of a `PostgresStorage` is kept.
@@ -106,6 +108,7 @@ class Harness:
         immediate: bool = False,
         *,
         config: ManagerConfig | None = None,
+        raise_errors: bool = False,
     ) -> None:
         if config is not None and not isinstance(config, ManagerConfig):
             raise ValidationError(f"config must be a ManagerConfig, not {shown(config)}")
@@ -115,8 +118,20 @@ class Harness:
         clock = SteppedClock(start)
         checked_int(seed, "seed", -(1 << 63), 1 << 63)
         checked_bool(immediate, "immediate")
+        if checked_bool(raise_errors, "raise_errors") and not immediate:
+            raise ValidationError(
+                "raise_errors=True needs immediate=True. Otherwise pass raise_errors to "
+                "run_until_idle() or drain()"
+            )
         self._clock = clock
-        self._simulation = Simulation(storage, clock, SeededIds(seed), config, immediate=immediate)
+        self._simulation = Simulation(
+            storage,
+            clock,
+            SeededIds(seed),
+            config,
+            immediate=immediate,
+            raises_at_once=raise_errors,
+        )
         self._events: list[JobEvent] = []
 
     def __repr__(self) -> str:

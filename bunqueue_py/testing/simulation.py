@@ -3,11 +3,14 @@ it is moved."""
 
 from __future__ import annotations
 
+import sys
+import warnings
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from bunqueue_py.client.listeners import Listeners
+from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import ManagedWorker
 from bunqueue_py.engines.runtime.alarms import NEVER
@@ -39,6 +42,10 @@ RUNAWAY = 100_000
 _TEST_OUTCOMES = "_pytest.outcomes"
 
 
+_FailureFilter = Callable[[dict[str, Any]], bool]
+"""Takes the details of a `failed` event."""
+
+
 class _Runaway(BunqueueError):
     """More jobs ran than was allowed."""
 
@@ -55,9 +62,12 @@ class Simulation:
         config: ManagerConfig,
         *,
         immediate: bool,
+        raises_at_once: bool,
     ) -> None:
         self.clock, self.config = clock, config
         self.immediate = immediate
+        self._raises_at_once = raises_at_once
+        self._has_warned_of_run_at = False
         self.history = EventHistory()
         #: every job as it was when it was added or when it ran last
         self.jobs = JobHistory(lambda: self.manager)
@@ -129,13 +139,29 @@ class Simulation:
 
     def jobs_added(self, jobs: Iterable[Job]) -> None:
         """Jobs were added, or found again as duplicates."""
+        new = [job for job in jobs if not job.duplicate]
+        for job in new:
+            if job._run_at_ms < job._created_ms and not self._has_warned_of_run_at:
+                self._warn_of_real_time(job)
         if self.manager._transaction():
             return
-        for job in jobs:
-            if not job.duplicate:
-                self.jobs.put(job)
+        for job in new:
+            self.jobs.put(job)
         if self.immediate and not self._running:
-            self.run_ready(RUNAWAY)
+            self._run_ready(RUNAWAY, _is_first_attempt if self._raises_at_once else None)
+
+    def _warn_of_real_time(self, job: Job) -> None:
+        """An application that computes `run_at` from the real clock expects the job to wait."""
+        if SystemClock().wall_ms() < job._run_at_ms < self.clock.wall_ms():
+            self._has_warned_of_run_at = True
+            warnings.warn(
+                f"job {job.name!r} is to run at {job.run_at:%Y-%m-%d %H:%M} UTC, which is still to "
+                f"come, but the Harness is at {self.clock.now:%Y-%m-%d %H:%M} and runs it at once. "
+                "If that time comes from the real clock, use "
+                "Harness(start=datetime.now(timezone.utc))",
+                RuntimeWarning,
+                stacklevel=_level_of_caller(),
+            )
 
     def handler_began(self, job: Job) -> None:
         """A handler is about to be called."""
@@ -180,12 +206,15 @@ class Simulation:
         """Runs ready jobs until there are none, while time is frozen; returns the number of
         runs. Raises if there are more than `max_runs` runs, and with `raise_errors` the exception
         of the first job that fails permanently."""
+        return self._run_ready(max_runs, _is_permanent if raise_errors else None)
+
+    def _run_ready(self, max_runs: int, is_raised: _FailureFilter | None) -> int:
         outer, self._running = self._running, True
         began, history = self.runs, self.history
-        seen = [len(history)] if raise_errors else None
+        seen = [len(history)]
         try:
             busy = True
-            worked = self._after_step(seen)
+            worked = self._after_step(seen, is_raised)
             while busy:
                 busy = False
                 for executor in self.executors:
@@ -195,34 +224,34 @@ class Simulation:
                         raise self._runaway_error(self.runs - began, executor.queue)
                     if executor.step():
                         busy = True
-                        worked = self._after_step(seen)
+                        worked = self._after_step(seen, is_raised)
                 if not busy and worked:
                     # a listener or a maintenance task may have added jobs
-                    busy = worked = self._after_step(seen)
+                    busy = worked = self._after_step(seen, is_raised)
         finally:
             self._running = outer
             history.pack()
         return self.runs - began
 
-    def _after_step(self, seen: list[int] | None) -> bool:
-        """Calls `run_background`. Then raises what a handler has raised to end the test, and,
-        unless `seen` is `None`, the exception of the first job that has failed permanently since
-        the first `seen[0]` events."""
+    def _after_step(self, seen: list[int], is_raised: _FailureFilter | None) -> bool:
+        """Calls `run_background`. Then raises what a handler has raised to end the test, and the
+        exception of the first failure after the first `seen[0]` events for which `is_raised` is
+        true."""
         worked = self.run_background()
         if self._interrupt is not None:
             error, self._interrupt = self._interrupt, None
             raise error
-        if seen is not None:
+        if is_raised is not None:
             for kind, _, job_id, _, _, details in self.history.since(seen[0]):
                 seen[0] += 1
-                if kind == "failed" and details is not None and details["terminal"]:
+                if kind == "failed" and details is not None and is_raised(details):
                     assert job_id is not None
                     raise self.cause(job_id)
         return worked
 
     def cause(self, job_id: str) -> BaseException:
-        """The exception with which a job has failed permanently: its handler's own, if the handler
-        raised it."""
+        """The exception with which a job has last failed: its handler's own, if the handler raised
+        it."""
         job = self.manager.get_job(job_id)
         error = self.errors.get(job_id)
         details = next(e[5] for e in reversed(self.history) if e[2] == job_id and e[0] == "failed")
@@ -232,7 +261,7 @@ class Simulation:
             # a timeout, a lost lock, a ttl: no handler raised it
             stack = () if job is None else job.stacktrace
             return JobFailedError(job_id, str(details["reason"]), text, stack)
-        if hasattr(error, "add_note"):
+        if hasattr(error, "add_note") and details["terminal"]:
             name = self.jobs[job_id].name if job_id in self.jobs else "job"
             error.add_note(f"{name!r} ({job_id}) failed permanently: {details['reason']}")
         return error
@@ -390,6 +419,23 @@ class Simulation:
                 for fn, once in fns:
                     (worker.once if once else worker.on)(event, fn)
             worker.start()
+
+
+def _is_permanent(failure: dict[str, Any]) -> bool:
+    return bool(failure["terminal"])
+
+
+def _is_first_attempt(failure: dict[str, Any]) -> bool:
+    """A retry that has become ready would otherwise raise from the add of another job."""
+    return bool(failure["attempt"] == 1)
+
+
+def _level_of_caller() -> int:
+    """The `stacklevel` at which the caller's warning points at the application's code."""
+    level, frame = 1, sys._getframe(1)
+    while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
+        level, frame = level + 1, frame.f_back
+    return level
 
 
 def _executor(worker: Worker) -> SteppedExecutor:

@@ -41,7 +41,7 @@ from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
-from bunqueue_py.workers.options import Errors, WorkerOptions
+from bunqueue_py.workers.options import Errors, RetryRules, WorkerOptions
 
 if TYPE_CHECKING:
     import asyncio
@@ -260,6 +260,8 @@ class Executor:
         self._queue = setup.queue
         self._name = setup.name
         self._options = setup.options
+        #: returns the rules that replace the worker's for jobs of that name, if there are any
+        self.retry_rules_of: Callable[[str], RetryRules | None] = lambda name: None
         self._window = setup.options.rate_window()
         self._emit = setup.emit
         self._report = setup.report
@@ -456,7 +458,7 @@ class Executor:
             error = job._steps.ending
         if not work_done and self._postpone(job, error):
             return
-        unrecoverable = work_done or not self._is_retryable(error)
+        unrecoverable = work_done or not self._is_retryable(job, error)
         try:
             outcome, will_retry = self._engine.fail(
                 job.id,
@@ -511,13 +513,13 @@ class Executor:
             return False
         return True
 
-    def _is_retryable(self, error: BaseException) -> bool:
-        options = self._options
+    def _is_retryable(self, job: Job, error: BaseException) -> bool:
+        rules = self.retry_rules_of(job.name) or self._options.retry_rules
         if issubclass(type(error), UnrecoverableError):
             return False
-        if options.no_retry_on is not None and _is_instance_of(error, options.no_retry_on):
+        if rules.no_retry_on is not None and _is_instance_of(error, rules.no_retry_on):
             return False
-        return options.retry_on is None or _is_instance_of(error, options.retry_on)
+        return rules.retry_on is None or _is_instance_of(error, rules.retry_on)
 
     # -- heartbeats ----------------------------------------------------------------------------
 

@@ -54,10 +54,11 @@ def with_hooks(handler: Any, hooks: Sequence[Hook]) -> Any:
 
 def _around_function(handler: Handler, hooks: Sequence[Hook]) -> Handler:
     def call(job: Any) -> Any:
+        returned = _Returned()
         with ExitStack() as entered:
             for hook in hooks:
-                entered.enter_context(_HookRun(hook, job))
-            result = handler(job)
+                entered.enter_context(_HookRun(hook, job, returned))
+            result = returned.value = handler(job)
             if iscoroutine(result):
                 result.close()
                 raise UnrecoverableError(
@@ -73,22 +74,30 @@ def _around_coroutine(handler: Handler, hooks: Sequence[Hook]) -> Handler:
     kinds = [(hook, _is_async(hook)) for hook in hooks]
 
     async def call(job: Any) -> Any:
+        returned = _Returned()
         async with AsyncExitStack() as entered:
             for hook, is_async in kinds:
                 if is_async:
-                    await entered.enter_async_context(_HookRun(hook, job))
+                    await entered.enter_async_context(_HookRun(hook, job, returned))
                 else:
-                    entered.enter_context(_HookRun(hook, job))
-            return await handler(job)
+                    entered.enter_context(_HookRun(hook, job, returned))
+            returned.value = await handler(job)
+            return returned.value
 
     return call
+
+
+class _Returned:
+    """The handler's result, which each hook gets as the value of its `yield`."""
+
+    value: Any = None
 
 
 class _HookRun:
     """Like `contextmanager`, but the hook cannot swallow an exception, and its errors name it."""
 
-    def __init__(self, hook: Hook, job: Any) -> None:
-        self._hook = hook
+    def __init__(self, hook: Hook, job: Any, returned: _Returned) -> None:
+        self._hook, self._returned = hook, returned
         self._generator: Any = hook(job)
 
     def __enter__(self) -> None:
@@ -99,7 +108,10 @@ class _HookRun:
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         with self._resuming(error):
-            self._generator.throw(error) if error is not None else next(self._generator)
+            if error is None:
+                self._generator.send(self._returned.value)
+            else:
+                self._generator.throw(error)
             self._generator.close()
             raise self._misuse("has yielded twice")
 
@@ -111,7 +123,10 @@ class _HookRun:
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         with self._resuming(error):
-            await (self._generator.athrow(error) if error is not None else anext(self._generator))
+            if error is None:
+                await self._generator.asend(self._returned.value)
+            else:
+                await self._generator.athrow(error)
             await self._generator.aclose()
             raise self._misuse("has yielded twice")
 

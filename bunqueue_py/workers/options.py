@@ -224,6 +224,13 @@ ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
 Errors = tuple[type[BaseException], ...]
 
 
+class RetryRules(NamedTuple):
+    """The checked options `retry_on` and `no_retry_on` of a worker or a task."""
+
+    retry_on: Errors | None
+    no_retry_on: Errors | None
+
+
 @dataclass(frozen=True)
 class WorkerOptions:
     """The checked arguments of a `Worker`, with durations in milliseconds. `prefetch` is `None` for
@@ -237,8 +244,7 @@ class WorkerOptions:
     rate: tuple[int, int] | None
     group_concurrency: int | None
     batch: BatchSettings | None
-    retry_on: Errors | None
-    no_retry_on: Errors | None
+    retry_rules: RetryRules
     recycle: Recycle | None
     close_timeout_ms: int | None
     hooks: tuple[Hook, ...]
@@ -287,7 +293,13 @@ def checked_beat(interval: Duration | None, lease_ms: int) -> int:
     return beat_ms
 
 
-def checked_errors(value: object, option: str) -> Errors | None:
+def checked_retry_rules(retry_on: object, no_retry_on: object) -> RetryRules:
+    return RetryRules(
+        _checked_errors(retry_on, "retry_on"), _checked_errors(no_retry_on, "no_retry_on")
+    )
+
+
+def _checked_errors(value: object, option: str) -> Errors | None:
     """Checks `retry_on` or `no_retry_on`, which may be one exception class or several."""
     if value is None:
         return None

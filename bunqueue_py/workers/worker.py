@@ -39,12 +39,12 @@ from bunqueue_py.workers.options import (
     check_no_generator,
     checked_batch,
     checked_beat,
-    checked_errors,
     checked_executor,
     checked_handler,
     checked_prefetch,
     checked_rate,
     checked_recycle,
+    checked_retry_rules,
     parse_paths,
 )
 from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
@@ -156,8 +156,7 @@ class Worker(Emitter[WorkerEvent]):
                 else checked_int(group_concurrency, "group_concurrency", 1, MAX_PER_WINDOW)
             ),
             batch=checked_batch(batch),
-            retry_on=checked_errors(retry_on, "retry_on"),
-            no_retry_on=checked_errors(no_retry_on, "no_retry_on"),
+            retry_rules=checked_retry_rules(retry_on, no_retry_on),
             recycle=checked_recycle(recycle),
             close_timeout_ms=timeout_to_ms(close_timeout, "close_timeout"),
             hooks=checked_hooks(around),

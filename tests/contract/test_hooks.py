@@ -249,3 +249,19 @@ def test_an_exception_group_passes_through_hooks_unchanged(h, is_async):
     assert seen == [raised, raised]
     assert job.refresh().state == "failed"
     assert "Raised by the hook" not in "".join(job.stacktrace)
+
+
+@HANDLERS
+def test_a_hook_gets_the_result_from_its_yield(h, handler):
+    seen = []
+
+    def hook(job):
+        seen.append((yield))
+
+    async def async_hook(job):
+        seen.append((yield))
+
+    job = h.queue("q").add("n")
+    h.worker("q", handler, around=[hook, async_hook if handler is coroutine else hook])
+    h.run_until_idle()
+    assert seen == ["done", "done"] == [job.result()] * 2

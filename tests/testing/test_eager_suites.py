@@ -1,0 +1,74 @@
+"""What a test suite that comes from an eager mode needs of the Harness."""
+
+import asyncio
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from bunqueue_py import DelayJob, ManagerConfig, PickleSerializer, Tasks, ValidationError
+from bunqueue_py.testing import Harness
+
+PICKLE = ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))
+FAR = datetime(2999, 1, 1, tzinfo=timezone.utc)
+
+
+@pytest.fixture
+def tasks(tmp_path):
+    return Tasks(tmp_path / "jobs.db", backoff=0)
+
+
+def test_an_add_raises_the_exception_of_the_first_failed_attempt(tasks):
+    runs = []
+
+    @tasks.task
+    def check(value):
+        runs.append(value)
+        if value == "later":
+            raise DelayJob(60)
+        if value == "outer":
+            check.delay("bad")
+        if value == "bad":
+            raise LookupError("a bug")
+
+    with Harness(immediate=True, raise_errors=True) as h, tasks.on(h.manager), tasks.workers():
+        with pytest.raises(LookupError, match="a bug"):
+            check.delay("bad")
+        assert runs == ["bad"]
+        assert check.delay("good").refresh().state == "completed"
+        assert check.delay("later").refresh().state == "delayed"
+        with pytest.raises(LookupError):
+            check.delay("outer")
+        with pytest.raises(LookupError):
+            asyncio.run(check.aio.delay("bad"))
+        with pytest.raises(LookupError):
+            list(check.map(["bad"]))
+
+
+def test_raise_errors_needs_immediate():
+    with pytest.raises(ValidationError, match="needs immediate=True"):
+        Harness(raise_errors=True)
+
+
+def test_a_time_from_the_real_clock_warns_once():
+    now = datetime.now(timezone.utc)  # noqa: TID251
+    with Harness(start=FAR) as h:
+        queue = h.queue("q")
+        for harmless in (None, now - timedelta(days=1), FAR, FAR + timedelta(days=1)):
+            queue.add("n", run_at=harmless)
+        with pytest.warns(RuntimeWarning, match=r"Harness\(start=") as caught:
+            queue.add("n", run_at=now + timedelta(days=1))
+        queue.add("n", run_at=now + timedelta(days=2))
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+@pytest.mark.parametrize(("own", "other"), [(PICKLE, None), (None, PICKLE)])
+def test_another_serializer_than_that_of_the_tasks_warns(tmp_path, own, other):
+    tasks = Tasks(tmp_path / "jobs.db", config=own)
+    with (
+        Harness(config=other) as h,
+        pytest.warns(RuntimeWarning, match=r"Harness\(config=") as caught,
+        tasks.on(h.manager),
+    ):
+        assert [warning.filename for warning in caught] == [__file__]
+    with Harness(config=own) as h, tasks.on(h.manager):
+        assert tasks.manager is h.manager
