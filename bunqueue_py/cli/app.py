@@ -21,6 +21,7 @@ from bunqueue_py.model.import_path import import_object
 from bunqueue_py.storage.base import Storage
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.tasks import Tasks, TaskWorkers
+from bunqueue_py.workers.django_support import set_up_django
 from bunqueue_py.workers.worker import Worker
 
 APP = "BUNQUEUE_APP"
@@ -53,7 +54,7 @@ def load_app(args: Namespace) -> App | None:
     is_inspecting.set()
     try:
         with redirect_stdout(sys.stderr):  # stdout is for the command's data
-            target = import_from_here(path)
+            target = import_from_here(path, with_django=True)
     except ValidationError:
         raise
     except ForkedManagerError:  # what an inert manager raises
@@ -93,13 +94,16 @@ def _source_of(path: str, target: object) -> tuple[object, ManagerConfig | None]
     return target._source, target._config
 
 
-def import_from_here(path: str) -> Any:
-    """Imports `module:name`, also from the current folder, as `python -m` would."""
+def import_from_here(path: str, with_django: bool = False) -> Any:
+    """Imports `module:name`, also from the current folder, as `python -m` would.
+    `with_django`: first sets Django up, if the environment names its settings."""
     module, _, name = path.partition(":")
     if not all(part.isidentifier() for part in f"{module}.{name}".split(".")):
         raise ValidationError(f"{path!r} is not MODULE:NAME, such as shop.jobs:tasks")
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
+    if with_django:
+        set_up_django()
     try:
         return import_object(path)
     except (ModuleNotFoundError, AttributeError) as error:

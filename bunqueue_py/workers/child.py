@@ -87,6 +87,7 @@ from bunqueue_py.serializers import (
     too_large_error,
 )
 from bunqueue_py.types import Duration, JobState
+from bunqueue_py.workers.django_support import applies_max_age, closing_connections, set_up_django
 from bunqueue_py.workers.hooks import checked_hooks, with_hooks
 from bunqueue_py.workers.options import check_no_generator, checked_handler
 from bunqueue_py.workers.outcomes import (
@@ -395,7 +396,7 @@ PROGRESS_MS = 100
 class ProcessSettings(NamedTuple):
     """The arguments of a new process. `handler`: an import path, or a list of (job name, path).
     `instrument`: the path of a function that wraps the handler, for tracing; or `None`.
-    `hooks`: their import paths."""
+    `hooks`: their import paths. `applies_max_age`: see `django_support.py`."""
 
     handler: Any
     serializer: list[Any]
@@ -404,6 +405,7 @@ class ProcessSettings(NamedTuple):
     instrument: str | None
     declared_files: dict[str, str]
     hooks: list[str]
+    applies_max_age: bool
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -413,7 +415,10 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     if sys.platform == "win32":
         signal.signal(signal.SIGBREAK, signal.SIG_IGN)
     files_of_parent.update(settings.declared_files)
+    if settings.applies_max_age:
+        applies_max_age.set()
     try:
+        set_up_django()
         serializer = unpack_serializer(settings.serializer)
         paths = settings.handler
         handler = (
@@ -428,7 +433,7 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
             if prepare := getattr(getattr(fn, "__self__", None), "_prepare_process", None):
                 prepare(serializer)
         hooks = checked_hooks([import_object(path) for path in settings.hooks])
-        call = checked_handler(with_hooks(handler, hooks)).call
+        call = checked_handler(closing_connections(with_hooks(handler, hooks))).call
         if settings.instrument is not None:
             call = import_object(settings.instrument)(call)
     except BaseException as error:  # the imported modules may raise anything

@@ -44,6 +44,7 @@ from bunqueue_py.workers.child import (
     unpack_outcomes,
     unpack_value,
 )
+from bunqueue_py.workers.django_support import applies_max_age
 from bunqueue_py.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.workers.options import Handler
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
@@ -309,6 +310,7 @@ class ProcessExecutor(ThreadExecutor):
             setup.tracing.in_process,
             dict(declared_files),
             [_function_path(hook, "hook") for hook in options.hooks],
+            applies_max_age.is_set(),
         )
         #: `_run_in_child` for each slot
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap

@@ -27,6 +27,7 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
+from bunqueue_py.workers.django_support import closing_connections
 from bunqueue_py.workers.executor import ExecutorSetup
 from bunqueue_py.workers.hooks import Hook, checked_hooks, with_hooks
 from bunqueue_py.workers.options import (
@@ -565,10 +566,12 @@ def _make_executor(
         raise ValidationError(
             "batch: one function takes all jobs of a batch, so handler must not be a mapping"
         )
-    if options.hooks:
-        # a worker process wraps its own copy, but a misfit is refused here already
-        wrapped = with_hooks(handler, options.hooks)
-        checked = checked if options.executor == "process" else checked_handler(wrapped)
+    # A worker process wraps its own copy, but a hook that does not fit is refused here already.
+    wrapped = with_hooks(handler, options.hooks)
+    # The virtual clock of the Harness would advance while a coroutine waits for Django's thread.
+    wrapped = closing_connections(wrapped, coroutines=engine.executor_class is None)
+    if wrapped is not handler and options.executor != "process":
+        checked = checked_handler(wrapped)
     if engine.executor_class is not None:
         if options.executor != "thread" or batch is not None:
             raise ValidationError(

@@ -85,6 +85,7 @@ nav:
       - command_line.md
   - With your framework:
       - Django: with/django.md
+      - Tasks in Django: with/tasks_in_django.md
       - Flask: with/flask.md
       - FastAPI: with/fastapi.md
       - Sentry: with/sentry.md

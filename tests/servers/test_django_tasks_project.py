@@ -1,0 +1,147 @@
+"""The project of docs/with/tasks_in_django.md. Django's settings are global, so it runs in other
+processes."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.servers.programs import needs, python, write_page
+from tests.support import ROOT
+from tests.support.manual import TIMEOUT
+from tests.support.servers import serve
+
+pytestmark = [pytest.mark.slow, needs("django")]
+
+
+@pytest.fixture
+def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    if not (manual / "with" / "tasks_in_django.md").exists():
+        pytest.skip("this release has no such page")
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    python(tmp_path, "-m", "django", "startproject", "shop", ".")
+    write_page(manual, "tasks_in_django", tmp_path)
+    return tmp_path
+
+
+def run(project: Path, *arguments: str, **variables: str) -> tuple[int, str]:
+    """Runs Python in the project. Returns the exit code and all output."""
+    done = subprocess.run(
+        [sys.executable, *arguments],
+        cwd=project,
+        env={**os.environ, "PYTHONPATH": str(ROOT), **variables},
+        capture_output=True,
+        encoding="utf-8",
+        timeout=TIMEOUT,
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+def shell(project: Path, code: str) -> str:
+    return python(project, "manage.py", "shell", "-c", code)
+
+
+VISIT = """
+from django.contrib.auth.models import User
+from django.core.management import call_command
+from shop.tasks import count_users, greeting
+
+call_command("migrate")
+assert greeting.delay(User.objects.create_user("ada").pk).result(30) == "Welcome, ada"
+assert count_users.delay().result(30) == 1
+"""
+
+
+@pytest.mark.posix
+def test_the_django_command_finds_tasks_and_runs_them_on_threads_and_processes(
+    project: Path,
+) -> None:
+    with serve(project, "manage", "bunqueue", "--app", "shop.jobs:tasks") as command:
+        command.read_until("runs until SIGTERM", 2)
+        command.read_until("the jobs are .*jobs.db")
+        shell(project, VISIT)
+        assert command.stop() == 0
+
+
+@pytest.mark.posix
+def test_the_command_line_sets_django_up(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "shop.settings")
+    with serve(project, "bunqueue_py", "run", "shop.tasks:tasks", "--queue", "default") as command:
+        command.read_until("runs until SIGTERM")
+        code, output = run(project, "-m", "bunqueue_py", "--app", "shop.tasks:tasks", "status")
+        assert code == 0, output
+
+
+def test_the_command_line_continues_if_the_django_settings_cannot_be_loaded(tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text("raise SystemExit('imported')")
+    _, output = run(tmp_path, "-m", "bunqueue_py", "run", "app:tasks", DJANGO_SETTINGS_MODULE="no")
+    assert "DJANGO_SETTINGS_MODULE=no cannot be loaded" in output
+    assert output.endswith("imported\n")
+
+
+BAD_ARGUMENTS = """
+from django.core.management import CommandError, call_command
+
+for arguments, expected in [
+    (["--app", "shop.tasks:greeting"], "--app: shop.tasks:greeting must be a Tasks"),
+    (["--app", "shop.jobs:missing"], "--app: shop.jobs:missing cannot be imported"),
+    (["--app", "missing:tasks"], "--app: missing:tasks cannot be imported"),
+    (["--app", "shop.jobs"], "--app: 'shop.jobs' is not MODULE:NAME"),
+    (["--app", "shop.jobs:tasks", "--queue", "other"], "queue 'other' has no task"),
+    (["--app", "shop.jobs:tasks", "--backend", "other"], "not allowed with argument --app"),
+    ([], "--app"),
+]:
+    try:
+        call_command("bunqueue", *arguments)
+    except CommandError as error:
+        assert expected in str(error), error
+    else:
+        raise AssertionError(arguments)
+"""
+
+
+def test_the_django_command_explains_bad_arguments(project: Path) -> None:
+    shell(project, BAD_ARGUMENTS)
+
+
+@pytest.mark.posix
+def test_django_connections_are_closed_between_runs(project: Path, address: str) -> None:
+    from psycopg.conninfo import conninfo_to_dict
+
+    options = conninfo_to_dict(address)
+    name = options.pop("dbname", "postgres")
+    old = {"ENGINE": "django.db.backends.postgresql", "NAME": name, "OPTIONS": options}
+    databases = {
+        "old": old,
+        "young": {**old, "CONN_MAX_AGE": 600},
+        "checked": {**old, "CONN_HEALTH_CHECKS": True},
+    }
+    with (project / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write(f"DATABASES.update({databases!r})\n")
+    shutil.copy(Path(__file__).with_name("django_connections.py"), project / "checks.py")
+    with serve(project, "manage", "bunqueue", "--app", "checks:tasks", "--concurrency", "2"):
+        shell(project, "import checks\n[f() for n, f in vars(checks).items() if 'check_' in n]")
+
+
+def test_a_program_without_django_imports_nothing_of_django(tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(
+        "import sys\n"
+        "from bunqueue_py import Tasks\n"
+        "tasks = Tasks('jobs.db')\n"
+        "@tasks.task(executor='process')\n"
+        "def imported():\n"
+        "    return sorted({'django', 'asgiref'} & set(sys.modules))\n"
+        "if __name__ == '__main__':\n"
+        "    with tasks.workers():\n"
+        "        print(imported.delay().result(30), imported())\n"
+    )
+    assert python(tmp_path, "app.py") == "[] []\n"
+
+
+def test_the_django_test_of_the_manual_leaves_the_real_file_alone(project: Path) -> None:
+    code, output = run(project, "manage.py", "test", "shop.tests")
+    assert code == 0 and "Ran 1 test" in output and "real queue" not in output, output
+    assert not (project / "jobs.db").exists()
