@@ -22,7 +22,7 @@ from bunqueue_py.client.default_manager import (
     get_default_manager,
     has_default_manager,
 )
-from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.client.manager import QueueManager, checked_storage
 from bunqueue_py.client.queue import Queue, check_defaults, merged_options
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import ValidationError
@@ -41,6 +41,7 @@ from bunqueue_py.tasks.hints import classes_in_hints
 from bunqueue_py.tasks.task import P, R, Task, TaskDecorator
 from bunqueue_py.tasks.workers import TaskWorkerOptions, TaskWorkers
 from bunqueue_py.types import Duration, RateLimit
+from bunqueue_py.workers.django_support import is_testing
 from bunqueue_py.workers.hooks import Hook, check_async_hooks, checked_hooks
 from bunqueue_py.workers.options import (
     ErrorClasses,
@@ -100,6 +101,8 @@ class Tasks:
         self._options: dict[str, Any] = {**options}
         check_defaults(self._options)
         self._given_manager = where if isinstance(where, QueueManager) else None
+        #: how many blocks of `on` are open
+        self._overrides = 0
         self._lazy_manager: LazyManager | None = None
         if where is not None and not isinstance(where, QueueManager):
             self._lazy_manager = LazyManager(where, config, share)
@@ -172,11 +175,32 @@ class Tasks:
         if manager.backend.executor_class is not None:
             self._warn_of_other_serializer(own, other)
         before, self._given_manager, self._prepared = self._given_manager, manager, None
+        self._overrides += 1
         try:
             self._prepare_given_manager()
             yield self
         finally:
             self._given_manager = before
+            self._overrides -= 1
+
+    def _warn_in_django_test(self) -> None:
+        """Warns if a Django test is about to add a job to the application's own storage."""
+        # An object that is no global of a module was probably made by the test.
+        if not is_testing() or self._overrides or (path := self._import_path()) is None:
+            return
+        manager = self.manager
+        if manager.backend.executor_class is not None or checked_storage(manager._source) is None:
+            return
+        level, frame = 1, sys._getframe()
+        while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
+            level, frame = level + 1, frame.f_back
+        warnings.warn(
+            f"a test adds a job to the real queue of {path}, which Django's test runner does not "
+            "replace. Use `with tasks.on(harness.manager):` in tests, or `with "
+            "tasks.on(tasks.manager):` if this storage is only used by tests",
+            RuntimeWarning,
+            stacklevel=level,
+        )
 
     def _warn_of_other_serializer(self, own: Serializer | None, other: Serializer) -> None:
         if own is None and self._lazy_manager is None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+import sys
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable
 from copy import copy
 from datetime import datetime
@@ -66,13 +67,14 @@ class Task(Generic[P, R, Called]):
 
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a job that calls the function with these arguments."""
-        if self._tasks._enqueue_hooks:
+        if self._tasks._enqueue_hooks or "django.test.utils" in sys.modules:
             return self._push(self._spec_to_enqueue(args, kwargs))
         data = self._parameters.by_name(args, kwargs)
         return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)
 
     def _spec_to_enqueue(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> JobSpec:
         """The job for that call, as the hooks of `Tasks.enqueuing` leave it."""
+        self._tasks._warn_in_django_test()
         spec = JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
         for hook, _ in self._tasks._enqueue_hooks:
             # A hook that appends to the tags must not change those of the task.
