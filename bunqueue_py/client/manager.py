@@ -152,6 +152,8 @@ class QueueManager(BaseManager):
             # a new generator each time, or a forked child would issue the tokens of its parent
             return _ids or SystemIds()
 
+        self._reserve_id: Callable[[], str] = lambda: ids().job_id()
+
         def memory_engine(**options: Any) -> MemoryEngine:
             assert not isinstance(checked, PostgresStorage)
             threaded = background and not inert

@@ -5,17 +5,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import fields
+from functools import partial
 from typing import Any
 
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
-from django.tasks import Task, TaskContext, TaskResult, task_backends
-from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
-from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
@@ -23,16 +21,47 @@ from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue, check_defaults, merged_options
 from bunqueue_py.django.misconfiguration import check_overlap, warn_if_testing
-from bunqueue_py.django.results import finished, import_task, result_of, through_json
+from bunqueue_py.django.packages import (
+    MAIN,
+    BaseTaskBackend,
+    InvalidTask,
+    Package,
+    invalid_task_errors,
+    package_of,
+    packages_in_use,
+    signals_for,
+    task_backends,
+)
+from bunqueue_py.django.results import (
+    Task,
+    TaskResult,
+    finished,
+    held_result,
+    import_task,
+    result_of,
+    through_json,
+)
+from bunqueue_py.django.schedules import read_schedules, store_schedules
 from bunqueue_py.errors import ResultExpiredError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import RemoteError, describe, remote_of
-from bunqueue_py.model.options import checked_queue_name
+from bunqueue_py.model.options import RESERVED_ID, checked_bool, checked_queue_name
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.tasks import TaskWorkers
 from bunqueue_py.workers.worker import Worker
 
-_OPTIONS = ("path", "share", "config", "manager", "job", "tasks", "worker", "warn_in_tests")
+_OPTIONS = (
+    "path",
+    "share",
+    "config",
+    "manager",
+    "job",
+    "tasks",
+    "worker",
+    "on_commit",
+    "schedules",
+    "warn_in_tests",
+)
 
 # Django knows no retries, so a task that was written for it may not be safe to repeat.
 _JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
@@ -51,10 +80,32 @@ class Backend(BaseTaskBackend):
     - `job`: job options for all tasks. `tasks`: job options for single tasks, by their dotted
       paths.
     - `worker`: options of `Worker`.
+    - `on_commit`: `True` holds a job until the surrounding transaction commits.
+    - `schedules`: periodic tasks, by their dotted paths.
     - `warn_in_tests`: `False` if Django's test runner is meant to add jobs to this `path`.
     """
 
     supports_async_task = supports_defer = supports_get_result = supports_priority = True
+
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)
+        packages_in_use()  # From now on, the backport also follows `override_settings`.
+
+    def _package(self) -> Package:
+        """The package that has created this instance for its `task_backends`."""
+        for package in packages_in_use():
+            if self in package.backends.all(initialized_only=True):
+                return package
+        return MAIN
+
+    @property
+    def task_class(self) -> Any:
+        """The class that `@task` instantiates, which is that of the decorator's package."""
+        return self._package().types.Task
+
+    def validate_task(self, task: Task) -> None:
+        """Raises the `InvalidTask` of the task's package if the backend cannot run the task."""
+        package_of(task).base_backend.validate_task(self, task)
 
     @property
     def manager(self) -> QueueManager:
@@ -86,7 +137,8 @@ class Backend(BaseTaskBackend):
         `Queue.add`."""
         self.validate_task(task)
         path = task.module_path
-        import_task(path)  # raises now if a worker could not import the task
+        # This call raises now if a worker could not import the task.
+        import_task(path, package_of(task).invalid_task)
         data = through_json({"args": args, "kwargs": kwargs})
         task_options: dict[str, Any] = {"priority": int(task.priority)} if task.priority else {}
         if (run_at := task.run_after) is not None:
@@ -95,25 +147,49 @@ class Backend(BaseTaskBackend):
             task_options["run_at"], data["run_after"] = run_at, run_at.isoformat()
         options = merged_options(self._job_options(path), task_options)
         warn_if_testing(self)
-        job = self.manager.push(task.queue_name, data, name=path, **options)
-        result = result_of(job, self.alias)
-        task_enqueued.send(type(self), task_result=result)
-        return result
+        manager = self.manager
+
+        def add() -> TaskResult:
+            result = result_of(
+                manager.push(task.queue_name, data, name=path, **options), self.alias
+            )
+            for signal in signals_for(task, "task_enqueued"):
+                signal.send(type(self), task_result=result)
+            return result
+
+        if not self.options.get("on_commit") or manager._transaction() or not _in_transaction():
+            return add()
+        # After the commit, it would be too late for these errors to roll anything back.
+        checked_queue_name(task.queue_name)
+        check_defaults(options)
+        manager.backend.encode(data, "data")
+        options[RESERVED_ID] = manager._reserve_id()
+        held = held_result(task, options[RESERVED_ID], data, self.alias)
+
+        def add_held() -> None:
+            result = add()
+            # The id changes too if the job is a duplicate of another.
+            for field in fields(result):
+                object.__setattr__(held, field.name, getattr(result, field.name))
+
+        _after_commits(add_held)
+        return held
 
     def get_result(self, result_id: str) -> TaskResult:
         """Returns the result that has this job id. Raises `TaskResultDoesNotExist`."""
+        unreadable = (ResultExpiredError, ValidationError)
         try:
             job = self.manager.get_job(str(result_id))
             if job is not None:
                 return result_of(job, self.alias)
-        except (InvalidTask, ResultExpiredError, ValidationError) as error:
-            raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
-        raise TaskResultDoesNotExist(result_id)
+        except invalid_task_errors() + unreadable as error:
+            raise self._package().no_result(f"{result_id}: {error}") from error
+        raise self._package().no_result(result_id)
 
     def workers(self, *queues: str, **options: Any) -> TaskWorkers:
         """Returns a worker for each of `QUEUES`, or for the named queues. The workers are not
-        started yet. `options` are those of `Worker`, and override the settings. Raises
-        `ValidationError`."""
+        started yet, and store the schedules of their queues when they start. `options` are those
+        of `Worker`, and override the settings. Raises `ValidationError`."""
         options = {**_WORKER_DEFAULTS, **self.options.get("worker", {}), **options}
         if isinstance(hooks := options.get("around"), (list, tuple)):
             # settings name them by path, since they cannot import code that uses models
@@ -129,10 +205,16 @@ class Backend(BaseTaskBackend):
         for name in names:
             if self.queues and name not in self.queues:
                 raise ValidationError(f"queue {name!r} is not in QUEUES: {sorted(self.queues)}")
-        return TaskWorkers([_Runner(self, name, options).worker for name in names], lambda: None)
+        schedules, problems = read_schedules(self)
+        if problems:
+            raise ValidationError(f"TASKS[{self.alias!r}]: {'; '.join(problems)}")
+        workers = [_Runner(self, name, options).worker for name in names]
+        return TaskWorkers(workers, partial(store_schedules, self, schedules, queues))
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
         """Returns the problems in the settings, for `manage.py check`. Opens no file."""
+        if self._package() is not MAIN:
+            return []  # The main package's instance reports the same settings.
         problems = [
             f"OPTIONS has {name!r}, which is not one of {', '.join(_OPTIONS)}"
             for name in self.options
@@ -140,6 +222,7 @@ class Backend(BaseTaskBackend):
         ]
         try:
             self._manager_source()
+            checked_bool(self.options.get("on_commit", False), "OPTIONS['on_commit']")
             for queue in self.queues:
                 checked_queue_name(queue)
             check_defaults(self._job_options(None))
@@ -148,6 +231,7 @@ class Backend(BaseTaskBackend):
                 check_defaults(self._job_options(path))
         except (ImproperlyConfigured, InvalidTask, TypeError, ValidationError) as error:
             problems.append(str(error))
+        problems += read_schedules(self)[1]
         where = f"TASKS[{self.alias!r}]"
         messages = [checks.Error(problem, obj=where, id="bunqueue.E001") for problem in problems]
         for other in task_backends.all():
@@ -156,6 +240,26 @@ class Backend(BaseTaskBackend):
             if isinstance(other, Backend):
                 messages += check_overlap(self, other)
         return messages
+
+
+def _in_transaction() -> list[Any]:
+    """This thread's database connections that are inside `atomic`."""
+    return [each for each in connections.all(initialized_only=True) if each.in_atomic_block]
+
+
+def _after_commits(call: Callable[[], None]) -> None:
+    """Makes the call once, when the open transactions of all databases have committed."""
+    uncommitted = set(_in_transaction())
+
+    def committed(connection: Any) -> None:
+        # Nested `captureOnCommitCallbacks` blocks run a callback twice.
+        if connection in uncommitted:
+            uncommitted.remove(connection)
+            if not uncommitted:
+                call()
+
+    for connection in uncommitted:
+        connection.on_commit(partial(committed, connection))
 
 
 class _BadReturnValue(UnrecoverableError):
@@ -184,10 +288,11 @@ class _Runner:
         with _like_a_request():
             try:
                 result = result_of(job, self._alias, self.worker.name)
-            except InvalidTask as error:
+            except invalid_task_errors() as error:
                 raise UnrecoverableError(str(error)) from error
-            task_started.send_robust(self._sender, task_result=result)
-            context = [TaskContext(task_result=result)] if result.task.takes_context else []
+            self._send("task_started", result)
+            types = package_of(result.task).types
+            context = [types.TaskContext(task_result=result)] if result.task.takes_context else []
             # `call` brings the queries of an `async def` back to this thread and its connections
             value = result.task.call(*context, *result.args, **result.kwargs)
         try:
@@ -209,11 +314,15 @@ class _Runner:
     def _send_finished(self, job: Job, value: Any, error: BaseException | None = None) -> None:
         try:
             running = result_of(job, self._alias, self.worker.name)
-        except InvalidTask:
+        except invalid_task_errors():
             return  # the job is not a Django task; its dead letter has the error
         with _like_a_request():
             result = finished(running, job.now, value, error)
-            task_finished.send_robust(self._sender, task_result=result)
+            self._send("task_finished", result)
+
+    def _send(self, name: str, result: TaskResult) -> None:
+        for signal in signals_for(result.task, name):
+            signal.send_robust(self._sender, task_result=result)
 
 
 @contextmanager
@@ -221,9 +330,7 @@ def _like_a_request() -> Iterator[None]:
     """Closes this thread's database connections before and after the block, if they are broken or
     older than `CONN_MAX_AGE`."""
     # under the Harness this is the test's thread, and closing would end a `TestCase`'s transaction
-    in_transaction = [
-        each for each in connections.all(initialized_only=True) if each.in_atomic_block
-    ]
+    in_transaction = _in_transaction()
 
     def close_old() -> None:
         for connection in connections.all(initialized_only=True):

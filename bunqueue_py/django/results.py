@@ -11,41 +11,38 @@ from traceback import format_exception
 from typing import Any
 
 from django.conf import settings
-from django.tasks import Task, TaskResult, TaskResultStatus
-from django.tasks.base import TASK_MAX_PRIORITY, TASK_MIN_PRIORITY, TaskError
-from django.tasks.exceptions import InvalidTask
 from django.utils import timezone
-from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from bunqueue_py._util.display import with_error_type
+from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error
 from bunqueue_py.model.tracebacks import as_text
 from bunqueue_py.types import Attempt, JobState
 
-_STATUS = {
-    JobState.ACTIVE: TaskResultStatus.RUNNING,
-    JobState.COMPLETED: TaskResultStatus.SUCCESSFUL,
-    JobState.FAILED: TaskResultStatus.FAILED,
-}
+# Each package has its own classes.
+Task = Any
+TaskResult = Any
+
+_STATUS = {JobState.ACTIVE: "RUNNING", JobState.COMPLETED: "SUCCESSFUL", JobState.FAILED: "FAILED"}
 
 
 def through_json(value: Any) -> Any:
     """Returns the value as it comes back from JSON, which is what Django promises a task: tuples
     are lists, and keys are text. Raises `TypeError` or `ValueError`."""
-    return json.loads(json.dumps(normalize_json(value), allow_nan=False))
+    return json.loads(json.dumps(MAIN.types.normalize_json(value), allow_nan=False))
 
 
-def import_task(path: str) -> Task:
-    """Returns the task at that path. Raises `InvalidTask` for anything else, so that a job cannot
+def import_task(path: str, refusal: type[Exception] = InvalidTask) -> Task:
+    """Returns the task at that path. Raises `refusal` for anything else, so that a job cannot
     call arbitrary functions."""
     try:
         task = import_string(path)
     except ImportError as error:
-        raise InvalidTask(f"the task {path!r} cannot be imported: {error}") from error
-    if not isinstance(task, Task):
-        raise InvalidTask(f"{path!r} is not a task: make @task the function's outermost decorator")
+        raise refusal(f"the task {path!r} cannot be imported: {error}") from error
+    if not isinstance(task, package_of(task).types.Task):
+        raise refusal(f"{path!r} is not a task: make @task the function's outermost decorator")
     return task
 
 
@@ -57,9 +54,11 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
     if not isinstance(data, dict) or not data.keys() <= {"args", "kwargs", "run_after"}:
         raise InvalidTask(f'the data of job {job.id} must be {{"args": [...], "kwargs": {{...}}}}')
     run_after = datetime.fromisoformat(data["run_after"]) if "run_after" in data else None
-    task = import_task(job.name).using(
+    task = import_task(job.name)
+    types = package_of(task).types
+    task = task.using(
         # `change_priority` allows more than Django does
-        priority=max(TASK_MIN_PRIORITY, min(job.priority, TASK_MAX_PRIORITY)),
+        priority=max(types.TASK_MIN_PRIORITY, min(job.priority, types.TASK_MAX_PRIORITY)),
         queue_name=job.queue,
         run_after=_in_project_time(run_after),
         backend=alias,
@@ -68,10 +67,10 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
     forgotten = max(0, job.attempts_made - len(job.failed_attempts))
     if job.started_at and job.state in (JobState.ACTIVE, JobState.COMPLETED):
         runs.append((job.started_at, worker))
-    result = TaskResult(
+    result = types.TaskResult(
         task=task,
         id=job.id,
-        status=_STATUS.get(job.state, TaskResultStatus.READY),
+        status=types.TaskResultStatus[_STATUS.get(job.state, "READY")],
         enqueued_at=_in_project_time(job.created_at),
         started_at=_in_project_time(runs[0][0] if runs else None),
         last_attempted_at=_in_project_time(runs[-1][0] if runs else None),
@@ -79,20 +78,38 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
         args=data.get("args", []),
         kwargs=data.get("kwargs", {}),
         backend=alias,
-        errors=_errors_of(job),
+        errors=_errors_of(types, job),
         worker_ids=[""] * forgotten + [name for _, name in runs],  # Django counts attempts by it
     )
     return _with_value(result, job.return_value)
+
+
+def held_result(task: Task, job_id: str, data: dict[str, Any], alias: str) -> TaskResult:
+    """Returns the result of a task whose job is not added until a transaction commits."""
+    types = package_of(task).types
+    return types.TaskResult(
+        task=task,
+        id=job_id,
+        status=types.TaskResultStatus.READY,
+        args=data["args"],
+        kwargs=data["kwargs"],
+        backend=alias,
+        errors=[],
+        worker_ids=[],
+        **dict.fromkeys(("enqueued_at", "started_at", "last_attempted_at", "finished_at")),
+    )
 
 
 def finished(
     running: TaskResult, at: datetime, value: Any, error: BaseException | None
 ) -> TaskResult:
     """Returns the result after its last run, without reading the job, which may be deleted."""
-    status, errors = TaskResultStatus.SUCCESSFUL, running.errors
+    types = package_of(running.task).types
+    status, errors = types.TaskResultStatus.SUCCESSFUL, running.errors
     if error is not None:
-        status = TaskResultStatus.FAILED
-        errors = [*errors, _task_error(type_of_error(error), "".join(format_exception(error)))]
+        status = types.TaskResultStatus.FAILED
+        traceback = "".join(format_exception(error))
+        errors = [*errors, _task_error(types, type_of_error(error), traceback)]
     result = replace(running, status=status, errors=errors, finished_at=_in_project_time(at))
     return _with_value(result, value)
 
@@ -102,12 +119,14 @@ def _with_value(result: TaskResult, value: Any) -> TaskResult:
     return result
 
 
-def _errors_of(job: Job) -> list[TaskError]:
+def _errors_of(types: Any, job: Job) -> list[Any]:
     runs = job.failed_attempts
     if not runs and job.error:  # it has failed without a run
-        return [_task_error(None, f"{job.error}\n")]
+        return [_task_error(types, None, f"{job.error}\n")]
     return [
-        _task_error(run.error_type, _traceback_of(run, job.stacktrace if run is runs[-1] else []))
+        _task_error(
+            types, run.error_type, _traceback_of(run, job.stacktrace if run is runs[-1] else [])
+        )
         for run in runs
     ]
 
@@ -122,9 +141,9 @@ def _traceback_of(run: Attempt, stack: list[str]) -> str:
     return as_text([error_line if i == index else line for i, line in enumerate(stack)]) + "\n"
 
 
-def _task_error(error_type: str | None, traceback: str) -> TaskError:
+def _task_error(types: Any, error_type: str | None, traceback: str) -> Any:
     path = error_type or "bunqueue_py.JobFailedError"  # a timeout or a lost run has no exception
-    return TaskError(
+    return types.TaskError(
         exception_class_path=path if "." in path else f"builtins.{path}", traceback=traceback
     )
 

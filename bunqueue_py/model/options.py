@@ -30,6 +30,10 @@ MAX_BATCH = 100_000
 MAX_TAGS = 10_000
 _CACHE_SIZE = 1024
 
+RESERVED_ID = "reserved id"
+"""A private option of `push`: the id for the new job, from `QueueManager._reserve_id`. A caller
+can so report the id of a job that it adds later. Each id may be used only once."""
+
 
 class OtherOptions(TypedDict, total=False):
     """All `JobOptions` except `custom_id` and `deduplication`."""

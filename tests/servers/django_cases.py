@@ -1,4 +1,5 @@
-"""Tests of the backend, which `manage.py test` runs in the project of docs/with/django.md."""
+"""Tests of the backend, which `manage.py test` runs in the project of docs/with/django.md.
+For the backport, the imports are rewritten to `django_tasks`."""
 
 import asyncio
 import sys
@@ -21,7 +22,15 @@ from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.test import TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 
-from bunqueue_py import Backoff, JobFailedError, ValidationError, current_job
+from bunqueue_py import (
+    Backoff,
+    Deduplication,
+    JobFailedError,
+    QueueManager,
+    SerializationError,
+    ValidationError,
+    current_job,
+)
 from bunqueue_py.testing import Harness
 
 seen = []
@@ -54,7 +63,7 @@ async def declined(grouped):
     error = Declined("no funds " * 200)
     error.add_note("order 17")
     if grouped:
-        raise ExceptionGroup("several", [error])  # noqa: F821 - Django 6 needs Python 3.12
+        raise ExceptionGroup("several", [error])  # noqa: F821 - the cases need Python 3.11
     raise error from KeyError("account")
 
 
@@ -248,14 +257,82 @@ class OnTheHarness(TestCase):
             ({"path": None}, 'either a "path"'),
             ({"path": ":memory:"}, ":memory:"),
             ({"jobs": {}}, "'jobs'"),
+            ({"on_commit": "yes"}, "on_commit"),
+            ({"schedules": ["shop.tasks.welcome"]}, "must be a dict"),
             ({"queues": ["no blanks"]}, "no blanks"),
             ({"job": {"retries": 3}}, "attempts"),
             ({"tasks": {"shop.tasks.gone": {}}}, "cannot be imported"),
             ({"tasks": {echo.module_path: {"attempts": 0}}}, "attempts"),
         ]:
             with self.subTest(words), configured(**{"path": "jobs.db", **options}):
-                (problem,) = backend.check()
+                (problem,) = checks.run_checks()
                 assert words in problem.msg
+
+    def test_a_bad_schedule_is_named_by_the_checks_and_stops_the_workers(self):
+        for entry, words in [
+            (60, "must be a dict"),
+            ({}, "every or cron"),
+            ({"cron": "61 * * * *"}, "61"),
+            ({"cron": "@daily", "tz": "Mars"}, "Mars"),
+            ({"every": 1, "task": "shop.tasks.gone"}, "cannot be imported"),
+            ({"every": 1, "task": "django_cases.plain"}, "is not a task"),
+            ({"every": 1, "queue": "other"}, "'other'"),
+            ({"every": 1, "catch_up": "no"}, "catch_up"),
+            ({"every": 1, "args": "1"}, "must be a list"),
+            ({"every": 1, "args": [{1}]}, "Unsupported type"),
+            ({"every": 1, "args": []}, "failures"),
+            ({"every": 1, "args": [1], "evry": 1}, "evry"),
+            ({"every": 1, "args": [1], "run_at": timezone.now()}, "run_at"),
+        ]:
+            with self.subTest(words), configured(path="x.db", schedules={flaky.module_path: entry}):
+                (problem,) = checks.run_checks()
+                assert words in problem.msg
+                assert problem.msg.startswith("OPTIONS['schedules']['django_cases.flaky']: ")
+                with pytest.raises(CommandError, match="schedules"):
+                    call_command("bunqueue")
+
+    def test_schedules_run_with_their_arguments_and_options(self):
+        h = self.start(
+            job={"backoff": 0},
+            schedules={
+                echo.module_path: {"every": 60, "args": ["minute"], "immediately": True},
+                "hourly": {"task": echo.module_path, "cron": "@hourly", "args": ["hour"]},
+                flaky.module_path: {
+                    "every": 3600,
+                    "kwargs": {"failures": 1},
+                    "attempts": 2,
+                    "queue": "emails",
+                },
+            },
+        )
+        h.advance(minutes=60, seconds=30)
+        assert (seen.count("minute"), seen.count("hour")) == (61, 1)
+        (job,) = h.added("emails")
+        assert flaky.get_result(job.id).return_value == 2
+
+    def test_starting_workers_removes_only_the_schedules_that_left_the_settings(self):
+        def stored_after_start(*queues, known=("default", "emails"), **schedules):
+            with configured(known, manager=h.manager, schedules=schedules):
+                backend.workers(*queues).start().close()
+            return {each.id.removeprefix("django:default:") for each in h.manager.schedulers.list()}
+
+        h = self.enterContext(Harness())
+        h.manager.schedulers.upsert("default", "manual", every=60)
+        h.manager.schedulers.upsert("of-another-project", "django:default:theirs", every=60)
+        others = {"manual", "theirs"}
+        a = {"task": echo.module_path, "every": 60}
+        b = {**a, "queue": "emails"}
+        assert stored_after_start("default", a=a, b=b) == others | {"a"}
+        assert stored_after_start(a=a, b=b) == others | {"a", "b"}
+        assert stored_after_start("default") == others | {"b"}
+        assert stored_after_start(known=["default"]) == others
+
+    def test_on_commit_adds_one_job_under_nested_captures(self):
+        h = self.start(on_commit=True)
+        capture = self.captureOnCommitCallbacks
+        with capture(execute=True), capture(execute=True):
+            result = echo.enqueue()
+        assert [job.id for job in h.added("default")] == [result.id]
 
     def test_two_backends_with_one_queue_get_a_warning(self):
         for path, queues, expected in [
@@ -295,14 +372,6 @@ class OnThreads(TransactionTestCase):
         with ThreadPoolExecutor() as pool:
             assert pool.submit(lambda: backend.manager).result() is backend.manager
 
-    def test_a_job_is_added_only_when_the_transaction_commits(self):
-        for commits in (False, True):
-            with transaction.atomic():
-                self.client.post("/sign-up/", {"name": "ada"})
-                assert backend.manager.counts().total == 0
-                transaction.set_rollback(not commits)
-        assert backend.manager.counts().total == 1
-
     def test_get_result_finds_a_task_right_after_its_transaction_commits(self):
         with transaction.atomic(), backend.manager.joining(connection):
             result = echo.enqueue()
@@ -330,6 +399,94 @@ class OnThreads(TransactionTestCase):
 
         with backend.workers():
             asyncio.run(view())
+
+
+class OnCommit(TransactionTestCase):
+    databases = "__all__"
+
+    def start(self, **options):
+        manager = self.enterContext(QueueManager())
+        self.enterContext(configured(manager=manager, **{"on_commit": True, **options}))
+        return manager
+
+    def test_a_job_is_added_only_when_the_transaction_commits(self):
+        manager = self.start()
+        for commits in (False, True):
+            with transaction.atomic():
+                self.client.post("/sign-up/", {"name": "ada"})
+                assert manager.counts().total == 0
+                transaction.set_rollback(not commits)
+        assert manager.counts().total == 1
+
+    def test_the_result_has_the_id_of_the_job_in_the_owner_and_in_a_connected_process(self):
+        def note(task_result, **rest):
+            enqueued.append(task_result.id)
+
+        task_enqueued.connect(note)
+        self.addCleanup(task_enqueued.disconnect, note)
+        for share in (True, "join"):
+            manager, enqueued = self.enterContext(QueueManager("held.db", share=share)), []
+            with configured(manager=manager, on_commit=True), backend.workers():
+                with transaction.atomic():
+                    names = ["ada"]
+                    result = echo.enqueue(names)
+                    early_id = result.id
+                    names.clear()
+                    assert (result.status, result.enqueued_at, enqueued) == ("READY", None, [])
+                assert manager.wait_for(early_id) == [[["ada"]], {}]
+                assert enqueued == [early_id]
+                assert result.enqueued_at is not None
+
+    def test_a_rolled_back_savepoint_drops_only_its_own_jobs(self):
+        manager = self.start()
+        with transaction.atomic():
+            kept = echo.enqueue()
+            with transaction.atomic():
+                dropped = echo.enqueue()
+                transaction.set_rollback(True)
+        assert manager.get_job(kept.id)
+        with pytest.raises(TaskResultDoesNotExist):
+            dropped.refresh()
+
+    def test_a_job_waits_for_the_transactions_of_all_databases(self):
+        manager = self.start()
+        for commits in (False, True):
+            with transaction.atomic("other"):
+                with transaction.atomic():
+                    echo.enqueue()
+                assert manager.counts().total == 0
+                transaction.set_rollback(not commits, "other")
+        assert manager.counts().total == 1
+
+    def test_bad_arguments_and_options_are_refused_before_the_commit(self):
+        manager = self.start(tasks={no_json.module_path: {"attempts": 0}})
+        with transaction.atomic():
+            with pytest.raises(TypeError):
+                echo.enqueue({1})
+            with pytest.raises(SerializationError):
+                echo.enqueue("x" * 20_000_000)
+            with pytest.raises(ValidationError, match="attempts"):
+                no_json.enqueue()
+        assert manager.counts().total == 0
+
+    def test_a_duplicate_gets_the_id_of_the_existing_job_at_the_commit(self):
+        self.start(job={"deduplication": Deduplication("one")})
+        with transaction.atomic():
+            first, second = echo.enqueue(), echo.enqueue()
+        assert first.id == second.id
+
+    def test_nothing_is_held_outside_a_transaction_or_by_default(self):
+        manager = self.start()
+        assert manager.get_job(echo.enqueue().id)
+        with configured(manager=manager), transaction.atomic():
+            assert manager.get_job(echo.enqueue().id)
+
+    def test_inside_joining_the_job_is_written_in_the_transaction(self):
+        manager = self.start()
+        with transaction.atomic(), manager.joining(connection), connection.cursor() as cursor:
+            result = echo.enqueue()
+            assert cursor.execute("select count(*) from bunqueue_outbox").fetchone() == (1,)
+        assert echo.get_result(result.id).status == "READY"
 
 
 class OnTheRealQueue(TestCase):

@@ -1,59 +1,132 @@
 """The project of docs/with/django.md. Django's settings are global, so it runs in other
 processes."""
 
+import re
 import shutil
 import signal
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
 from bunqueue_py import QueueManager
 from tests.servers.programs import needs, python, write_page
+from tests.support import ROOT
 from tests.support.manual import TIMEOUT
 from tests.support.servers import serve
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.version_info < (3, 11), reason="the cases need enterContext"),
+    needs("django", "django_tasks"),
+]
 needs_django_6 = needs("django", "django.tasks")
+current_manual_only = pytest.mark.parametrize("manual", [ROOT / "docs"], ids=["docs"])
 
 
 @pytest.fixture
 def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    if manual != ROOT / "docs" and find_spec("django.tasks") is None:
+        pytest.skip("the manuals of earlier releases need Django 6")
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
     python(tmp_path, "-m", "django", "startproject", "shop", ".")
     write_page(manual, "django", tmp_path)
     shutil.copy(Path(__file__).with_name("django_cases.py"), tmp_path)
     with (tmp_path / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write('DATABASES["other"] = {**DATABASES["default"], "NAME": ":memory:"}\n')
         # Django never closes a database in memory
         settings.write('DATABASES["default"]["TEST"] = {"NAME": BASE_DIR / "test.sqlite3"}\n')
+    if find_spec("django.tasks") is None:
+        use_backport(tmp_path)
     return tmp_path
 
 
-@needs_django_6
+def use_backport(project: Path) -> None:
+    for path in project.rglob("*.py"):
+        code = path.read_text("utf-8").replace("from django.tasks", "from django_tasks")
+        path.write_text(re.sub(r"InvalidTask\b", "InvalidTaskError", code), "utf-8")
+
+
 def test_the_django_cases_for_the_manual_and_the_backend_pass(project: Path) -> None:
     python(project, "manage.py", "test", "shop.tests", "django_cases")
     assert not (project / "jobs.db").exists()
 
 
+@needs_django_6
+@current_manual_only
+def test_the_django_cases_pass_with_the_backport_on_django_6(project: Path) -> None:
+    use_backport(project)
+    python(project, "manage.py", "test", "shop.tests", "django_cases")
+
+
+BOTH_PACKAGES = """
+import django.tasks, django.tasks.signals, django_tasks
+from django.test import override_settings
+from bunqueue_py.testing import Harness
+
+@django.tasks.task
+def own():
+    return "own"
+
+@django_tasks.task
+def backported():
+    return "backported"
+
+def main():
+    assert type(own) is django.tasks.Task and type(backported) is django_tasks.base.Task
+    heard = []
+    django.tasks.signals.task_finished.connect(
+        lambda task_result, **rest: heard.append(task_result.return_value), weak=False
+    )
+    with Harness() as h:
+        entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"manager": h.manager}}
+        with override_settings(TASKS={"default": entry}):
+            with django.tasks.default_task_backend.workers():
+                results = own.enqueue(), backported.enqueue()
+                h.drain()
+            for result in results:
+                result.refresh()
+    assert [result.return_value for result in results] == heard == ["own", "backported"]
+"""
+
+
+@needs_django_6
+@current_manual_only
+def test_one_worker_runs_tasks_of_both_django_packages_under_override_settings(project):
+    (project / "both.py").write_text(BOTH_PACKAGES)
+    python(project, "manage.py", "shell", "-c", "import both; both.main()")
+    assert not (project / "jobs.db").exists()
+
+
+@current_manual_only
+def test_the_check_command_names_a_bad_schedule_if_nothing_imports_a_task(project: Path) -> None:
+    (project / "shop" / "urls.py").write_text("urlpatterns = []")
+    with (project / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write('TASKS["default"]["OPTIONS"]["schedules"] = {"shop.gone": {"every": 1}}')
+    with pytest.raises(AssertionError, match=r"OPTIONS\['schedules'\]\['shop.gone'\]"):
+        python(project, "manage.py", "check")
+
+
 VISIT = """
 from django.contrib.auth.models import User
-from django.tasks import default_task_backend
 from django.test import Client
-from django_cases import until_closing
+from django_cases import backend, until_closing
 from shop.tasks import count_users
 
 Client(SERVER_NAME="localhost").post("/sign-up/", {"name": "ada"})
 result = count_users.enqueue()
-default_task_backend.manager.wait_for(result.id)
+backend.manager.wait_for(result.id)
 assert count_users.get_result(result.id).return_value == 1
 until_closing.enqueue()
 """
 
 
-@needs_django_6
 @pytest.mark.posix
-def test_the_command_runs_tasks_of_other_processes_until_sigterm(project: Path) -> None:
+def test_the_command_runs_tasks_of_other_processes_until_sigterm(
+    project: Path, manual: Path
+) -> None:
     python(project, "manage.py", "migrate")
     with serve(project, "manage", "bunqueue") as command:
         command.read_until("runs until SIGTERM", 2)
@@ -64,9 +137,10 @@ def test_the_command_runs_tasks_of_other_processes_until_sigterm(project: Path) 
         command.read_until("finished with closing")
     with QueueManager(project / "jobs.db") as manager:
         assert manager.counts().completed == 3
+        scheduled = [each.job.name for each in manager.schedulers.list()]
+    assert scheduled == (["shop.tasks.count_users"] if manual == ROOT / "docs" else [])
 
 
-@needs_django_6
 @pytest.mark.posix
 def test_sigterm_ends_the_command_as_process_1_before_its_workers_start(project: Path) -> None:
     as_process_1 = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
@@ -91,7 +165,24 @@ count_users.enqueue()
 """
 
 
-@needs_django_6
 def test_a_project_with_in_memory_mail_is_not_mistaken_for_a_test(project: Path) -> None:
     settings = "import os; os.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'"
     python(project, "-W", "error::RuntimeWarning", "-c", settings + MAIL_IN_MEMORY)
+
+
+WITHOUT_A_TASKS_PACKAGE = """
+import sys, django, pytest
+from django.conf import settings
+from django.core.management import call_command
+
+sys.modules["django.tasks"] = sys.modules["django_tasks"] = None
+settings.configure(INSTALLED_APPS=["bunqueue_py.django"])
+django.setup()
+call_command("check")
+with pytest.raises(ImportError, match="Django 6, or Django 5.2 with django-tasks"):
+    from bunqueue_py.django import Backend
+"""
+
+
+def test_only_the_backend_of_the_django_app_needs_a_tasks_package(tmp_path: Path) -> None:
+    python(tmp_path, "-c", WITHOUT_A_TASKS_PACKAGE)

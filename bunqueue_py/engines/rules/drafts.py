@@ -18,7 +18,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.model.checks import read_past
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.links import Links
-from bunqueue_py.model.options import MAX_BATCH, JobSpec, PerJobOptions
+from bunqueue_py.model.options import MAX_BATCH, RESERVED_ID, JobSpec, PerJobOptions
 from bunqueue_py.serializers import dumps_many, too_large_error
 
 _MIN_TOGETHER = 8
@@ -43,9 +43,11 @@ def draft(
 ) -> tuple[JobRecord, PerJobOptions | None]:
     """Makes a record that is in no index yet. Everything that can be checked without a lock has
     been checked. `encoded`: the bytes of `data`, if the caller has them."""
-    cache, per_job = context.options, None
+    cache, per_job, job_id = context.options, None, None
     shared, priority = cache.default, 0
     if options:
+        if RESERVED_ID in options:
+            job_id = options.pop(RESERVED_ID)
         shared, priority, per_job, custom_id, key, dedup = cache.resolve(options, context.wall)
         if shared.repeat is not None:
             shared, per_job = first_run(context, shared, per_job, dedup)
@@ -61,7 +63,7 @@ def draft(
             raise not_bytes_error(context, encoded)
     if len(encoded) > context.max_data_bytes:
         raise too_large_error("data", len(encoded), context.max_data_bytes)
-    record = JobRecord(new_id(), queue, name, shared, priority, encoded)
+    record = JobRecord(job_id or new_id(), queue, name, shared, priority, encoded)
     if per_job is not None:
         record.custom_id, record.unique_key, record.dedup_policy = custom_id, key, dedup
         if per_job.depends_on:

@@ -237,7 +237,7 @@ INSTALLED_APPS = ["bunqueue_py.django"]
 parts = conninfo_to_dict(os.environ["SHOP_DATABASE"])
 engine = "django.db.backends.postgresql"
 DATABASES = {"default": {"ENGINE": engine, "NAME": parts["dbname"], "OPTIONS": parts}}
-options = {"path": PostgresStorage(os.environ["BUNQUEUE_DATA_PATH"])}
+options = {"path": PostgresStorage(os.environ["BUNQUEUE_DATA_PATH"]), "on_commit": True}
 TASKS = {"default": {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": options}}
 """
 TASKS = """
@@ -261,6 +261,10 @@ with transaction.atomic(), manager.joining(connection):
     transaction.set_rollback(True)
 with transaction.atomic(), manager.joining(connection):
     results.append(divide.enqueue(2))
+with transaction.atomic():
+    held_id = divide.enqueue(4).id
+    assert manager.get_job(held_id) is None
+assert manager.wait_for(held_id) == 2
 for result in results:
     with suppress(JobFailedError):
         manager.wait_for(result.id)
@@ -277,7 +281,7 @@ def test_django_tasks_commit_with_django_transactions(manager, address, tmp_path
     (tmp_path / "shop.py").write_text(TASKS)
     with serve(tmp_path, "django", "bunqueue", "--settings=settings"):
         python(tmp_path, "-m", "django", "shell", "--settings=settings", "-c", VISIT)
-    assert manager.counts().total == 2
+    assert manager.counts().total == 3
 
 
 def test_a_role_that_may_only_read_can_use_the_reading_commands(run, manager, url, sql, schema):
