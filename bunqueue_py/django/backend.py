@@ -48,6 +48,7 @@ from bunqueue_py.model.failure import RemoteError, describe, remote_of
 from bunqueue_py.model.options import RESERVED_ID, checked_bool, checked_queue_name
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.tasks import TaskWorkers
+from bunqueue_py.workers.django_support import close_connections
 from bunqueue_py.workers.worker import Worker
 
 _OPTIONS = (
@@ -328,17 +329,10 @@ class _Runner:
 @contextmanager
 def _like_a_request() -> Iterator[None]:
     """Closes this thread's database connections before and after the block, if they are broken or
-    older than `CONN_MAX_AGE`."""
-    # under the Harness this is the test's thread, and closing would end a `TestCase`'s transaction
-    in_transaction = _in_transaction()
-
-    def close_old() -> None:
-        for connection in connections.all(initialized_only=True):
-            if connection not in in_transaction:
-                connection.close_if_unusable_or_obsolete()
-
-    close_old()
+    older than `CONN_MAX_AGE`. A `Worker` alone would apply the age only under `manage.py bunqueue`,
+    and would leave out the thread that sends `task_finished`."""
+    close_connections(by_age=True)
     try:
         yield
     finally:
-        close_old()
+        close_connections(by_age=True)

@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import os
-import sys
 import warnings
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -17,6 +16,7 @@ from bunqueue_py.client.manager import checked_storage
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.workers.django_support import is_testing
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
@@ -56,14 +56,6 @@ def _storage_key(options: Mapping[str, Any]) -> object:
     return (
         os.path.realpath(storage._path) if isinstance(storage, SqliteStorage) else options["path"]
     )
-
-
-def is_testing() -> bool:
-    """Returns whether Django's test runner or pytest-django has set up its test environment."""
-    # `setup_test_environment` creates the outbox, for Django's runner and for pytest-django. So
-    # does the mail backend `locmem`, which is also used outside of tests
-    mail = sys.modules.get("django.core.mail")
-    return "django.test.utils" in sys.modules and hasattr(mail, "outbox")
 
 
 def warn_if_testing(backend: Backend) -> None:

@@ -72,11 +72,11 @@ def closing_connections(handler: Any, coroutines: bool = True) -> Any:
         return _around_coroutine(handler) if coroutines else handler
 
     def call(job: Any) -> Any:
-        _close_connections(applies_max_age.is_set())
+        close_connections(applies_max_age.is_set())
         try:
             return handler(job)
         finally:
-            _close_connections(applies_max_age.is_set())
+            close_connections(applies_max_age.is_set())
 
     return call
 
@@ -91,7 +91,7 @@ def _around_coroutine(handler: Handler) -> Handler:
 
     def close_on_thread() -> None:
         nonlocal known
-        _close_connections(by_age())
+        close_connections(by_age())
         if known is None:
             found, connections = [], import_module("django.db").connections
             for alias in connections:
@@ -138,7 +138,7 @@ def _suspects(connections: list[Any], by_age: bool) -> list[Any]:
     return [each for each in idle if by_age or each.errors_occurred]
 
 
-def _close_connections(by_age: bool) -> None:
+def close_connections(by_age: bool) -> None:
     """Closes the connections of this thread that are broken or, with `by_age`, too old."""
     if not _has_connections() or running_loop() is not None:
         return
