@@ -158,7 +158,8 @@ class Backend(BaseTaskBackend):
                 signal.send(type(self), task_result=result)
             return result
 
-        if not self.options.get("on_commit") or manager._transaction() or not _in_transaction():
+        uncommitted = _connections_in_atomic() if self.options.get("on_commit") else None
+        if not uncommitted or manager._transaction():
             return add()
         # After the commit, it would be too late for these errors to roll anything back.
         checked_queue_name(task.queue_name)
@@ -173,7 +174,7 @@ class Backend(BaseTaskBackend):
             for field in fields(result):
                 object.__setattr__(held, field.name, getattr(result, field.name))
 
-        _after_commits(add_held)
+        _after_commits(uncommitted, add_held)
         return held
 
     def get_result(self, result_id: str) -> TaskResult:
@@ -243,14 +244,13 @@ class Backend(BaseTaskBackend):
         return messages
 
 
-def _in_transaction() -> list[Any]:
+def _connections_in_atomic() -> set[Any]:
     """This thread's database connections that are inside `atomic`."""
-    return [each for each in connections.all(initialized_only=True) if each.in_atomic_block]
+    return {each for each in connections.all(initialized_only=True) if each.in_atomic_block}
 
 
-def _after_commits(call: Callable[[], None]) -> None:
-    """Makes the call once, when the open transactions of all databases have committed."""
-    uncommitted = set(_in_transaction())
+def _after_commits(uncommitted: set[Any], call: Callable[[], None]) -> None:
+    """Makes the call once, when all these connections have committed."""
 
     def committed(connection: Any) -> None:
         # Nested `captureOnCommitCallbacks` blocks run a callback twice.

@@ -15,6 +15,7 @@ from weakref import WeakSet
 
 from typing_extensions import Self, TypeVar, Unpack
 
+from bunqueue_py._util.callers import level_of_application
 from bunqueue_py._util.durations import shown
 from bunqueue_py.client.default_manager import (
     LazyManager,
@@ -191,15 +192,12 @@ class Tasks:
         manager = self.manager
         if manager.backend.executor_class is not None or checked_storage(manager._source) is None:
             return
-        level, frame = 1, sys._getframe()
-        while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
-            level, frame = level + 1, frame.f_back
         warnings.warn(
             f"a test adds a job to the real queue of {path}, which Django's test runner does not "
             "replace. Use `with tasks.on(harness.manager):` in tests, or `with "
             "tasks.on(tasks.manager):` if this storage is only used by tests",
             RuntimeWarning,
-            stacklevel=level,
+            stacklevel=level_of_application(),
         )
 
     def _warn_of_other_serializer(self, own: Serializer | None, other: Serializer) -> None:

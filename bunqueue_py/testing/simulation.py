@@ -3,12 +3,12 @@ it is moved."""
 
 from __future__ import annotations
 
-import sys
 import warnings
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from bunqueue_py._util.callers import level_of_application
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
@@ -160,7 +160,7 @@ class Simulation:
                 "If that time comes from the real clock, use "
                 "Harness(start=datetime.now(timezone.utc))",
                 RuntimeWarning,
-                stacklevel=_level_of_caller(),
+                stacklevel=level_of_application(),
             )
 
     def handler_began(self, job: Job) -> None:
@@ -428,14 +428,6 @@ def _is_permanent(failure: dict[str, Any]) -> bool:
 def _is_first_attempt(failure: dict[str, Any]) -> bool:
     """A retry that has become ready would otherwise raise from the add of another job."""
     return bool(failure["attempt"] == 1)
-
-
-def _level_of_caller() -> int:
-    """The `stacklevel` at which the caller's warning points at the application's code."""
-    level, frame = 1, sys._getframe(1)
-    while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
-        level, frame = level + 1, frame.f_back
-    return level
 
 
 def _executor(worker: Worker) -> SteppedExecutor:

@@ -173,7 +173,7 @@ def test_a_project_with_in_memory_mail_is_not_mistaken_for_a_test(project: Path)
 WITHOUT_A_TASKS_PACKAGE = """
 import sys, django, pytest
 from django.conf import settings
-from django.core.management import call_command
+from django.core.management import CommandError, call_command
 
 sys.modules["django.tasks"] = sys.modules["django_tasks"] = None
 settings.configure(INSTALLED_APPS=["bunqueue_py.django"])
@@ -181,6 +181,8 @@ django.setup()
 call_command("check")
 with pytest.raises(ImportError, match="Django 6, or Django 5.2 with django-tasks"):
     from bunqueue_py.django import Backend
+with pytest.raises(CommandError, match="--app shop.jobs:tasks.*django-tasks"):
+    call_command("bunqueue")
 """
 
 
