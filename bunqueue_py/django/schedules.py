@@ -47,9 +47,11 @@ def read_schedules(backend: Backend) -> tuple[Schedules, list[str]]:
     return schedules, problems
 
 
-def _checked_entry(backend: Backend, name: str, entry: Any) -> tuple[str, dict[str, Any]]:
+def _checked_entry(backend: Backend, name: object, entry: Any) -> tuple[str, dict[str, Any]]:
     if not isinstance(entry, Mapping):
         raise ValidationError(f'must be a dict such as {{"every": 60}}, not {shown(entry)}')
+    if not isinstance(name, str):
+        raise ValidationError("the key must be a task's dotted path, or a name")
     rest = dict(entry)
     path = checked_name(rest.pop("task", name), "task")
     task = import_task(path).using(queue_name=rest.pop("queue", None), backend=backend.alias)

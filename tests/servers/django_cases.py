@@ -259,6 +259,7 @@ class OnTheHarness(TestCase):
             ({"jobs": {}}, "'jobs'"),
             ({"on_commit": "yes"}, "on_commit"),
             ({"schedules": ["shop.tasks.welcome"]}, "must be a dict"),
+            ({"schedules": {3: {"task": echo.module_path, "every": 1}}}, "the key must be"),
             ({"queues": ["no blanks"]}, "no blanks"),
             ({"job": {"retries": 3}}, "attempts"),
             ({"tasks": {"shop.tasks.gone": {}}}, "cannot be imported"),
