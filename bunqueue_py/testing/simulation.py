@@ -260,7 +260,10 @@ class Simulation:
         if error is None or describe(error)[0] != text:
             # a timeout, a lost lock, a ttl: no handler raised it
             stack = () if job is None else job.stacktrace
-            return JobFailedError(job_id, str(details["reason"]), text, stack)
+            # The event has a reason only if the failure is permanent.
+            attempts = [] if job is None else job.failed_attempts
+            reason = details.get("reason") or (attempts[-1].reason if attempts else "unknown")
+            return JobFailedError(job_id, str(reason), text, stack)
         if hasattr(error, "add_note") and details["terminal"]:
             name = self.jobs[job_id].name if job_id in self.jobs else "job"
             error.add_note(f"{name!r} ({job_id}) failed permanently: {details['reason']}")

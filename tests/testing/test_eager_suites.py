@@ -5,7 +5,14 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from bunqueue_py import DelayJob, ManagerConfig, PickleSerializer, Tasks, ValidationError
+from bunqueue_py import (
+    DelayJob,
+    JobFailedError,
+    ManagerConfig,
+    PickleSerializer,
+    Tasks,
+    ValidationError,
+)
 from bunqueue_py.testing import Harness
 
 PICKLE = ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))
@@ -42,6 +49,17 @@ def test_an_add_raises_the_exception_of_the_first_failed_attempt(tasks):
             asyncio.run(check.aio.delay("bad"))
         with pytest.raises(LookupError):
             list(check.map(["bad"]))
+
+
+def test_an_add_raises_a_timeout_that_leaves_attempts(tasks):
+    @tasks.task(timeout=1, backoff=60)
+    def slow():
+        h.advance(seconds=2)
+
+    with Harness(immediate=True, raise_errors=True) as h, tasks.on(h.manager), tasks.workers():
+        with pytest.raises(JobFailedError, match="longer than its timeout") as caught:
+            slow.delay()
+        assert caught.value.reason == "timeout"
 
 
 def test_raise_errors_needs_immediate():
