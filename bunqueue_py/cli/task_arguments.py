@@ -22,8 +22,8 @@ from bunqueue_py._util.models import is_model
 from bunqueue_py.cli.inputs import parse_json
 from bunqueue_py.cli.output import say
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.hints import Names, annotations_of, classes_in, parts_of
 from bunqueue_py.tasks import Task
-from bunqueue_py.tasks.hints import Names, annotations_of, classes_in, parts_of
 
 _PARSERS: dict[type, Callable[[str], Any]] = {
     date: date.fromisoformat,

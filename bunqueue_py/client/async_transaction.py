@@ -19,8 +19,6 @@ class AsyncTransaction:
     """Runs the asynchronous adds of the block in the application's transaction. Synchronous adds
     arrive at `push`, `push_batch` and `add_flows`, which refuse them."""
 
-    _transaction: Transaction
-
     def __init__(self, manager: BaseManager, connection: Any) -> None:
         import asyncio
 
@@ -29,11 +27,14 @@ class AsyncTransaction:
         #: a connection can run only one statement at a time
         self._turn = asyncio.Lock()
         self._has_ended = False
+        self._transaction: Transaction | None = None
 
-    async def begin(self) -> None:
-        """Checks the connection. Raises like `QueueManager.joining`."""
-        engine = self._manager.backend
-        self._transaction = await self._bridge.run(lambda: engine.transaction(self._bridge))
+    async def begin(self) -> Transaction:
+        """Checks the connection, once. Raises like `QueueManager.joining`."""
+        if self._transaction is None:
+            engine = self._manager.backend
+            self._transaction = await self._bridge.run(lambda: engine.transaction(self._bridge))
+        return self._transaction
 
     async def end(self) -> None:
         """Waits for the adds that have been called, so that none writes after the commit."""
@@ -50,12 +51,13 @@ class AsyncTransaction:
         """Makes a call of the manager that adds jobs."""
 
         def in_transaction() -> _T:
-            with self._manager._adding_to(self._transaction):
+            with self._manager._adding_to(transaction):
                 return call()
 
         async with self._turn:
             if self._has_ended:
                 raise ValidationError("the aio.joining() block ended before the job was added")
+            transaction = await self.begin()
             return await self._bridge.run(in_transaction)
 
     def push(self, *arguments: Any) -> NoReturn:

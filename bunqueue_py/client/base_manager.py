@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -45,7 +45,8 @@ from bunqueue_py.model.options import (
     checked_queue_name,
 )
 from bunqueue_py.model.search import SearchTerms, job_filter
-from bunqueue_py.model.steps import Step, StepKey, StepRow, StepStatus, step_view
+from bunqueue_py.model.steps import Step, StepDatabase, StepKey, StepRow, StepStatus, step_view
+from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.types import (
     ANY,
     Deduplication,
@@ -82,6 +83,44 @@ _ENDED_ELSEWHERE = (
 )
 
 _log = logging.getLogger("bunqueue_py")
+
+
+@contextmanager
+def _in_block(block: dict[BaseManager, Transaction]) -> Iterator[None]:
+    _TRANSACTIONS.set((block, *_TRANSACTIONS.get()))
+    try:
+        yield
+    finally:
+        block.clear()
+        if not any(each is block for each in _TRANSACTIONS.get()):
+            log(_log, logging.WARNING, _ENDED_ELSEWHERE)
+        # not `reset`: a framework may end the block in another context
+        _TRANSACTIONS.set(tuple(filter(None, _TRANSACTIONS.get())))
+
+
+class _ForAllManagers(dict["BaseManager", "Transaction"]):
+    """A block that makes the `Transaction` of a manager when that manager first asks for one."""
+
+    def __init__(self, make: Callable[[BaseManager], Any]) -> None:
+        self._make: Callable[[BaseManager], Any] | None = make
+
+    def __bool__(self) -> bool:
+        return self._make is not None
+
+    def get(self, manager: BaseManager) -> Transaction | None:  # type: ignore[override]
+        if self._make is not None and manager not in self:
+            self[manager] = self._make(manager)
+        return super().get(manager)
+
+    def clear(self) -> None:
+        self._make = None
+        super().clear()
+
+
+def adding_with_all_managers(make: Callable[[BaseManager], Any]) -> AbstractContextManager[None]:
+    """Like `joining` for every manager, since a handler may add jobs through another manager than
+    its own. In a worker process it always does, and that manager may not be open yet."""
+    return _in_block(_ForAllManagers(make))
 
 
 class BaseManager(QueueOperations):
@@ -130,16 +169,8 @@ class BaseManager(QueueOperations):
 
     @contextmanager
     def _adding_to(self, transaction: Transaction) -> Iterator[None]:
-        block = {self: transaction}
-        _TRANSACTIONS.set((block, *_TRANSACTIONS.get()))
-        try:
+        with _in_block({self: transaction}):
             yield
-        finally:
-            block.clear()
-            if not any(each is block for each in _TRANSACTIONS.get()):
-                log(_log, logging.WARNING, _ENDED_ELSEWHERE)
-            # not `reset`: a framework may end the block in another context
-            _TRANSACTIONS.set(tuple(filter(None, _TRANSACTIONS.get())))
 
     def _transaction(self) -> Transaction | None:
         return next(filter(None, (block.get(self) for block in _TRANSACTIONS.get())), None)
@@ -810,6 +841,16 @@ class BaseManager(QueueOperations):
         except JobStateError as error:
             raise LockError(str(error), job_id=job._id) from None
         return next(s.value for s in self.job_steps(job) if (s.kind, s.name) == ("start", name))  # type: ignore[no-any-return]
+
+    def _step_database(self, refresh: bool) -> StepDatabase:
+        return self._engine.step_database(refresh=refresh)
+
+    def _settled_steps(self, job: Job) -> list[StepRow]:
+        return self._engine.read_settled_steps(job._id)
+
+    def _allow_classes(self, classes: list[type]) -> None:
+        if isinstance(serializer := self._engine.serializer, JsonSerializer):
+            serializer._allow(classes)
 
     def _encode(self, value: Any, what: str) -> bytes:
         return self._engine.encode(value, what)

@@ -10,13 +10,14 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
-from bunqueue_py.errors import StorageError
+from bunqueue_py.errors import StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
 from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.options import JobSpec
+from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.types import ANY, Duration, GroupChoice, Report
@@ -163,6 +164,17 @@ class Engine(Operations):
     def transaction(self, connection: Any) -> Transaction:
         """Returns the object that adds jobs in the connection's transaction; see
         `QueueManager.joining`."""
+
+    def step_database(self, *, refresh: bool) -> StepDatabase:
+        """Where `steps.transaction` stores a step. `refresh` asks the server for its identity."""
+        raise ValidationError(
+            "the queues are not in PostgreSQL. Use steps.run, and store an idempotency key with "
+            "your changes"
+        )
+
+    def read_settled_steps(self, job_id: str) -> list[StepRow]:
+        """`read_steps`, which first waits for a `steps.transaction` that is still committing."""
+        return self.read_steps(job_id)
 
     webhooks: Webhooks
     """See `QueueManager.webhooks`."""

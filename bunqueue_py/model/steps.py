@@ -53,6 +53,16 @@ class StepState(NamedTuple):
     redo: tuple[StepKey, ...] = ()
 
 
+class StepDatabase(NamedTuple):
+    """What `steps.transaction` needs to store a step through the application's connection.
+    `identity` tells the database from all others. `virtual_now` is empty on the real clock."""
+
+    schema: str
+    identity: str
+    max_bytes: int
+    virtual_now: str
+
+
 class JobSteps:
     """The rows of one job with their numbers, in the order in which they were first stored.
     `size`: the bytes of all values."""

@@ -26,20 +26,23 @@ repeated name or a result that cannot be stored, makes the job a dead letter.
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import datetime
+from functools import partial
 from inspect import iscoroutinefunction
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.flow_node import FlowNode
-from bunqueue_py.steps import aio
+from bunqueue_py.steps import aio, transactions
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.steps.waiting import Child, pass_time, start_child
 from bunqueue_py.types import Duration
 
-__all__ = ["Child", "aio", "loop", "run", "sleep", "start", "wait"]
+__all__ = ["Child", "aio", "loop", "run", "sleep", "start", "transaction", "wait"]
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
+_Connection = TypeVar("_Connection")
 
 
 def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
@@ -51,7 +54,7 @@ def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs)
     in this run and in all later ones.
     """
     with StepCall("run", name) as call:
-        _check_function(call, fn)
+        _prepare_function(call, fn)
         call.load()
         if not call.is_finished:
             try:
@@ -64,12 +67,38 @@ def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs)
     return call.value()  # type: ignore[no-any-return]
 
 
+def transaction(
+    name: str,
+    connection: _Connection,
+    fn: Callable[Concatenate[_Connection, _P], _R],
+    /,
+    *args: _P.args,
+    **kwargs: _P.kwargs,
+) -> _R:
+    """Like `run`, for a function that changes the PostgreSQL database of the queues. Begins a
+    transaction, calls `fn(connection, *args, **kwargs)`, stores the step in that transaction and
+    commits. So the changes are made exactly once, together with the jobs that `fn` adds.
+
+    `connection`: as for `QueueManager.joining`, and not in a transaction. An exception rolls the
+    transaction back. `fn` must not commit, and must not call other steps.
+    """
+    with StepCall("run", name) as call:
+        _prepare_function(call, fn)
+        call.load()
+        if not call.is_finished:
+            try:
+                transactions.run(call, connection, partial(fn, connection, *args, **kwargs))
+            except UnrecoverableError as error:
+                call.save("failed", call.failure(error))
+    return call.value()  # type: ignore[no-any-return]
+
+
 def loop(name: str, fn: Callable[[_R], _R | None], start: _R) -> _R:
     """Calls `fn(cursor)`, first with `start`, and stores what it returns as the next cursor, until
     it returns `None`. Returns the last cursor. A later run continues with the stored cursor. Errors
     are treated as in `run`."""
     with StepCall("loop", name) as call:
-        _check_function(call, fn)
+        _prepare_function(call, fn)
         call.load()
         while not call.is_finished:
             cursor = call.cursor(start)
@@ -83,23 +112,26 @@ def loop(name: str, fn: Callable[[_R], _R | None], start: _R) -> _R:
     return call.value()  # type: ignore[no-any-return]
 
 
-def _check_function(call: StepCall, fn: object) -> None:
+def _prepare_function(call: StepCall, fn: object) -> None:
     if iscoroutinefunction(fn):
         call.refuse(f"step {call.name!r} has a coroutine function: await it with steps.aio")
+    call.allow_classes_of(fn)
 
 
-def sleep(name: str, duration: Duration) -> None:
-    """Continues after `duration`, counted from the first time that the job reached this step. The
-    job is delayed meanwhile. `job.promote()` ends the sleep."""
+def sleep(name: str, duration: Duration | datetime) -> None:
+    """Continues after `duration`, counted from the first time that the job reached this step, or
+    at a `datetime` with a time zone. A time in the past continues at once. The job is delayed
+    meanwhile. `job.promote()` ends the sleep."""
     with StepCall("sleep", name, waits=True) as call:
-        pass_time(call, call.duration_ms(duration, "duration"))
+        pass_time(call, duration)
 
 
-def wait(name: str, timeout: Duration) -> Any:
+def wait(name: str, timeout: Duration | datetime) -> Any:
     """Returns the value of the signal of that name; see `Job.signal`. The job is delayed until the
-    signal comes. Raises `StepFailedError` if it has not come within `timeout`."""
+    signal comes. Raises `StepFailedError` if it has not come within `timeout`, which may also be
+    a `datetime`."""
     with StepCall("signal", name, waits=True) as call:
-        pass_time(call, call.duration_ms(timeout, "timeout"))
+        pass_time(call, timeout)
     return call.value()
 
 

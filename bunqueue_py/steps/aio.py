@@ -4,20 +4,23 @@ side by side, as in `asyncio.gather`."""
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from datetime import datetime
 from functools import partial
 from inspect import isawaitable
-from typing import Any, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.steps import transactions
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.steps.waiting import Child, pass_time, start_child
 from bunqueue_py.types import Duration
 
-__all__ = ["loop", "run", "sleep", "start", "wait"]
+__all__ = ["loop", "run", "sleep", "start", "transaction", "wait"]
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
+_Connection = TypeVar("_Connection")
 
 
 async def _off_loop(call: StepCall, fn: Callable[..., None], *args: Any) -> None:
@@ -46,6 +49,7 @@ async def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.k
 async def run(name: str, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """See `steps.run`. A plain function is called on the event loop."""
     with StepCall("run", name) as call:
+        call.allow_classes_of(fn)
         await _load(call)
         if not call.is_finished:
             try:
@@ -58,9 +62,32 @@ async def run(name: str, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -
     return call.value()
 
 
+async def transaction(
+    name: str,
+    connection: _Connection,
+    fn: Callable[Concatenate[_Connection, _P], Awaitable[_R]],
+    /,
+    *args: _P.args,
+    **kwargs: _P.kwargs,
+) -> _R:
+    """See `steps.transaction`. `connection`: as for `manager.aio.joining`."""
+    with StepCall("run", name) as call:
+        call.allow_classes_of(fn)
+        await _load(call)
+        if not call.is_finished:
+            try:
+                await transactions.run_async(
+                    call, connection, lambda: _awaited(fn(connection, *args, **kwargs))
+                )
+            except UnrecoverableError as error:
+                await _off_loop(call, call.save, "failed", call.failure(error))
+    return call.value()  # type: ignore[no-any-return]
+
+
 async def loop(name: str, fn: Callable[[_R], Awaitable[_R | None] | _R | None], start: _R) -> _R:
     """See `steps.loop`."""
     with StepCall("loop", name) as call:
+        call.allow_classes_of(fn)
         await _load(call)
         while not call.is_finished:
             cursor = call.cursor(start)
@@ -74,18 +101,18 @@ async def loop(name: str, fn: Callable[[_R], Awaitable[_R | None] | _R | None], 
     return call.value()  # type: ignore[no-any-return]
 
 
-async def sleep(name: str, duration: Duration) -> None:
+async def sleep(name: str, duration: Duration | datetime) -> None:
     """See `steps.sleep`."""
     with StepCall("sleep", name, waits=True) as call:
         await _load(call)
-        await _off_loop(call, pass_time, call, call.duration_ms(duration, "duration"))
+        await _off_loop(call, pass_time, call, duration)
 
 
-async def wait(name: str, timeout: Duration) -> Any:
+async def wait(name: str, timeout: Duration | datetime) -> Any:
     """See `steps.wait`."""
     with StepCall("signal", name, waits=True) as call:
         await _load(call)
-        await _off_loop(call, pass_time, call, call.duration_ms(timeout, "timeout"))
+        await _off_loop(call, pass_time, call, timeout)
     return call.value()
 
 

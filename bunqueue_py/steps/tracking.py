@@ -11,7 +11,6 @@ from inspect import iscoroutine
 from types import TracebackType
 from typing import Any, NoReturn
 
-from bunqueue_py._util.durations import to_ms
 from bunqueue_py.errors import (
     JobInterrupted,
     JobStateError,
@@ -25,6 +24,7 @@ from bunqueue_py.job import Job, RunManager, current_job
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.failure import bounded, describe
+from bunqueue_py.model.hints import classes_of_callable
 from bunqueue_py.model.steps import (
     IN_BATCH,
     MAX_STEPS,
@@ -41,7 +41,6 @@ from bunqueue_py.model.steps import (
     too_many_error,
     value_of,
 )
-from bunqueue_py.types import Duration
 
 # Context variables, so that coroutines which run side by side do not affect each other.
 _ENCLOSING: ContextVar[tuple[StepCall, ...]] = ContextVar("bunqueue_py steps", default=())
@@ -116,6 +115,8 @@ class StepCall:
         self._enclosing = tuple(call for call in _ENCLOSING.get() if call.run is self.run)
         #: set if the run was ended inside this step, which then stores nothing
         self._is_void = False
+        #: false for a transaction, whose rollback could not undo a step that was stored inside it
+        self.allows_nested = True
         #: the steps that were called inside this one
         self._nested: list[StepKey] = []
         #: the error that made this step fail in this run
@@ -151,6 +152,11 @@ class StepCall:
                 f"step {self.name!r} was called after step {unstored[1]!r} had raised an error "
                 "that is not stored, so a retry would run that step after this one. Raise "
                 "UnrecoverableError in that step, or catch the error there and return a value"
+            )
+        if self._enclosing and not self._enclosing[-1].allows_nested:
+            self.refuse(
+                f"step {self.name!r} was called inside the transaction of step "
+                f"{self._enclosing[-1].name!r}: call it before or after that step"
             )
         if waits and self._enclosing:
             self._refuse_wait("inside", self._enclosing[-1])
@@ -222,10 +228,6 @@ class StepCall:
                 self._refuse_wait("beside", other)
         self.end_run(ending)
 
-    def duration_ms(self, duration: Duration, what: str) -> int:
-        with self.refusing():
-            return to_ms(duration, f"the {what} of step {self.name!r}")
-
     # -- the row -------------------------------------------------------------------------------
 
     def load(self) -> None:
@@ -262,10 +264,13 @@ class StepCall:
         """Remembers a row that the engine has written."""
         self._rows[self.key] = StepRow(*self.key, status, 0, value)
 
-    def save(self, status: StepStatus, value: bytes | None) -> None:
+    def check_not_void(self) -> None:
         if self._is_void:
             assert self.run.ending is not None
             self.end_run(self.run.ending)
+
+    def save(self, status: StepStatus, value: bytes | None) -> None:
+        self.check_not_void()
         try:
             stands = self.manager._save_step(self.job, self.key, status, value)
         except (ValidationError, SerializationError) as error:
@@ -283,6 +288,11 @@ class StepCall:
         """The block in which the step's function runs."""
         self.check_may_begin()
         return _InFunction(self)
+
+    def allow_classes_of(self, fn: object) -> None:
+        """Registers the classes in the function's type hints, also if the step is stored."""
+        if classes := classes_of_callable(fn):
+            self.manager._allow_classes(classes)
 
     def cursor(self, start: Any) -> Any:
         return start if self.row is None else self.value()

@@ -5,32 +5,47 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from copy import copy
+from datetime import datetime, timedelta
 from typing import Any, Generic
 
 from typing_extensions import TypeVar
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.durations import datetime_to_ms, shown, to_ms
 from bunqueue_py.errors import WaitForChildren
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.steps import Suspension, failure_value
 from bunqueue_py.steps.tracking import StepCall
+from bunqueue_py.types import Duration
 
 R = TypeVar("R", default=Any, covariant=True)
 
 
-def pass_time(call: StepCall, delay_ms: int) -> None:
+def pass_time(call: StepCall, until: Duration | datetime) -> None:
     """Ends the run, unless the sleep or the wait for a signal is over."""
+    delay_ms = _delay_ms(call, until)
     call.load()
     if call.is_finished:
         return
     call.check_may_begin()
     # the engine compares the times, and keeps the row open if it is not due
-    if call.row is not None and call.key[0] == "sleep":
+    may_be_due = call.row is not None or delay_ms < 0
+    if may_be_due and call.key[0] == "sleep":
         call.save("done", None)
-    elif call.row is not None:
+    elif may_be_due:
         call.save("failed", failure_value("the wait for the signal has timed out"))
     if not call.is_finished:
-        call.suspend(Suspension(*call.key, delay_ms))
+        call.suspend(Suspension(*call.key, max(0, delay_ms)))
+
+
+def _delay_ms(call: StepCall, until: Duration | datetime) -> int:
+    """Negative if the time has passed."""
+    what = f"the {'duration' if call.key[0] == 'sleep' else 'timeout'} of step {call.name!r}"
+    with call.refusing():
+        if isinstance(until, datetime):
+            left_ms = datetime_to_ms(until, what) - datetime_to_ms(call.job.now, what)
+            return to_ms(timedelta(milliseconds=left_ms), what) if left_ms > 0 else -1
+        seconds = until.total_seconds() if isinstance(until, timedelta) else until
+        return -1 if isinstance(seconds, (int, float)) and seconds < 0 else to_ms(until, what)
 
 
 def start_child(call: StepCall, node: FlowNode) -> None:

@@ -28,6 +28,7 @@ from bunqueue_py.client.queue import Queue, check_defaults, merged_options
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_int, is_function
+from bunqueue_py.model.hints import classes_in_hints
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import JobOptions, JobSpec, checked_name, checked_queue_name
 from bunqueue_py.model.schedule import option_parts
@@ -38,7 +39,6 @@ from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.tasks.functions import Definition, is_imported_again, why_no_task
-from bunqueue_py.tasks.hints import classes_in_hints
 from bunqueue_py.tasks.task import P, R, Task, TaskDecorator
 from bunqueue_py.tasks.workers import TaskWorkerOptions, TaskWorkers
 from bunqueue_py.types import Duration, RateLimit

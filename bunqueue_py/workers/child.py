@@ -71,6 +71,7 @@ from bunqueue_py.model.rows import CURRENT_JOB, DATA, EXTRAS
 from bunqueue_py.model.steps import (
     IN_BATCH,
     Step,
+    StepDatabase,
     StepKey,
     StepRow,
     StepStatus,
@@ -119,6 +120,8 @@ Request = Literal[
     "begin_steps",
     "save_step",
     "start_step",
+    "step_database",
+    "settled_steps",
 ]
 """The calls of `RunManager` that the parent replies to."""
 
@@ -708,6 +711,16 @@ class ChildManager:
     def _start_step(self, job: Job, name: str, node: FlowNode) -> str:
         packed, blob = pack_value(node, self._process._serializer)
         return str(self._process.request("start_step", [job.token, name, packed], blob))
+
+    def _step_database(self, refresh: bool) -> StepDatabase:
+        return StepDatabase(*self._process.request("step_database", [None, refresh]))
+
+    def _settled_steps(self, job: Job) -> list[StepRow]:
+        return list(self._process.request("settled_steps", [job.token]))
+
+    def _allow_classes(self, classes: list[type]) -> None:
+        if isinstance(serializer := self._process._serializer, JsonSerializer):
+            serializer._allow(classes)
 
     def _encode(self, value: Any, what: str) -> bytes:
         return self._process.encode(value, what)

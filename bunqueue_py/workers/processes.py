@@ -230,6 +230,10 @@ def _call_manager(
             return [True], engine.encode(manager.unprocessed_children(arguments[0]))
         case "begin_steps":
             return _packed_reply(engine, manager._begin_steps(job))
+        case "settled_steps":
+            return _packed_reply(engine, manager._settled_steps(job))
+        case "step_database":
+            return [True, list(manager._step_database(arguments[0]))], NO_BLOB
         case "save_step":
             key, status, has_value = arguments
             row = manager._save_step(job, read_key(key), status, blob if has_value else None)

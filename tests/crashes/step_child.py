@@ -18,8 +18,9 @@ from uuid import uuid4
 from bunqueue_py import FlowNode, ManagerConfig, QueueManager, Worker, current_job, steps
 from bunqueue_py.engines.shared import takeover
 
-LEDGER, VERSION = "STEP_ROUNDS_LEDGER", "STEP_ROUNDS_VERSION"
-"""Variables of the environment, which handler processes inherit."""
+LEDGER, VERSION, BANK = "STEP_ROUNDS_LEDGER", "STEP_ROUNDS_VERSION", "STEP_ROUNDS_BANK"
+"""Variables of the environment, which handler processes inherit. `BANK` is the address of a
+database with two accounts, and is set only if the queues are in that database."""
 
 CONFIG = ManagerConfig(keep_completed=None, keep_results=1_000_000)
 ROLES = ("thread", "coroutine", "process", "sender")
@@ -27,7 +28,12 @@ ROLES = ("thread", "coroutine", "process", "sender")
 STURDY = {"attempts": 1000, "backoff": 0.01}
 #: Seconds. No lock expires and no wait times out, however busy the machine is.
 NEVER = 86_400
-TURNS, BACKLOG = 3, 4
+TURNS, BACKLOG, TRANSFERS = 3, 4, 2
+MOVE_MONEY = """
+with moved as (update account set balance = balance + case name when 'to' then 1 else -1 end)
+insert into transfer select %s, %s from pg_sleep(0.005)
+"""
+LOCK_ACCOUNTS = "select from account order by name for update"
 
 
 def note(what, job=None, step=None, value=None):
@@ -66,6 +72,8 @@ def deployed_steps():
     plan = [("run", f"call {n}") for n in chance.sample(range(6), 4)]
     plan += [("start", f"child {n}") for n in chance.sample(range(3), chance.randint(1, 2))]
     plan += [("loop", "pages"), ("sleep", "pause"), ("wait", "early"), ("wait", "late")]
+    if os.environ.get(BANK):
+        plan += [("transaction", f"transfer {n}") for n in range(TRANSFERS)]
     chance.shuffle(plan)
     return plan
 
@@ -101,6 +109,30 @@ def turn(name, cursor):
     return [number + 1, call(f"{name} {number}")] if number < TURNS else None
 
 
+def transfer(name):
+    import psycopg
+
+    def move_money(db):
+        note("transfers", current_job().id, name)
+        db.execute(LOCK_ACCOUNTS)
+        db.execute(MOVE_MONEY, [current_job().id, name])
+
+    with psycopg.connect(os.environ[BANK]) as db:
+        steps.transaction(name, db, move_money)
+
+
+async def transfer_async(name):
+    import psycopg
+
+    async def move_money(db):
+        note("transfers", current_job().id, name)
+        await db.execute(LOCK_ACCOUNTS)
+        await db.execute(MOVE_MONEY, [current_job().id, name])
+
+    async with await psycopg.AsyncConnection.connect(os.environ[BANK]) as db:
+        await steps.aio.transaction(name, db, move_money)
+
+
 def child_node(name):
     return FlowNode("children", "child", [current_job().id, name], **STURDY)
 
@@ -112,6 +144,8 @@ def parent(job):
             returned(name, steps.run(name, call, name))
         elif kind == "loop":
             returned(f"{name} {TURNS - 1}", steps.loop(name, partial(turn, name), [0, None])[1])
+        elif kind == "transaction":
+            transfer(name)
         elif kind == "sleep":
             steps.sleep(name, 0.02)
         elif kind == "wait":
@@ -132,6 +166,8 @@ async def parent_async(job):
         elif kind == "loop":
             last = await steps.aio.loop(name, partial(turn, name), [0, None])
             returned(f"{name} {TURNS - 1}", last[1])
+        elif kind == "transaction":
+            await transfer_async(name)
         elif kind == "sleep":
             await steps.aio.sleep(name, 0.02)
         elif kind == "wait":

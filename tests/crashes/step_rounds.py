@@ -21,7 +21,7 @@ from pathlib import Path
 
 from bunqueue_py import JobCounts, QueueManager
 from tests.crashes.share_rounds import owner_of
-from tests.crashes.step_child import CONFIG, LEDGER, ROLES, VERSION, Ledger
+from tests.crashes.step_child import BANK, CONFIG, LEDGER, ROLES, TRANSFERS, VERSION, Ledger
 from tests.support import ROOT
 from tests.support.postgres_server import Server
 from tests.support.waiting import until
@@ -41,10 +41,11 @@ class Processes:
         self.entries, self.by_process = [], defaultdict(Counter)
 
     def start(self, role):
+        version, bank = str(next(self.versions)), self.storage if self.server else ""
         self.running[role] = subprocess.Popen(
             [sys.executable, "-m", "tests.crashes.step_child", self.storage, role],
             cwd=ROOT,
-            env={**os.environ, LEDGER: str(self.ledger.path), VERSION: str(next(self.versions))},
+            env={**os.environ, LEDGER: str(self.ledger.path), VERSION: version, BANK: bank},
             start_new_session=True,
         )
 
@@ -115,6 +116,11 @@ def run_rounds(engine, rounds, seed):
         with QueueManager(storage, config=CONFIG) as manager:
             for queue in QUEUES:
                 manager.stalls_configure(queue, max_stalls=0)
+        if server:
+            server.sql(
+                "create table account (name, balance) as values ('from', 0), ('to', 0);"
+                "create table transfer (job text, step text)"
+            )
         processes = Processes(folder, storage, server, seed)
         stack.callback(processes.close)
 
@@ -144,6 +150,8 @@ def run_rounds(engine, rounds, seed):
                 # a new process that took over would wait only a second for the reports
                 processes.wait(processes.owner, "a surviving process owns the file")
         jobs = finish(processes)
+        if server:
+            totals.update(check_transfers(server, processes.entries, jobs))
     totals.update(check_effects(processes.entries, processes.killed, jobs))
     totals.update(check_children(processes.entries, jobs))
     totals.update(check_signals(processes.entries))
@@ -199,6 +207,16 @@ def check_effects(entries, killed, jobs):
             assert value == last[key][1], f"not the result of the last execution: {entry}"
             finished.add(key)
     return {"jobs": len(jobs), "finished steps": len(finished), "interrupted steps": repeated}
+
+
+def check_transfers(server, entries, jobs):
+    """Each transfer has happened once, however often its transaction was begun."""
+    parents = [job.id for job in jobs.values() if job.queue == "parents"]
+    wanted = [(job_id, f"transfer {n}") for job_id in parents for n in range(TRANSFERS)]
+    assert sorted(server.sql("table transfer")) == sorted(wanted)
+    assert dict(server.sql("table account")) == {"from": -len(wanted), "to": len(wanted)}
+    begun = sum(entry[1] == "transfers" for entry in entries)
+    return {"transfers": len(wanted), "interrupted transfers": begun - len(wanted)}
 
 
 def check_children(entries, jobs):

@@ -22,9 +22,10 @@ from bunqueue_py.engines.postgres.operations import PostgresOperations
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, PoolAdder, TransactionAdder
 from bunqueue_py.engines.postgres.rows import failure_from
 from bunqueue_py.engines.postgres.runs import Claim, Runs
-from bunqueue_py.engines.postgres.schema import Server, prepare
+from bunqueue_py.engines.postgres.schema import IDENTITY, Server, prepare
 from bunqueue_py.engines.postgres.session import EventFeed, Session
 from bunqueue_py.engines.postgres.signals import Signal, Signals
+from bunqueue_py.engines.postgres.steps import read_steps
 from bunqueue_py.engines.postgres.webhooks import StoredWebhooks
 from bunqueue_py.engines.runtime.context import build_context
 from bunqueue_py.engines.runtime.loop import RetryPolicy
@@ -40,6 +41,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.paths import PathInput
 from bunqueue_py.types import ANY, Report
@@ -251,6 +253,16 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     def transaction(self, connection: Any) -> Transaction:
         return TransactionAdder(self, connection)
+
+    def step_database(self, *, refresh: bool) -> StepDatabase:
+        if refresh:
+            self.server = self.server._replace(identity=self.db.value(IDENTITY))
+        now = str(self.context.now()) if getattr(self.clock, "is_virtual", False) else ""
+        max_bytes = self.context.max_data_bytes
+        return StepDatabase(self.storage.schema, self.server.identity, max_bytes, now)
+
+    def read_settled_steps(self, job_id: str) -> list[StepRow]:
+        return read_steps(self, job_id, settled=True)
 
     def timed(self, operation: str) -> AbstractContextManager[None]:
         """Measures the block, with `ManagerConfig.measure_times`."""

@@ -330,7 +330,7 @@ class TransactionAdder(Adder):
         as_json = "convert_from(%s, 'UTF8')::jsonb"
         call = f'select "{schema}".add_jobs_joined({as_json}, %s, {as_json}, %s, %s)'
         values = parameter(new.units), new.payloads(), parameter(flow), schema, now
-        answer = json.loads(_ask(self._connection, call, *values))
+        answer = json.loads(ask(self._connection, call, *values))
         if isinstance(answer, dict):
             raise error_from(answer)
         return answer
@@ -341,15 +341,16 @@ def _identity_of(app_connection: Any) -> Any:
     `transaction()` block would be only a savepoint, and would commit nothing."""
     connection = driver_connection(app_connection)
     if hasattr(app_connection, "begin_nested") or not is_idle_psycopg(connection, "Connection"):
-        return _ask(app_connection, IDENTITY, probing=True)
+        return ask(app_connection, IDENTITY, probing=True)
     try:
-        return _ask(connection, IDENTITY)
+        return ask(connection, IDENTITY)
     finally:
         with suppress(psycopg.Error):  # The next statement reports a lost connection.
             connection.commit()  # A rollback would discard psycopg's prepared statements.
 
 
-def _ask(app_connection: Any, query: str, *values: Any, probing: bool = False) -> Any:
+def ask(app_connection: Any, query: str, *values: Any, probing: bool = False) -> Any:
+    """Returns the text that the query gives in the transaction of the application's connection."""
     query = f"select convert_to(({query}), 'UTF8')"  # the connection may have any encoding
     if isinstance(app_connection, ConnectionBridge):
         return app_connection.fetch_value(query, values, probing=probing).decode()

@@ -16,7 +16,7 @@ FIRST_VERSION = 2
 """The first version of the schema that has steps."""
 
 
-def read_steps(engine: PostgresEngine, job_id: str) -> list[StepRow]:
+def read_steps(engine: PostgresEngine, job_id: str, *, settled: bool = False) -> list[StepRow]:
     db = engine.db
     # a manager that only reads does not migrate, but another one may have done so since it opened
     if (
@@ -25,7 +25,7 @@ def read_steps(engine: PostgresEngine, job_id: str) -> list[StepRow]:
     ):
         rows = db.select("select null, null from $.job where id = $1", job_id)
     else:
-        rows = db.rows("read_steps", job_id)
+        rows = db.rows("read_settled_steps" if settled else "read_steps", job_id)
     if not rows:
         raise not_visible_error(job_id)
     return [StepRow._make([*json.loads(fields), value]) for fields, value in rows if fields]

@@ -21,3 +21,4 @@ def test_kills_repeat_no_finished_step(slow_rounds):
     assert totals["server crashes"]
     assert totals["children"]
     assert totals["signals"]
+    assert totals["transfers"]

@@ -5,7 +5,12 @@ from hashlib import sha256
 
 from bunqueue_py.engines.postgres.scripts import CURRENT, scripts
 
-DIGESTS = {(1, 0): "19cc66316243c844", (2, 0): "b4e33643e335c91b", (2, 1): "2ce4bf6d4bf3c178"}
+DIGESTS = {
+    (1, 0): "19cc66316243c844",
+    (2, 0): "b4e33643e335c91b",
+    (2, 1): "2ce4bf6d4bf3c178",
+    (2, 2): "310bbd95e894a0e0",
+}
 """By version and revision, of all SQL without comments and layout. Never change an entry."""
 
 

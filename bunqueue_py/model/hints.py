@@ -9,7 +9,9 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
+from functools import partial
 from typing import Annotated, Any, ForwardRef, Literal, TypeVar, get_args, get_origin
+from weakref import WeakKeyDictionary
 
 from bunqueue_py._util.models import is_model
 
@@ -21,6 +23,28 @@ def classes_in_hints(fn: Callable[..., Any]) -> list[type]:
     """Goes through containers, unions, aliases and fields. Skips what cannot be resolved."""
     inner = inspect.unwrap(fn)
     return classes_in(_hints_of(inner, getattr(inner, "__globals__", {})))
+
+
+_classes_by_function: WeakKeyDictionary[Callable[..., Any], list[type]] = WeakKeyDictionary()
+
+
+def classes_of_callable(fn: Any) -> list[type]:
+    """`classes_in_hints` for whatever a step may call, such as a method, a `partial` or a class.
+    Cached, because a job may run thousands of steps."""
+    while not inspect.isfunction(fn):
+        if isinstance(fn, type):
+            return classes_in([(fn, {})])
+        if isinstance(fn, partial):
+            fn = fn.func
+        elif inspect.ismethod(fn):
+            fn = fn.__func__
+        elif hasattr(fn, "__wrapped__"):
+            fn = inspect.unwrap(fn)
+        elif not callable(fn) or not inspect.isfunction(fn := type(fn).__call__):
+            return []
+    if fn not in _classes_by_function:
+        _classes_by_function[fn] = classes_in_hints(fn)
+    return _classes_by_function[fn]
 
 
 def classes_in(pending: list[_Hint]) -> list[type]:

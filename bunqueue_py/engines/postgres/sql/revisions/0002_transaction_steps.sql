@@ -1,0 +1,1 @@
+-- Only functions: `save_step_joined` and `read_settled_steps`.

@@ -1,0 +1,215 @@
+"""`steps.transaction`: a step that is stored in one transaction with the application's changes."""
+
+from __future__ import annotations
+
+import json
+import logging
+from binascii import a2b_base64
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+from bunqueue_py.client.async_transaction import AsyncTransaction
+from bunqueue_py.client.base_manager import BaseManager, adding_with_all_managers
+from bunqueue_py.engines.interface import Transaction
+from bunqueue_py.errors import JobInterrupted, LockError, ValidationError
+from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.events import log
+from bunqueue_py.steps.tracking import StepCall
+from bunqueue_py.storage import transactions
+from bunqueue_py.storage.async_connections import ConnectionBridge, is_async_connection
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+
+class _AlreadyStored(Exception):
+    """Rolls the transaction back, because an earlier commit of the step has succeeded after all."""
+
+
+def run(call: StepCall, connection: Any, fn: Callable[[], Any]) -> None:
+    """Calls `fn` and stores its result, in one transaction."""
+    step = _TransactionStep(call, connection, is_async=False)
+    try:
+        with step.reserving() as transaction, transaction, step.noting_error():
+            step.check_database(connection)
+            with adding_with_all_managers(partial(_JoinedAdds, connection)), call.function:
+                result = fn()
+            step.check_can_commit()
+            if hasattr(connection, "flush"):  # An SQLAlchemy session holds its changes back.
+                connection.flush()
+            step.store(connection, result)
+    except Exception as error:
+        step.decide(error)
+    else:
+        step.decide(None)
+
+
+async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[Any]]) -> None:
+    """`run` for an asynchronous connection."""
+    step = await call.manager._call_async(
+        partial(_TransactionStep, call, connection, is_async=True)
+    )
+    # Worker processes have no engine, and always use threads.
+    in_lockstep = not getattr(call.manager.backend, "runs_threads", True)
+    bridge, adders = ConnectionBridge(connection, in_lockstep=in_lockstep), list[AsyncTransaction]()
+
+    def new_adder(manager: BaseManager) -> AsyncTransaction:
+        adders.append(AsyncTransaction(manager, connection))
+        return adders[-1]
+
+    async def end_adders() -> None:
+        import asyncio
+
+        await asyncio.sleep(0)  # An add in a task that was just created has no adder yet.
+        for adder in adders:
+            await adder.end()
+
+    try:
+        with step.reserving() as transaction:
+            async with transaction:
+                with step.noting_error():
+                    await bridge.run(partial(step.check_database, bridge))
+                    with adding_with_all_managers(new_adder), call.function:
+                        try:
+                            result = await fn()
+                        finally:
+                            await end_adders()
+                    step.check_can_commit()
+                    if hasattr(connection, "flush"):
+                        await connection.flush()
+                    await bridge.run(partial(step.store, bridge, result))
+    except Exception as error:
+        await call.manager._call_async(partial(step.decide, error))
+    else:
+        step.decide(None)
+
+
+class _TransactionStep:
+    """The parts of `run` and `run_async` that are the same. The methods that query the database
+    take the application's connection, or its `ConnectionBridge`."""
+
+    def __init__(self, call: StepCall, connection: Any, *, is_async: bool) -> None:
+        self._call, self._connection = call, connection
+        call.check_may_begin()
+        call.allows_nested = False
+        with self._refusing():
+            self._database = call.manager._step_database(False)
+            if is_async_connection(connection) != is_async:
+                raise ValidationError(
+                    "use steps.aio.transaction with an asynchronous connection, and "
+                    "steps.transaction with any other"
+                )
+        self._transaction_id = ""
+        #: what has ended the transaction before its commit
+        self._error: BaseException | None = None
+        #: set when the step's row is written, so that only the commit is left
+        self._is_written = False
+        self._value: bytes | None = None
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        try:
+            yield
+        except ValidationError as error:
+            self._call.refuse(f"step {self._call.name!r} cannot be a transaction: {error}")
+
+    @contextmanager
+    def reserving(self) -> Iterator[Any]:
+        with ExitStack() as stack:
+            with self._refusing():
+                transaction = stack.enter_context(transactions.reserved(self._connection))
+            yield transaction
+
+    @contextmanager
+    def noting_error(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException as error:
+            self._error = error
+            raise
+
+    def _ask(self, through: Any, query: str, *values: Any) -> Any:
+        from bunqueue_py.engines.postgres.push import ask
+
+        return json.loads(ask(through, f"({query})::text", *values))
+
+    def check_database(self, through: Any) -> None:
+        from bunqueue_py.engines.postgres.schema import IDENTITY
+
+        with self._refusing():
+            query = f"select json_build_array(({IDENTITY}), pg_current_xact_id()::text)"
+            identity, self._transaction_id = self._ask(through, query)
+            if identity != self._database.identity:  # The server may have restarted or failed over.
+                self._database = self._call.manager._step_database(True)
+            if identity != self._database.identity:
+                raise ValidationError(
+                    "the connection is to a different database or server than that of the queues"
+                )
+
+    def check_can_commit(self) -> None:
+        self._call.check_not_void()
+        if not transactions.can_commit(self._connection):
+            self._refuse_ended_transaction()
+
+    def _refuse_ended_transaction(self) -> None:
+        self._call.refuse(
+            f"the function of step {self._call.name!r} has committed or rolled back its "
+            "transaction: leave the commit to the step, and raise an exception to roll back"
+        )
+
+    def store(self, through: Any, result: Any) -> None:
+        """Writes the step's row. From here to the commit, the transaction locks the job's row."""
+        from bunqueue_py.engines.postgres.database import error_from
+
+        call, database = self._call, self._database
+        value = call.encoded(result)
+        texts = call.job.id, call.job.token, call.name, self._transaction_id, database.virtual_now
+        function = f'"{database.schema}".save_step_joined'
+        query = f"select {function}(convert_from(%s, 'UTF8')::jsonb, %s, {database.max_bytes:d})"
+        answer = self._ask(through, query, json.dumps([*texts, database.schema]).encode(), value)
+        if answer == "ended":
+            self._refuse_ended_transaction()
+        elif isinstance(answer, dict):
+            with call.refusing():
+                error = error_from(answer)
+                if isinstance(error, LockError):
+                    call.run.ending = call.run.ending or JobInterrupted(LOCK_LOST)
+                raise error
+        elif answer is not None:
+            status, _, text = answer
+            call.keep(status, None if text is None else a2b_base64(text))
+            raise _AlreadyStored
+        self._is_written, self._value = True, value
+
+    def decide(self, error: Exception | None) -> None:
+        """Called after the transaction, with the exception that has left its block, if any. Raises
+        unless the step is stored."""
+        call = self._call
+        if isinstance(self._error, _AlreadyStored):
+            return
+        if self._error is not None:  # psycopg swallows its `Rollback`, and a rollback may fail too
+            raise self._error
+        if error is None:
+            call.keep("done", self._value)
+            call.job._forgive_attempts()
+            return
+        # The reply to the commit may have been lost, so the stored step decides.
+        for row in call.manager._settled_steps(call.job) if self._is_written else ():
+            if (row.kind, row.name) == call.key:
+                log(_log, logging.WARNING, "step %r is committed despite %r", call.name, error)
+                call.keep(row.status, row.value)
+                return
+        raise error
+
+
+class _JoinedAdds:
+    """The `Transaction` of one manager. It checks the connection only if a job is added."""
+
+    def __init__(self, connection: Any, manager: BaseManager) -> None:
+        self._connection, self._manager = connection, manager
+        self._transaction: Transaction | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        self._transaction = self._transaction or self._manager.backend.transaction(self._connection)
+        return getattr(self._transaction, name)

@@ -1,0 +1,129 @@
+"""Waits that end at a given time, and the classes in the type hints of a step's function."""
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import Enum
+from functools import partial
+
+import pytest
+
+from bunqueue_py import Recycle, StepFailedError, Worker, steps
+from tests.support.waiting import TIMEOUT
+
+DAY = timedelta(days=1)
+
+
+def start(h, handler):
+    job = h.queue("q").add("n", attempts=1)
+    h.worker("q", handler)
+    h.run_until_idle()
+    return job.refresh()
+
+
+def wait_in_vain(name, timeout):
+    with pytest.raises(StepFailedError):
+        steps.wait(name, timeout)
+
+
+@pytest.mark.parametrize("wait", [steps.sleep, wait_in_vain])
+@pytest.mark.parametrize("form", ["datetime", "timedelta", "seconds"])
+def test_a_job_that_waits_until_a_time_may_wake_late(h, wait, form):
+    due = h.now + DAY
+
+    def handler(job):
+        left = due - job.now
+        wait("due", {"datetime": due, "timedelta": left, "seconds": left.total_seconds()}[form])
+
+    job = start(h, handler)
+    assert (job.state, job.run_at) == ("delayed", due)
+    h.queue("q").pause()
+    h.advance(days=2)
+    h.queue("q").resume()
+    h.run_until_idle()
+    h.assert_completed(job)
+
+
+def test_a_time_in_the_past_continues_in_the_same_run(h):
+    runs = []
+
+    async def handler(job):
+        runs.append(job.now)
+        await steps.aio.sleep("past", job.now - DAY)
+        await steps.aio.sleep("negative", -1)
+        with pytest.raises(StepFailedError):
+            await steps.aio.wait("never sent", job.now)
+        return await steps.aio.wait("sent early", -DAY)
+
+    job = h.queue("q").add("n")
+    job.signal("sent early", 7)
+    h.worker("q", handler)
+    h.run_until_idle()
+    assert (job.result(), len(runs), len(job.steps())) == (7, 1, 4)
+
+
+def test_the_stored_due_time_stands_when_the_code_names_a_past_time(h):
+    times = [h.now + DAY]
+    job = start(h, lambda job: steps.sleep("due", times[0]))
+    times[0] = h.now - DAY
+    h.advance(hours=23)
+    assert job.refresh().state == "delayed"
+
+
+def test_a_datetime_needs_a_time_zone(h):
+    assert "time zone" in start(h, lambda job: steps.sleep("due", datetime(2031, 1, 1))).error
+
+
+@dataclass
+class Payment:
+    cents: int
+
+
+class Page(Enum):
+    FIRST, LAST = 1, 2
+
+
+def charge(cents: int) -> list[Payment]:
+    return [Payment(cents)]
+
+
+def turn(page: Page) -> "Page | None":
+    return Page.LAST if page is Page.FIRST else None
+
+
+class Bank:
+    def __call__(self, cents) -> list[Payment]:
+        return charge(cents)
+
+
+@pytest.mark.parametrize(
+    "fn", [charge, partial(charge), Bank(), Bank().__call__, Payment], ids=lambda fn: type(fn)
+)
+def test_the_hints_of_any_callable_register_their_classes(h, fn):
+    assert start(h, lambda job: steps.run("charge", fn, 5) == fn(5)).result()
+
+
+async def pay_async(job):
+    paid = await steps.aio.run("charge", charge, 5)
+    page = await steps.aio.loop("pages", turn, Page.FIRST)
+    await steps.aio.sleep("settle", 0.01)
+    return [paid[0].cents, page.name]
+
+
+def pay(job):
+    paid, page = steps.run("charge", charge, 5), steps.loop("pages", turn, Page.FIRST)
+    steps.sleep("settle", 0.01)
+    return [paid[0].cents, page.name]
+
+
+@pytest.mark.parametrize("handler", [pay, pay_async])
+def test_runs_and_loops_register_their_classes(h, handler):
+    job = start(h, handler)
+    h.drain()
+    assert job.result() == [5, "LAST"]
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+def test_a_new_process_knows_the_classes_of_stored_steps(manager):
+    with Worker("q", pay, manager=manager, executor="process", recycle=Recycle(jobs=1)):
+        assert manager.push("q", attempts=1).result(TIMEOUT) == [5, "LAST"]
