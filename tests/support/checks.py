@@ -12,6 +12,7 @@ from bunqueue_py import BunqueueError
 from bunqueue_py.clock import SystemClock as SystemClock
 from bunqueue_py.engines.memory.ops import cleanup
 from bunqueue_py.engines.memory.ops.locking import check_status
+from bunqueue_py.engines.memory.shard.queue_state import finished_size
 from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.alarms import NEVER
@@ -39,7 +40,7 @@ def _check_shards(state: State, shards: Sequence[Shard]) -> None:
             queue.check(now)
         completed = [r for q in shard.queues.values() for r in q.completed.values()]
         assert shard.finished == len(completed), "count of finished jobs"
-        sizes = sum(len(r.data) + max(0, r.result_size) for r in completed)
+        sizes = sum(map(finished_size, completed))
         assert shard.finished_bytes == sizes, "bytes of finished jobs"
         unfinished = [r for q in shard.queues.values() for r in q.records() if r.state <= ACTIVE]
         assert shard.backlog_bytes == sum(len(r.data) for r in unfinished), "bytes of the backlog"

@@ -226,7 +226,10 @@ def nested(shop, db):
 
 MISUSE = {
     "inside the transaction of step": nested,
-    "has committed or rolled back": lambda shop, db: [db.execute("rollback"), db.execute("begin")].clear(),
+    "has committed or rolled back": lambda shop, db: [
+        db.execute("rollback"),
+        db.execute("begin"),
+    ].clear(),
     "committed or rolled back its": lambda shop, db: db.execute("rollback"),
     "cannot be stored": lambda shop, db: object(),
     "max_data_bytes": lambda shop, db: "x" * 6_000_000,
