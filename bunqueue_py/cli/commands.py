@@ -191,7 +191,12 @@ def _summary(job: Job, now: datetime) -> str:
     if job.state == "completed":
         return f"completed {age} ago, in {attempt}"
     if job.state == "delayed":
-        return f"delayed, {attempt} in {time_span((job.run_at - now).total_seconds())}"
+        left = time_span((job.run_at - now).total_seconds())
+        step_state = job._extras and job._extras.step_state
+        if step_state and step_state.awaits:
+            kind, name = step_state.awaits
+            return f"{WAITS[kind]} {name!r}, {'at most ' * (kind == 'signal')}another {left}"
+        return f"delayed, {attempt} in {left}"
     progress = f", {job.progress:g} % done" if job.progress else ""
     return f"{job.state} for {age}, {attempt}{progress}"
 

@@ -22,7 +22,7 @@ from bunqueue_py.model.failure import bounded
 from bunqueue_py.model.rows import DATA, RESULT_SIZE
 from bunqueue_py.model.search import SEARCHED_BYTES
 from bunqueue_py.model.steps import Step, StepRow, step_view, value_of
-from bunqueue_py.types import Attempt, LogEntry
+from bunqueue_py.types import Attempt, LogEntry, TimelineEntry
 
 MAX_CHARACTERS = 20_000
 PREVIEW_CHARACTERS = 100
@@ -47,7 +47,7 @@ _NO_SERIALIZER = (
 _PLAIN_FIELDS = frozenset(
     """
     id queue name state priority attempt attempts_made max_attempts progress failed_reason
-    created_at run_at entered_at started_at finished_at timeline parent_id children_ids depends_on
+    created_at run_at entered_at started_at finished_at parent_id children_ids depends_on
     """.split()
 )
 
@@ -168,6 +168,14 @@ class RedactedJob:
     @property
     def has_begun_steps(self) -> bool:
         return self._job._extras is not None and self._job._extras.step_state is not None
+
+    @property
+    def timeline(self) -> list[TimelineEntry]:
+        """The engines record the beginning of a sleep or a wait as a release."""
+        names = {"released": "suspended"} if self.has_begun_steps else {}
+        return [
+            replace(each, state=names.get(each.state, each.state)) for each in self._job.timeline
+        ]
 
     @property
     def awaited_signal(self) -> str | None:

@@ -33,7 +33,8 @@ def _allowed_by_hash(text: str) -> str:
 STYLE, SCRIPT, ICON = map(_read_asset, ("style.css", "script.js", "icon.svg"))
 
 _NAMES = {state: name for name in STATES_BY_WORD for state in STATES_BY_WORD[name]} | {
-    "retrying": "later"
+    "retrying": "later",
+    "suspended": "waits in a step",
 }
 
 CHART_HEIGHT = 100
@@ -119,7 +120,8 @@ def time_bars(
                 following.state, "run"
             )
         else:
-            kind = "later" if state_name(step.state) == "later" else "wait"
+            is_later = step.state == "suspended" or state_name(step.state) == "later"
+            kind = "later" if is_later else "wait"
         if not _has_ended(step):
             start, end = ((s.at - first).total_seconds() / whole * 99 for s in (step, following))
             bars.append((kind, round(start, 2), round(max(end - start, 1), 2)))

@@ -96,6 +96,7 @@ nav:
       - rq: coming_from/rq.md
       - Celery: coming_from/celery.md
       - APScheduler: coming_from/apscheduler.md
+      - DBOS: coming_from/dbos.md
       - BullMQ: coming_from/bullmq.md
       - bunqueue: coming_from/bunqueue.md
   - Reference:

@@ -164,6 +164,7 @@ def test_job_shows_steps_signal_sends_one_and_retry_can_start_over(run, owner):
         shown = run("job", job.id)[1]
         assert """run 'charge'  done  {"id": 7}""" in shown
         assert "waits for 'approval' until 20" in shown
+        assert shown.startswith("default of q: waits for 'approval', at most another ")
         assert run("signal", job.id, "approval", "yes")[0] == 2
         assert run("signal", job.id[-8:], "approval", '"yes"')[0] == 0
         assert job.result(TIMEOUT) == [{"id": 7}, "yes"]

@@ -102,6 +102,21 @@ def test_a_removal_needs_permission_and_skips_jobs_that_changed_after_its_confir
     assert "No job is selected" in web.get(selection("remove")).text
 
 
+def test_the_job_page_draws_a_wait_as_one_and_links_to_children(h):
+    def handler(job):
+        steps.start("part", FlowNode("parts", "part"))
+        steps.wait("approval", 600)
+
+    h.worker("q", handler)
+    h.worker("parts", lambda job: None)
+    job = h.queue("q").add("n")
+    h.advance(minutes=5)
+    page = client(h.manager).get(f"?page=job&id={job.id}").text
+    assert ("<li>waits in a step" in page, "released" in page) == (True, False)
+    assert '<rect class="later" x="0.0%" width="99.0%"' in page
+    assert f'href="?page=job&amp;id={job.steps()[0].value}"' in page
+
+
 def test_the_job_page_shows_steps_without_hidden_values_and_sends_a_signal(h):
     def handler(job):
         job.log("paying " + steps.run(NASTY, dict, iban="DE-secret", amount=184)["iban"])
