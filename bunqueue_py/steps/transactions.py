@@ -13,14 +13,18 @@ from typing import Any
 from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.base_manager import BaseManager, adding_with_all_managers
 from bunqueue_py.engines.interface import Transaction
-from bunqueue_py.errors import JobInterrupted, LockError, ValidationError
+from bunqueue_py.errors import JobInterrupted, LockError, StorageError, ValidationError
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.events import log
+from bunqueue_py.model.steps import error_and_causes
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.storage import transactions
 from bunqueue_py.storage.async_connections import ConnectionBridge, is_async_connection
 
 _log = logging.getLogger("bunqueue_py.worker")
+
+_COMMIT_REFUSED = "BQ100"
+"""The SQLSTATE of a commit before the step is stored; see `begin_step_joined`."""
 
 
 class _AlreadyStored(Exception):
@@ -32,7 +36,7 @@ def run(call: StepCall, connection: Any, fn: Callable[[], Any]) -> None:
     step = _TransactionStep(call, connection, is_async=False)
     try:
         with step.reserving() as transaction, transaction, step.noting_error():
-            step.check_database(connection)
+            step.begin(connection)
             with adding_with_all_managers(partial(_JoinedAdds, connection)), call.function:
                 result = fn()
             step.check_can_commit()
@@ -69,7 +73,7 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
         with step.reserving() as transaction:
             async with transaction:
                 with step.noting_error():
-                    await bridge.run(partial(step.check_database, bridge))
+                    await bridge.run(partial(step.begin, bridge))
                     with adding_with_all_managers(new_adder), call.function:
                         try:
                             result = await fn()
@@ -100,7 +104,6 @@ class _TransactionStep:
                     "use steps.aio.transaction with an asynchronous connection, and "
                     "steps.transaction with any other"
                 )
-        self._transaction_id = ""
         #: what has ended the transaction before its commit
         self._error: BaseException | None = None
         #: set when the step's row is written, so that only the commit is left
@@ -112,6 +115,9 @@ class _TransactionStep:
         try:
             yield
         except ValidationError as error:
+            if error.__cause__ is not None:
+                # The library could not connect. An outage or a full pool is no misuse.
+                raise StorageError(str(error)) from error.__cause__
             self._call.refuse(f"step {self._call.name!r} cannot be a transaction: {error}")
 
     @contextmanager
@@ -134,18 +140,19 @@ class _TransactionStep:
 
         return json.loads(ask(through, f"({query})::text", *values))
 
-    def check_database(self, through: Any) -> None:
+    def begin(self, through: Any) -> None:
+        """Checks the database, and prevents a commit without the step."""
         from bunqueue_py.engines.postgres.schema import IDENTITY
 
         with self._refusing():
-            query = f"select json_build_array(({IDENTITY}), pg_current_xact_id()::text)"
-            identity, self._transaction_id = self._ask(through, query)
+            identity = self._ask(through, f"select to_json(({IDENTITY}))")
             if identity != self._database.identity:  # The server may have restarted or failed over.
                 self._database = self._call.manager._step_database(True)
             if identity != self._database.identity:
                 raise ValidationError(
                     "the connection is to a different database or server than that of the queues"
                 )
+        self._ask(through, f'select "{self._database.schema}".begin_step_joined()')
 
     def check_can_commit(self) -> None:
         self._call.check_not_void()
@@ -154,7 +161,7 @@ class _TransactionStep:
 
     def _refuse_ended_transaction(self) -> None:
         self._call.refuse(
-            f"the function of step {self._call.name!r} has committed or rolled back its "
+            f"the function of step {self._call.name!r} tried to commit or roll back its "
             "transaction: leave the commit to the step, and raise an exception to roll back"
         )
 
@@ -164,7 +171,7 @@ class _TransactionStep:
 
         call, database = self._call, self._database
         value = call.encoded(result)
-        texts = call.job.id, call.job.token, call.name, self._transaction_id, database.virtual_now
+        texts = call.job.id, call.job.token, call.name, database.virtual_now
         function = f'"{database.schema}".save_step_joined'
         query = f"select {function}(convert_from(%s, 'UTF8')::jsonb, %s, {database.max_bytes:d})"
         answer = self._ask(through, query, json.dumps([*texts, database.schema]).encode(), value)
@@ -188,6 +195,9 @@ class _TransactionStep:
         call = self._call
         if isinstance(self._error, _AlreadyStored):
             return
+        for cause in error_and_causes(self._error):
+            if getattr(cause, "sqlstate", None) == _COMMIT_REFUSED:
+                self._refuse_ended_transaction()
         if self._error is not None:  # psycopg swallows its `Rollback`, and a rollback may fail too
             raise self._error
         if error is None:
@@ -211,5 +221,12 @@ class _JoinedAdds:
         self._transaction: Transaction | None = None
 
     def __getattr__(self, name: str) -> Any:
-        self._transaction = self._transaction or self._manager.backend.transaction(self._connection)
+        if self._transaction is None:
+            try:
+                self._transaction = self._manager.backend.transaction(self._connection)
+            except ValidationError as error:
+                raise ValidationError(
+                    "a job that is added inside steps.transaction must be stored in the same "
+                    "database: add a job for another storage in the next step"
+                ) from error
         return getattr(self._transaction, name)

@@ -226,11 +226,12 @@ def nested(shop, db):
 
 MISUSE = {
     "inside the transaction of step": nested,
-    "has committed or rolled back": lambda shop, db: [
+    "tried to commit or roll back": lambda shop, db: [
         db.execute("rollback"),
         db.execute("begin"),
     ].clear(),
-    "committed or rolled back its": lambda shop, db: db.execute("rollback"),
+    "or roll back its": lambda shop, db: db.execute("rollback"),
+    "leave the commit": lambda shop, db: db.execute("commit"),
     "cannot be stored": lambda shop, db: object(),
     "max_data_bytes": lambda shop, db: "x" * 6_000_000,
 }
@@ -246,6 +247,49 @@ def test_misuse_in_the_function_commits_nothing(h, shop, text):
     job = run(h, handler)
     assert (job.state, job.attempts_made, len(job.steps()), shop.items) == ("failed", 1, 1, 10)
     assert text in job.error
+
+
+@pytest.mark.parametrize("kind", ["session", "connection"])
+def test_a_commit_in_the_function_commits_nothing(h, shop, kind):
+    def sell(db):
+        shop.take(db)
+        db.commit()
+        raise ConnectionError  # Each retry would take another item.
+
+    def handler(job):
+        with shop.connect(kind) as db:
+            steps.transaction("sell", db, sell)
+
+    job = run(h, handler)
+    assert (job.state, job.attempts_made, shop.items) == ("failed", 1, 10)
+    assert "leave the commit to the step" in job.error
+
+
+def test_a_session_that_cannot_connect_is_retried(h, shop):
+    orm = pytest.importorskip("sqlalchemy.orm")
+
+    def handler(job):
+        def connect():
+            if job.attempt == 1:
+                raise psycopg.OperationalError("the database system is starting up")
+            return psycopg.connect(shop.address)
+
+        sqlalchemy = sys.modules["sqlalchemy"]
+        options = {"creator": connect, "poolclass": sqlalchemy.NullPool}
+        with orm.Session(sqlalchemy.create_engine("postgresql+psycopg://", **options)) as db:
+            return steps.transaction("sell", db, shop.take, job.attempt)
+
+    assert (run(h, handler).result(), shop.items) == (2, 9)
+
+
+def test_a_job_for_another_storage_is_refused(h, shop):
+    def handler(job):
+        with shop.connect() as db:
+            steps.transaction("sell", db, lambda db: other.push("mail", shop.take(db)))
+
+    with QueueManager() as other:
+        assert "in the next step" in run(h, handler).error
+        assert (other.get_jobs("mail"), shop.items) == ([], 10)
 
 
 @pytest.mark.parametrize(

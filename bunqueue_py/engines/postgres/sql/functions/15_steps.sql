@@ -67,30 +67,44 @@ begin
   return null;
 end $$;
 
+create or replace function _refuse_commit() returns boolean language plpgsql as $$
+begin
+  raise 'the function of steps.transaction must leave the commit to the step' using errcode = 'BQ100';
+end $$;
+
+-- Makes a commit of the application's transaction fail until `save_step_joined` has closed this cursor.
+-- PostgreSQL runs the query of a cursor WITH HOLD when the transaction commits.
+create or replace function begin_step_joined() returns boolean language plpgsql as $$
+begin
+  execute 'declare bunqueue_step cursor with hold for select _refuse_commit()';
+  return true;
+end $$;
+
 -- `save_step` for a finished step, in a transaction of the application. `call` is [job id, token, step
--- name, the id that the transaction had when it began, virtual time, channel]. Returns what `save_step`
--- returns, an error, or "ended" if the application has begun another transaction since.
+-- name, virtual time, channel]. Returns what `save_step` returns, an error, or "ended" if this is not
+-- the transaction in which `begin_step_joined` was called.
 create or replace function save_step_joined(call jsonb, payload bytea, max_bytes bigint) returns jsonb language plpgsql as $$
 declare
   commit_mode text := current_setting('synchronous_commit');
   answer jsonb;
   details text;
 begin
-  if pg_current_xact_id()::text <> call->>3 then
-    return '"ended"';
-  end if;
-  perform set_config('bunqueue.notes', '', true), set_config('bunqueue.now', call->>4, true);
+  execute 'close bunqueue_step';
+  perform set_config('bunqueue.notes', '', true), set_config('bunqueue.now', call->>3, true);
   answer := save_step(call->>0, call->>1, 'run', call->>2, 'done', payload, max_bytes);
-  perform pg_notify(call->>5, jsonb_build_array('', note)::text)
+  perform pg_notify(call->>4, jsonb_build_array('', note)::text)
   from jsonb_array_elements(_notes()) note where note->>0 = 'events';
   -- the application may wait for its replicas, and `save_step` has overwritten that setting
   perform set_config('synchronous_commit', commit_mode, true) where commit_mode <> 'off';
   -- so that a process which freezes before its commit cannot keep the job's row locked
   perform set_config('idle_in_transaction_session_timeout', '10s', true);
   return coalesce(answer, 'null');
-exception when sqlstate 'BQ001' then
-  get stacked diagnostics details = pg_exception_detail;
-  return details;
+exception
+  when invalid_cursor_name then
+    return '"ended"';
+  when sqlstate 'BQ001' then
+    get stacked diagnostics details = pg_exception_detail;
+    return details;
 end $$;
 
 -- `read_steps`, once a transaction of `save_step_joined` that is still committing has ended.
