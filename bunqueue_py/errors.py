@@ -250,6 +250,12 @@ class JobInterrupted(BunqueueError):
         return type(self), (self.reason,)
 
 
+class RunEnded(BaseException):
+    """Raised by a step that waits: the run ends here, and the job continues in a later run. Hooks
+    and `finally` blocks see it, but it is no failure. `except Exception` does not catch it, and the
+    job waits even if the handler does catch it."""
+
+
 def _delay_ms(delay: Duration, *, zero: bool) -> int:
     from bunqueue_py._util.durations import to_ms
 

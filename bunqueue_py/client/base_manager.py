@@ -45,7 +45,15 @@ from bunqueue_py.model.options import (
     checked_queue_name,
 )
 from bunqueue_py.model.search import SearchTerms, job_filter
-from bunqueue_py.model.steps import Step, StepDatabase, StepKey, StepRow, StepStatus, step_view
+from bunqueue_py.model.steps import (
+    Step,
+    StepDatabase,
+    StepKey,
+    StepRow,
+    StepStatus,
+    is_stored,
+    step_view,
+)
 from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.types import (
     ANY,
@@ -121,6 +129,11 @@ def adding_with_all_managers(make: Callable[[BaseManager], Any]) -> AbstractCont
     """Like `joining` for every manager, since a handler may add jobs through another manager than
     its own. In a worker process it always does, and that manager may not be open yet."""
     return _in_block(_ForAllManagers(make))
+
+
+def is_joining() -> bool:
+    """Whether the caller is inside a `joining` block of any manager."""
+    return any(_TRANSACTIONS.get())
 
 
 class BaseManager(QueueOperations):
@@ -817,16 +830,16 @@ class BaseManager(QueueOperations):
 
     def _begin_steps(self, job: Job) -> list[StepRow]:
         rows = self._engine.read_steps(job._id)
-        if not rows:
-            # or a step could act, the job be lost in a crash, and be added again under another id
-            self._engine.flush(None)
+        # The job and these rows may be only in memory. If the next step acted before they are on
+        # disk, a crash could repeat earlier steps, or lose the job and have it added again.
+        self._engine.flush(None)
         return rows
 
     def _save_step(
         self, job: Job, key: StepKey, status: StepStatus, value: bytes | None
     ) -> StepRow | None:
         stands = self._engine.save_step(job._id, job.token, *key, status, value)
-        if stands is None:
+        if is_stored(stands, status, value):
             job._forgive_attempts()
         return stands
 
@@ -840,6 +853,8 @@ class BaseManager(QueueOperations):
                     return child._id
         except JobStateError as error:
             raise LockError(str(error), job_id=job._id) from None
+        self._engine.flush(None)  # The earlier call may have failed to reach the disk.
+        job._forgive_attempts()
         return next(s.value for s in self.job_steps(job) if (s.kind, s.name) == ("start", name))  # type: ignore[no-any-return]
 
     def _step_database(self, refresh: bool) -> StepDatabase:

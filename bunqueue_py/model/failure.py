@@ -47,6 +47,28 @@ def plain_attribute(error: object, name: str) -> Any:
         return None
 
 
+def members_of(
+    error: BaseException, members: list[BaseException] | None = None
+) -> list[BaseException]:
+    """Returns the exceptions in an exception group and in its nested groups, without those that a
+    worker would treat like an earlier one. The list is empty for any other exception.
+
+    With `members`, sets them first, for a group that was raised in a worker process.
+    """
+    if members:
+        object.__setattr__(error, "_bunqueue_members", members)
+    found: dict[object, BaseException] = {}
+    todo = [error]
+    for part in todo:
+        # The class is found by name, because Python 3.10 has it only as a backport.
+        if any(cls.__name__ == "BaseExceptionGroup" for cls in type(part).__mro__):
+            todo += plain_attribute(part, "exceptions") or ()
+        elif part is not error:
+            delay_ms = plain_attribute(part, "delay_ms")
+            found.setdefault((id(type(part)), type(delay_ms) is int and delay_ms), part)
+    return plain_attribute(error, "_bunqueue_members") or list(found.values())
+
+
 def remote_of(error: BaseException | str, remote: RemoteError | None = None) -> RemoteError | None:
     """Returns the `RemoteError` of an exception; `None` if it was raised here.
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from binascii import a2b_base64, b2a_base64
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, NamedTuple, cast, get_args
@@ -93,6 +94,12 @@ class JobSteps:
         self.last_number += key not in self.rows
         self.rows[key] = self.rows[key][0] if key in self.rows else self.last_number, row
         self.size = size
+
+
+def is_stored(stands: StepRow | None, status: StepStatus, value: bytes | None) -> bool:
+    """Whether `save_step`, which has returned `stands`, has written that status and value. An
+    earlier try may have written them, and then failed to reach the disk or lost its reply."""
+    return stands is None or (stands.status, stands.value) == (status, value)
 
 
 def too_many_error(job_id: str) -> ValidationError:
@@ -216,6 +223,8 @@ class RunNote:
     the handler has returned or raised. So a bare `except:` cannot undo a wait."""
 
     ending: BaseException | None = None
+    #: whether the handler's asyncio task was cancelled because another task has ended the run
+    has_cancelled_handler = False
 
     def raise_ending(self) -> None:
         if self.ending is not None:
@@ -226,16 +235,15 @@ class RunNote:
         store their results, so that the next run does not repeat them."""
 
 
+HANDLER_TASK: ContextVar[Any] = ContextVar("bunqueue_py handler task", default=None)
+"""The asyncio task that awaits the handler, as opposed to the tasks that the handler creates."""
+
 IN_BATCH = RunNote()
 """The note of a batch's first job, which may use no steps."""
 
 
 class Suspension(BaseException):
     """The ending of a run that waits. Its `args`: a kind, a name and the delay in ms."""
-
-
-class RunEnded(BaseException):
-    """Unwinds a handler whose run has an ending."""
 
 
 REDO = "_bunqueue_redo"

@@ -14,12 +14,14 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from typing import Any
 
-from bunqueue_py.errors import DelayJob, RateLimited, WaitForChildren
+from bunqueue_py.errors import DelayJob, RateLimited, RunEnded, WaitForChildren
 from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.failure import members_of
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.options import MAX_TRACE, TRACE, JobSpec
-from bunqueue_py.model.steps import RunEnded, Suspension
+from bunqueue_py.model.rows import current_snapshot
+from bunqueue_py.model.steps import Suspension
 
 try:
     from opentelemetry import context as otel_context
@@ -286,8 +288,13 @@ async def _run_in_context(result: Awaitable[Any], context: Context) -> Any:
 
 
 def _end(span: Span, error: BaseException | None) -> None:
-    if issubclass(type(error), (DelayJob, RateLimited, WaitForChildren, RunEnded, Suspension)):
-        span.set_attribute("bunqueue.job.given_back", type(error).__name__)  # no failure
+    note = None if (job := current_snapshot()) is None else job._steps
+    if note is not None and note.has_cancelled_handler:
+        error = note.ending
+    parts = [] if error is None else members_of(error) or [error]
+    postponing = (DelayJob, RateLimited, WaitForChildren, RunEnded, Suspension)
+    if parts and all(issubclass(type(part), postponing) for part in parts):
+        span.set_attribute("bunqueue.job.given_back", type(parts[0]).__name__)  # no failure
     elif error is not None:
         span.set_attribute("error.type", _error_type(error))
         # the text of an application's exception may raise anything

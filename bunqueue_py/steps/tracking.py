@@ -1,7 +1,17 @@
-"""What one run of a job knows about its steps, and the rules for the order of step calls."""
+"""What one run of a job knows about its steps, and the rules for the order of step calls.
+
+A later run repeats whatever is not stored, so the rules keep a repeated step from acting after a
+step that followed it. A step returns only when its row is on disk, and waits for the storage if it
+must. No other step is called after a step that has raised an unstored error or was cancelled,
+unless that step is called again first. A name is used once in a run. A wait ends the run, so it may
+not be inside or beside a running step, or in a race. Breaking a rule is misuse, which makes the job
+a dead letter and is never stored. The first ending of a run (a wait, misuse or an interruption)
+stands whatever the handler does afterwards, and no step begins after it.
+"""
 
 from __future__ import annotations
 
+import logging
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -9,26 +19,35 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from inspect import iscoroutine
 from types import TracebackType
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
+from weakref import WeakSet
 
+from bunqueue_py.client.base_manager import is_joining
 from bunqueue_py.errors import (
+    BunqueueError,
+    DelayJob,
     JobInterrupted,
     JobStateError,
     LockError,
+    RunEnded,
+    SchemaVersionError,
     SerializationError,
     StepFailedError,
+    StorageCorruptError,
+    StorageError,
     UnrecoverableError,
     ValidationError,
 )
 from bunqueue_py.job import Job, RunManager, current_job
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.checks import checked_name
-from bunqueue_py.model.failure import bounded, describe
+from bunqueue_py.model.events import log
+from bunqueue_py.model.failure import bounded, describe, members_of
 from bunqueue_py.model.hints import classes_of_callable
 from bunqueue_py.model.steps import (
     IN_BATCH,
     MAX_STEPS,
-    RunEnded,
+    WAITS,
     RunNote,
     StepKey,
     StepKind,
@@ -41,6 +60,7 @@ from bunqueue_py.model.steps import (
     too_many_error,
     value_of,
 )
+from bunqueue_py.steps import side_tasks
 
 # Context variables, so that coroutines which run side by side do not affect each other.
 _ENCLOSING: ContextVar[tuple[StepCall, ...]] = ContextVar("bunqueue_py steps", default=())
@@ -50,6 +70,11 @@ _UNSTORED: ContextVar[StepCall | None] = ContextVar("bunqueue_py unstored step",
 
 _FIRST_CALL = threading.Lock()
 _FINISH_SECONDS = 30
+_FIRST_PAUSE_SECONDS, _LAST_PAUSE_SECONDS = 0.05, 1.0
+_WARNED_OF_JOINING: WeakSet[Any] = WeakSet()
+
+_T = TypeVar("_T")
+_log = logging.getLogger("bunqueue_py")
 
 
 class StepRun(RunNote):
@@ -67,6 +92,10 @@ class StepRun(RunNote):
         self.standing: set[StepKey] = set()
         #: by step, its latest exception that is not stored
         self.unstored: dict[StepKey, BaseException] = {}
+        #: the calls that asyncio has cancelled, and that were not made again
+        self.cancelled: dict[StepKey, StepCall] = {}
+        #: whether a call has raised because of the run's ending
+        self.is_unwinding = False
         #: set when the handler has ended; called when no step is under way any more
         self.on_idle: Callable[[], object] | None = None
         #: the unfinished children, the results and the errors, when they were last read
@@ -75,13 +104,18 @@ class StepRun(RunNote):
     def steps_that_raised(self, error: BaseException | None) -> list[StepKey]:
         return [key for key, other in self.unstored.copy().items() if other is error]
 
+    def running_steps(self) -> list[StepCall]:
+        return [call for call in list(self.under_way) if self.rows is None or not call.is_finished]
+
     async def finish_steps(self) -> None:
         import asyncio
 
+        if self.on_idle is not None:
+            return  # The steps have had their time before the hooks ended.
         loop, idle = asyncio.get_running_loop(), asyncio.Event()
         self.on_idle = lambda: loop.is_closed() or loop.call_soon_threadsafe(idle.set)
         if self.under_way:
-            # not without end: a step may be waiting for the one that has failed
+            # The time is limited, because a step may be waiting for the step that has failed.
             with suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(idle.wait(), _FINISH_SECONDS)
 
@@ -113,6 +147,7 @@ class StepCall:
         self.job, self.run = _current_run()
         self.manager: RunManager = self.job._manager
         self._enclosing = tuple(call for call in _ENCLOSING.get() if call.run is self.run)
+        self._is_in_handler = side_tasks.is_in_handler()
         #: set if the run was ended inside this step, which then stores nothing
         self._is_void = False
         #: false for a transaction, whose rollback could not undo a step that was stored inside it
@@ -121,16 +156,22 @@ class StepCall:
         self._nested: list[StepKey] = []
         #: the error that made this step fail in this run
         self._cause: BaseException | None = None
-        self._check_running()
-        with self.refusing():
-            self.key: StepKey = kind, checked_name(name, "the name of a step")
-        self.name = name
-        self._check_order(waits)
+        self._has_saved = False
+        try:
+            self._check_running()
+            with self.refusing():
+                self.key: StepKey = kind, checked_name(name, "the name of a step")
+            self.name = name
+            self._check_order(waits)
+        except BaseException:
+            self._stop_handler()
+            raise
 
     def _check_running(self) -> None:
         if self.run.ending is not None:
             self.end_run(self.run.ending)
-        if self.run.on_idle is not None and not self._enclosing:
+        # The hooks run in the handler's task, and may still call steps.
+        if self.run.on_idle is not None and not (self._enclosing or self._is_in_handler):
             raise RunEnded("the handler has ended")
 
     def _unstored_before(self) -> StepKey | None:
@@ -143,6 +184,21 @@ class StepCall:
             keys = self.run.steps_that_raised(handled)
             if keys and not any(call.key in keys for call in (self, *self._enclosing)):
                 return keys[-1]
+        return None
+
+    def _cancelled_before(self) -> StepKey | None:
+        """A cancelled step that a later run would begin again, after this one."""
+        run = self.run
+        if not run.cancelled or any(c.key in run.unstored for c in (self, *self._enclosing)):
+            return None
+        # A task beside the cancelled one may go on, unless it reacts to a failure.
+        if not (self._is_in_handler or run.failed or sys.exc_info()[1] is not None):
+            return None
+        if run.rows is not None and self.job.cancelled:
+            return None  # The worker has cancelled the handler, which is no misuse.
+        for call in run.cancelled.copy().values():
+            if run.rows is None or not any(c.is_finished for c in (call, *call._enclosing)):
+                return call.key
         return None
 
     def _check_order(self, waits: bool) -> None:
@@ -158,6 +214,14 @@ class StepCall:
                 f"step {self.name!r} was called inside the transaction of step "
                 f"{self._enclosing[-1].name!r}: call it before or after that step"
             )
+        if (cancelled := self._cancelled_before()) is not None:
+            self.refuse(
+                f"step {self.name!r} was called after step {cancelled[1]!r} had been cancelled, "
+                "so a later run would begin that step again after this one. Let all steps finish "
+                "first: use asyncio.gather(..., return_exceptions=True) instead of a TaskGroup"
+            )
+        if self.key[0] in WAITS and side_tasks.is_in_race():
+            self.end_run(side_tasks.race_error(self.name))
         if waits and self._enclosing:
             self._refuse_wait("inside", self._enclosing[-1])
         if self.key[0] != "result" and run.called.setdefault(self.key, self) is not self:
@@ -176,6 +240,7 @@ class StepCall:
     def __enter__(self) -> StepCall:
         if self.key[0] in ("run", "loop"):
             self.run.under_way.add(self)
+        self.run.cancelled.pop(self.key, None)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> None:
@@ -188,11 +253,30 @@ class StepCall:
             # the handler may try this step again
             for key in (self.key, *self._nested):
                 run.called.pop(key, None)
+            if self.key[0] in ("run", "loop", "start") and side_tasks.is_cancellation(error):
+                run.cancelled[self.key] = self
         run.under_way.discard(self)
         if run.on_idle is not None and not run.under_way:
             run.on_idle()
+        if error is not None:
+            self._stop_handler()
+        elif self._has_saved and is_joining() and self.manager.backend not in _WARNED_OF_JOINING:
+            _WARNED_OF_JOINING.add(self.manager.backend)
+            text = (
+                f"step {self.name!r} of job {self.job.id} was stored inside joining(). A wait or "
+                "an error rolls that transaction back, while the step stays done. Neither a hook "
+                "nor a handler may hold a transaction around steps: use steps.transaction"
+            )
+            log(_log, logging.WARNING, "%s", text)
 
     # -- ending the run ------------------------------------------------------------------------
+
+    def _stop_handler(self) -> None:
+        """Called when this call raises. If it has ended the run, the handler must not go on."""
+        if self._is_void and not self.run.is_unwinding:
+            self.run.is_unwinding = True
+            if self.run.on_idle is None:
+                side_tasks.stop_handler(self.run, lambda: bool(self.run.running_steps()))
 
     def end_run(self, ending: BaseException) -> NoReturn:
         """Notes how the run ends, unless that is decided already, and unwinds the handler."""
@@ -223,18 +307,45 @@ class StepCall:
         )
 
     def suspend(self, ending: BaseException) -> NoReturn:
-        for other in list(self.run.under_way):
-            if not other.is_finished:
-                self._refuse_wait("beside", other)
+        for other in self.run.running_steps():
+            self._refuse_wait("beside", other)
         self.end_run(ending)
 
     # -- the row -------------------------------------------------------------------------------
 
+    def patiently(self, ask: Callable[..., _T], *args: Any) -> _T:
+        """Repeats a call of the storage until it works. A failure of the storage is not the
+        handler's, so it must neither count as an attempt nor discard a step's result."""
+        pause = _FIRST_PAUSE_SECONDS
+        while True:
+            try:
+                return ask(*args)
+            except (StorageCorruptError, SchemaVersionError):
+                raise  # These errors do not pass with time.
+            except StorageError as error:
+                if pause == _FIRST_PAUSE_SECONDS:
+                    text = "step %r of job %s waits for the storage: %s"
+                    log(_log, logging.WARNING, text, self.name, self.job.id, error)
+            if (reason := self._pause(pause)) is not None:
+                self.end_run(JobInterrupted(reason))
+            pause = min(pause * 2, _LAST_PAUSE_SECONDS)
+
+    def _pause(self, seconds: float) -> str | None:
+        """Waits, and returns the reason if the run is interrupted."""
+        try:
+            self.job.cancelled.wait(seconds)
+        except BunqueueError:
+            # The run cannot wait here: the clock of a test is frozen, or the storage failed before
+            # the first step, when `job.cancelled` had not been read.
+            self.end_run(DelayJob(_LAST_PAUSE_SECONDS))
+        return self.job.cancelled.reason
+
     def load(self) -> None:
         """Reads the job's rows, once for each run."""
         if self.run.rows is None:
-            rows = {(row.kind, row.name): row for row in self.manager._begin_steps(self.job)}
-            _ = self.job.cancelled  # its first use may ask the storage too
+            self.patiently(lambda: self.job.cancelled)  # Its first use may ask the storage too.
+            stored = self.patiently(self.manager._begin_steps, self.job)
+            rows = {(row.kind, row.name): row for row in stored}
             with _FIRST_CALL:
                 if self.run.rows is None:
                     self.run.rows = rows
@@ -272,13 +383,14 @@ class StepCall:
     def save(self, status: StepStatus, value: bytes | None) -> None:
         self.check_not_void()
         try:
-            stands = self.manager._save_step(self.job, self.key, status, value)
+            stands = self.patiently(self.manager._save_step, self.job, self.key, status, value)
         except (ValidationError, SerializationError) as error:
             self.refuse(str(error))
         except LockError:
             # `job.cancelled` may learn of it only later
             self.run.ending = self.run.ending or JobInterrupted(LOCK_LOST)
             raise
+        self._has_saved = True
         self._rows[self.key] = stands or StepRow(*self.key, status, 0, value)
 
     # -- the function --------------------------------------------------------------------------
@@ -345,5 +457,8 @@ class _InFunction:
         _ENCLOSING.set((*call._enclosing, call))
         _UNSTORED.set(None)  # this may be the second try
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         _ENCLOSING.set(self._call._enclosing)
+        members = [] if error is None else members_of(error)
+        if members and all(issubclass(type(member), UnrecoverableError) for member in members):
+            raise UnrecoverableError(str(members[0])) from error

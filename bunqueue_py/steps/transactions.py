@@ -98,7 +98,7 @@ class _TransactionStep:
         call.check_may_begin()
         call.allows_nested = False
         with self._refusing():
-            self._database = call.manager._step_database(False)
+            self._database = call.patiently(call.manager._step_database, False)
             if is_async_connection(connection) != is_async:
                 raise ValidationError(
                     "use steps.aio.transaction with an asynchronous connection, and "
@@ -205,7 +205,9 @@ class _TransactionStep:
             call.job._forgive_attempts()
             return
         # The reply to the commit may have been lost, so the stored step decides.
-        for row in call.manager._settled_steps(call.job) if self._is_written else ():
+        for row in (
+            call.patiently(call.manager._settled_steps, call.job) if self._is_written else ()
+        ):
             if (row.kind, row.name) == call.key:
                 log(_log, logging.WARNING, "step %r is committed despite %r", call.name, error)
                 call.keep(row.status, row.value)

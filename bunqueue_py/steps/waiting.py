@@ -58,7 +58,9 @@ def start_child(call: StepCall, node: FlowNode) -> None:
     node = copy(node)
     node.on_failure = "ignore_dependency"
     with call.refusing():
-        call.keep("done", call.manager._start_step(call.job, call.name, node).encode())
+        call.keep(
+            "done", call.patiently(call.manager._start_step, call.job, call.name, node).encode()
+        )
 
 
 def await_child(call: StepCall, child_id: str) -> None:
@@ -70,7 +72,7 @@ def await_child(call: StepCall, child_id: str) -> None:
     # twice: a child that is retried between two reads is in neither of them
     for _ in range(2):
         if not any(child_id in part for part in call.run.children):
-            _read_children(call)
+            call.patiently(_read_children, call)
     unfinished, results, errors = call.run.children
     if child_id in results:
         call.save("done", call.encoded(results[child_id]))

@@ -20,7 +20,6 @@ from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatu
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import Inbox, Mailbox, RawEvent
-from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.testing.clock import VirtualClock
 from bunqueue_py.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.workers.options import Handler
@@ -344,7 +343,6 @@ class SteppedExecutor(ThreadExecutor):
         simulation = self.simulation
         self.running += 1
         simulation.handler_began(job)
-        outer = CURRENT_JOB.set(job)
         try:
             if simulation.injected_errors:
                 simulation.raise_injected_error(self._queue)
@@ -359,7 +357,6 @@ class SteppedExecutor(ThreadExecutor):
             if result is not HANG and not self.lost:
                 return result
         finally:
-            CURRENT_JOB.reset(outer)
             self.running -= 1
             # the handler is no longer on the stack, even if it hangs
             simulation.handlers_running -= 1

@@ -60,6 +60,7 @@ from bunqueue_py.model.failure import (
     HandlerError,
     RemoteError,
     describe,
+    members_of,
     plain_attribute,
     remote_of,
     undecodable_of,
@@ -76,6 +77,7 @@ from bunqueue_py.model.steps import (
     StepRow,
     StepStatus,
     Suspension,
+    is_stored,
     read_key,
     step_view,
     steps_to_redo,
@@ -204,7 +206,8 @@ def tokens_of(message: Message) -> list[str]:
 def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any], bytes]:
     """Packs an exception: its text and traceback, the names of its classes, the attribute of an
     error class of this library, the arguments of a builtin one, and the job whose data could not be
-    decoded. The blob has the whole exception, if the serializer can encode it."""
+    decoded, and the members of a group. The blob has the whole exception, if the serializer can
+    encode it."""
     text, stack = describe(error)
     classes = [
         _class_path(cls) for cls in type(error).__mro__ if cls not in (BaseException, object)
@@ -236,13 +239,14 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any],
         arguments,
         undecodable_of(error),
         steps_to_redo(error),
+        [pack_error(member, serializer)[0] for member in members_of(error)],
     ], blob
 
 
 def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> BaseException:
     """Unpacks the exception of `pack_error`: of the same class if possible, otherwise a
     `HandlerError` with its text."""
-    text, stack, classes, attribute, arguments, undecodable, redo = values
+    text, stack, classes, attribute, arguments, undecodable, redo, members = values
     error = _decoded_error(blob, serializer)
     if error is None:
         error = _library_error(classes, attribute, text)
@@ -258,6 +262,7 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
     remote_of(error, RemoteError(text, tuple(stack), tuple(classes)))
     if undecodable is not None:
         undecodable_of(error, undecodable)
+    members_of(error, [unpack_error(member, NO_BLOB, serializer) for member in members])
     if redo:
         steps_to_redo(error, list(map(read_key, redo)))
     return error
@@ -706,11 +711,15 @@ class ChildManager:
     ) -> StepRow | None:
         values = [job.token, key, status, value is not None]
         row: StepRow | None = self._process.request("save_step", values, value or NO_BLOB)
+        if is_stored(row, status, value):
+            job._forgive_attempts()
         return row
 
     def _start_step(self, job: Job, name: str, node: FlowNode) -> str:
         packed, blob = pack_value(node, self._process._serializer)
-        return str(self._process.request("start_step", [job.token, name, packed], blob))
+        child_id = str(self._process.request("start_step", [job.token, name, packed], blob))
+        job._forgive_attempts()
+        return child_id
 
     def _step_database(self, refresh: bool) -> StepDatabase:
         return StepDatabase(*self._process.request("step_database", [None, refresh]))

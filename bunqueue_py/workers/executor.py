@@ -8,10 +8,9 @@ import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, WaitHandle
@@ -32,6 +31,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
 from bunqueue_py.model.failure import (
     describe,
+    members_of,
     plain_attribute,
     remote_of,
     type_of_error,
@@ -73,7 +73,6 @@ class Slot:
     __slots__ = (
         "began_ms",
         "begun",
-        "context",
         "current",
         "has_claim_lock",
         "unacked",
@@ -97,17 +96,6 @@ class Slot:
         self.began_ms = 0
         self.has_claim_lock = False
         self.thread: threading.Thread | None = None
-        #: the context variables of the handler
-        self.context = Context()
-
-    def call(self, handler: Callable[[Any], Any], argument: Any) -> Any:
-        """Calls the handler with an empty context, so it does not see variables of other jobs."""
-        context = self.context
-        try:
-            return context.run(handler, argument)
-        finally:
-            if context:
-                self.context = Context()
 
 
 MAX_SILENCE_MS = 10_000
@@ -456,7 +444,7 @@ class Executor:
     ) -> None:
         if job._steps is not None and job._steps.ending is not None:
             error = job._steps.ending
-        if not work_done and self._postpone(job, error):
+        if not work_done and self._postpone(job, _postponing_member(error)):
             return
         unrecoverable = work_done or not self._is_retryable(job, error)
         try:
@@ -515,11 +503,20 @@ class Executor:
 
     def _is_retryable(self, job: Job, error: BaseException) -> bool:
         rules = self.retry_rules_of(job.name) or self._options.retry_rules
-        if issubclass(type(error), UnrecoverableError):
-            return False
-        if rules.no_retry_on is not None and _is_instance_of(error, rules.no_retry_on):
-            return False
-        return rules.retry_on is None or _is_instance_of(error, rules.retry_on)
+
+        def allows(part: BaseException) -> bool:
+            # A rule may name the class of a group as well as that of a member.
+            def matches(classes: Errors) -> bool:
+                return _is_instance_of(part, classes) or _is_instance_of(error, classes)
+
+            if issubclass(type(part), UnrecoverableError):
+                return False
+            if rules.no_retry_on is not None and matches(rules.no_retry_on):
+                return False
+            return rules.retry_on is None or matches(rules.retry_on)
+
+        verdicts = set(map(allows, members_of(error)))
+        return verdicts.pop() if len(verdicts) == 1 else allows(error)
 
     # -- heartbeats ----------------------------------------------------------------------------
 
@@ -556,6 +553,19 @@ class Executor:
 def next_pause(pause_ms: int) -> int:
     """The back-off after another consecutive error. `pause_ms` is the previous back-off."""
     return min(max(FIRST_PAUSE_MS, pause_ms * 2), LAST_PAUSE_MS)
+
+
+def _postponing_member(error: BaseException) -> BaseException:
+    """If all members of an exception group ask for a later run, returns the member that decides:
+    `RateLimited` before the others, and then the longest delay. Otherwise returns the error."""
+    members = members_of(error)
+    kinds = (DelayJob, RateLimited, WaitForChildren, JobInterrupted)
+    if not members or not all(issubclass(type(member), kinds) for member in members):
+        return error
+    return max(
+        members,
+        key=lambda m: (issubclass(type(m), RateLimited), plain_attribute(m, "delay_ms") or 0),
+    )
 
 
 def _is_interpreter_shutdown(error: BaseException) -> bool:

@@ -12,6 +12,7 @@ from bunqueue_py._util.durations import shown
 from bunqueue_py.errors import BunqueueError, UnrecoverableError, ValidationError
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.import_path import ByPath, Handler
+from bunqueue_py.workers.outcomes import finishing_steps
 
 Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
 
@@ -81,7 +82,8 @@ def _around_coroutine(handler: Handler, hooks: Sequence[Hook]) -> Handler:
                     await entered.enter_async_context(_HookRun(hook, job, returned))
                 else:
                     entered.enter_context(_HookRun(hook, job, returned))
-            returned.value = await handler(job)
+            # Steps that are still running may need what the hooks have set up.
+            returned.value = await finishing_steps(handler(job))
             return returned.value
 
     return call

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Awaitable, Callable
 from inspect import iscoroutine
 from typing import Any, NamedTuple
 
-from bunqueue_py.errors import ValidationError
+from bunqueue_py.errors import RunEnded, ValidationError
 from bunqueue_py.model.rows import current_snapshot
-from bunqueue_py.model.steps import RunEnded
+from bunqueue_py.model.steps import HANDLER_TASK
 
 
 class RunError(NamedTuple):
@@ -66,9 +67,21 @@ def _coroutine_error(result: Any) -> TypeError | None:
 
 async def finishing_steps(handler: Awaitable[Any]) -> Any:
     """Awaits a handler. If it raises, the steps that run beside it may finish first."""
+    asyncio = sys.modules["asyncio"]  # This module must not import it for plain handlers.
+    HANDLER_TASK.set(task := asyncio.current_task())
     try:
         return await handler
-    except (Exception, RunEnded):
-        if (job := current_snapshot()) is not None and job._steps is not None:
-            await job._steps.finish_steps()
+    except (GeneratorExit, KeyboardInterrupt, SystemExit):
+        raise
+    except BaseException as error:
+        note = None if (job := current_snapshot()) is None else job._steps
+        is_cancelled = issubclass(type(error), asyncio.CancelledError)
+        if note is None or (is_cancelled and not note.has_cancelled_handler):
+            raise
+        if is_cancelled and hasattr(task, "uncancel"):
+            task.uncancel()
+        note.has_cancelled_handler = False
+        await note.finish_steps()
+        if is_cancelled:
+            raise RunEnded("another asyncio task of the handler has ended the run") from None
         raise

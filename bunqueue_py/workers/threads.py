@@ -8,6 +8,7 @@ import threading
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from contextvars import Context
 from functools import partial
 
 from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
@@ -23,7 +24,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.limits import RateWindow
-from bunqueue_py.model.rows import OPTIONS
+from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
@@ -46,6 +47,8 @@ only compete for the GIL."""
 PROBE_EVERY = 64
 """If short handlers wait for I/O, threads run side by side. In every 64th round a thread runs its
 jobs alone, to measure whether the handlers still wait."""
+
+_set_current_job = CURRENT_JOB.set
 
 
 class ClaimLock:
@@ -480,8 +483,11 @@ class ThreadExecutor(Executor):
         slot.current = job
         if "active" in self.wanted_events:
             self._emit("active", job)
+        # Each run gets a new context, so the handler does not see the variables of other jobs.
+        context = Context()
+        context.run(_set_current_job, job)
         try:
-            result = slot.call(self._handler, job)
+            result = context.run(self._handler, job)
             if job._steps is not None:
                 job._steps.raise_ending()
         except BaseException as error:  # also SystemExit: it fails the job, not the worker
@@ -730,8 +736,10 @@ class ThreadBatchExecutor(ThreadExecutor):
         jobs[0]._steps = IN_BATCH
         self._emit_active(jobs)
         outcomes: list[RunOutcome]
+        context = Context()
+        context.run(_set_current_job, jobs[0])
         try:
-            results = slot.call(self._handler, list(jobs))
+            results = context.run(self._handler, list(jobs))
         except BaseException as error:  # also SystemExit: it fails the jobs, not the worker
             outcomes = [RunError(error)] * len(jobs)
         else:

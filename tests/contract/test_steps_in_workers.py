@@ -1,5 +1,7 @@
 """Steps in real workers: on threads, in coroutines and in processes."""
 
+import builtins
+import sys
 from datetime import date
 
 import pytest
@@ -64,3 +66,50 @@ def test_a_batch_handler_cannot_use_steps(queue, handler, executor):
         pytest.raises(JobFailedError, match=r"JobStateError.*batch"),
     ):
         queue.add("n", attempts=1).result(TIMEOUT)
+
+
+@pytest.mark.parametrize("executor", ["thread", PROCESS])
+def test_a_thread_with_the_context_of_the_handler_has_the_job(queue, executor):
+    with Worker(queue, handlers.on_another_thread, executor=executor):
+        for job in [queue.add("n", attempts=1) for _ in range(2)]:
+            assert job.result(TIMEOUT) == job.id
+
+
+@pytest.mark.parametrize("executor", ["thread", PROCESS])
+def test_max_attempts_grows_in_the_run_that_stores_a_step(queue, executor):
+    with Worker(queue, handlers.counts_attempts, executor=executor):
+        assert queue.add("run", attempts=2, backoff=0).result(TIMEOUT) == (2, 3)
+        assert queue.add("start", attempts=2, backoff=0).result(TIMEOUT) == (2, 3)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs exception groups")
+@pytest.mark.parametrize("executor", ["thread", PROCESS])
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        ({}, {"delay": (2, 0), "rate": (2, 0), "hopeless": (1, 1), "mixed": (2, 1)}),
+        ({"retry_on": OSError}, {"network": (2, 1), "mixed": (1, 1)}),
+        ({"no_retry_on": OSError}, {"network": (1, 1)}),
+        ({"retry_on": getattr(builtins, "ExceptionGroup", None)}, {"network": (2, 1)}),
+    ],
+)
+def test_an_exception_group_acts_like_members_that_agree(
+    queue, tmp_path, rules, expected, executor
+):
+    with Worker(queue, handlers.raises_group_once, executor=executor, **rules):
+        jobs = [queue.add(name, str(tmp_path / name), backoff=0) for name in expected]
+        queue.wait_until_empty(TIMEOUT)
+    runs_and_failures = {
+        job.name: (len(effects(tmp_path / job.name)), job.refresh().attempts_made) for job in jobs
+    }
+    assert runs_and_failures == expected
+
+
+@pytest.mark.parametrize("executor", ["thread", PROCESS])
+@pytest.mark.parametrize("handler", [handlers.races, handlers.races_on_its_own_loop])
+def test_a_race_of_two_waits_is_refused_before_the_handler_acts(queue, ledger, handler, executor):
+    with Worker(queue, handler, executor=executor):
+        for name in ("direct", "nested"):
+            with pytest.raises(JobFailedError, match="wait for one signal"):
+                queue.add(name, str(ledger)).result(TIMEOUT)
+    assert effects(ledger) == []

@@ -30,6 +30,7 @@ from bunqueue_py import (
     UnrecoverableError,
     ValidationError,
     Worker,
+    steps,
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support import process_handlers
@@ -480,3 +481,25 @@ def test_an_add_in_a_transaction_is_traced(
         with shop, manager.joining(shop):
             job = manager.push("q", custom_id="c")
         assert named(exporter, "add q")[0].attributes["messaging.message.id"] == job.id
+
+
+@pytest.mark.parametrize("how", ["group", "wait"])
+def test_a_wait_in_another_asyncio_task_is_not_marked_as_failed(
+    provider: TracerProvider, exporter: InMemorySpanExporter, how: str
+) -> None:
+    if how == "group" and not hasattr(asyncio, "TaskGroup"):
+        pytest.skip("needs Python 3.11")
+
+    async def handler(job: Job) -> None:
+        if how == "wait":
+            await asyncio.wait([asyncio.ensure_future(steps.aio.sleep("nap", 0.001))])
+        else:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(steps.aio.sleep("nap", 0.001))
+
+    with traced(provider) as manager:
+        queue = Queue("q", manager)
+        queue.add("sum")
+        serve(queue, handler)
+    codes = [span.status.status_code for span in named(exporter, "process q")]
+    assert codes == [trace.StatusCode.UNSET] * 2

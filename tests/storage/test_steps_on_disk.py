@@ -8,13 +8,17 @@ import pytest
 from bunqueue_py import (
     FlowNode,
     ManagerConfig,
+    Queue,
     QueueManager,
     SqliteStorage,
-    StorageError,
     UnrecoverableError,
+    Worker,
     steps,
 )
 from bunqueue_py.testing import Harness
+from tests.support import step_handlers as handlers
+from tests.support.step_handlers import effects
+from tests.support.waiting import TIMEOUT, until
 
 
 def stored_steps(path):
@@ -76,19 +80,56 @@ def test_the_job_is_on_disk_before_its_first_step_and_each_step_is_one_commit(pa
         assert job.result() == [0, 1, 2]
 
 
-def test_a_step_raises_if_the_disk_fails(path, disk):
+@pytest.mark.parametrize("when", ["before the job", "in a step", "before a child"])
+def test_a_failing_disk_uses_no_attempt_and_no_step_runs_ahead_of_it(path, disk, when):
+    calls = []
+
     def handler(job):
-        try:
-            steps.run("charge", disk.fail)
-        except StorageError:
-            disk.mend()
-            return "raised"
+        steps.run("charge", lambda: calls.append("charge") or (when == "in a step" and disk.fail()))
+        if when == "before a child" and "once" not in calls:
+            calls.append("once")
+            disk.fail()
+        steps.start("label", FlowNode("labels", "print"))
+        steps.run("ship", calls.append, "ship")
 
     with Harness(path) as h:
         h.worker("q", handler)
-        job = h.queue("q").add("n")
-        h.run_until_idle()
-        assert job.result() == "raised"
+        job = h.queue("q").add("n", attempts=1)
+        if when == "before the job":
+            disk.fail()
+        h.advance(seconds=5)
+        assert "ship" not in calls
+        disk.mend()
+        h.advance(seconds=5)
+        assert (job.refresh().state, calls.count("charge"), calls[-1]) == ("completed", 1, "ship")
+        assert len(h.queue("labels").get_jobs()) == 1
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("executor", ["thread", pytest.param("process", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("handler", [handlers.gated, handlers.async_gated])
+def test_a_step_waits_for_the_disk_in_the_same_run(path, tmp_path, disk, handler, executor):
+    ledger = tmp_path / "ledger"
+    with QueueManager(path) as manager, Worker(Queue("q", manager), handler, executor=executor):
+        job = manager.push("q", str(ledger), attempts=1)
+        until(lambda: "charge" in effects(ledger), "the step runs")
+        disk.fail()
+        ledger.with_suffix(".open").touch()
+        until(lambda: not manager.health().ok, "the step's commit has failed")
+        assert "ship" not in effects(ledger)
+        disk.mend()
+        job.result(TIMEOUT)
+    assert effects(ledger) == ["run", "charge", "ship"]
+
+
+@pytest.mark.threads
+def test_a_closing_worker_does_not_wait_for_the_disk_with_a_step(path, disk, caplog):
+    with QueueManager(path) as manager:
+        with Worker(Queue("q", manager), lambda job: steps.run("charge", disk.fail)):
+            job = manager.push("q", attempts=1)
+            until(lambda: "waits for the storage" in caplog.text, "the step waits")
+        disk.mend()
+        assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
 
 
 @pytest.mark.parametrize("end", ["remove", "retry", "clean"])
@@ -124,3 +165,18 @@ def test_a_backup_has_the_steps_and_verify_checks_them(path, tmp_path):
     assert "cannot be read" in damaged
     QueueManager(copy).close()
     assert stored_steps(copy) == 1
+
+
+def test_steps_inside_the_transaction_of_a_hook_get_one_warning(path, tmp_path, caplog):
+    def hook(job):
+        with closing(sqlite3.connect(tmp_path / "shop.db")) as shop, h.manager.joining(shop):
+            yield
+
+    with Harness(path) as h:
+        h.worker("plain", lambda job: steps.run("alone", int))
+        h.worker("q", lambda job: [steps.run(name, int) for name in "ab"], around=[hook])
+        for queue in ("plain", "q", "q"):
+            h.queue(queue).add("n")
+            h.run_until_idle()
+    [warning] = [text for text in caplog.messages if "steps.transaction" in text]
+    assert warning.startswith("step 'a' ")

@@ -2,11 +2,15 @@
 the job's data names."""
 
 import asyncio
+import builtins
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from datetime import date
 from pathlib import Path
 
-from bunqueue_py import FlowNode, UnrecoverableError, current_job, steps
+from bunqueue_py import DelayJob, FlowNode, RateLimited, UnrecoverableError, current_job, steps
+from tests.support.waiting import until
 
 
 def effect(name, result=None):
@@ -73,3 +77,63 @@ def batch(jobs):
 
 async def async_batch(jobs):
     await steps.aio.run("x", int)
+
+
+def charge_when_open():
+    effect("charge")
+    until(Path(current_job().data).with_suffix(".open").exists, "the test lets the step end")
+
+
+def gated(job):
+    effect("run")
+    steps.run("charge", charge_when_open)
+    steps.run("ship", effect, "ship")
+
+
+async def async_gated(job):
+    effect("run")
+    await steps.aio.run("charge", charge_when_open)
+    await steps.aio.run("ship", effect, "ship")
+
+
+def on_another_thread(job):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(copy_context().run, steps.run, "id", lambda: current_job().id).result()
+
+
+def counts_attempts(job):
+    if job.attempt == 1:
+        raise OSError
+    if job.name == "start":
+        steps.start("part", FlowNode("parts", "part"))
+    else:
+        steps.run("first", int)
+    return job.attempt, job.max_attempts
+
+
+GROUPS = {
+    "delay": lambda: [DelayJob(0), builtins.ExceptionGroup("inner", [DelayJob(0.001)])],
+    "rate": lambda: [RateLimited(0.001), DelayJob(0)],
+    "hopeless": lambda: [UnrecoverableError("a"), UnrecoverableError("b")],
+    "mixed": lambda: [UnrecoverableError("a"), DelayJob(0), OSError()],
+    "network": lambda: [ConnectionResetError(), TimeoutError()],
+}
+
+
+async def raises_group_once(job):
+    effect("run")
+    if len(effects(Path(job.data))) == 1:
+        raise builtins.ExceptionGroup("tasks", GROUPS[job.name]())
+
+
+async def races(job):
+    async def race():
+        waits = [asyncio.ensure_future(steps.aio.wait(name, 600)) for name in ("yes", "no")]
+        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        effect("decided")
+
+    await (asyncio.gather(race()) if job.name == "nested" else race())
+
+
+def races_on_its_own_loop(job):
+    asyncio.run(races(job))

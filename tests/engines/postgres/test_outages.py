@@ -24,12 +24,14 @@ from bunqueue_py import (
     DelayJob,
     JobSpec,
     PostgresStorage,
+    Queue,
     QueueEvents,
     QueueManager,
     StorageError,
     UnrecoverableError,
     ValidationError,
     Worker,
+    steps,
 )
 from tests.engines.postgres.proxy import Proxy
 from tests.support.forks import WITHOUT_HOOKS, run
@@ -602,8 +604,8 @@ def test_ctrl_c_anywhere_in_a_call_leaves_the_manager_usable(server):
                 raise KeyboardInterrupt
 
     with opened(server, background=False, connections=2, timeout=10) as manager:
-        for steps in count():
-            left = steps
+        for calls_before in count():
+            left = calls_before
             with suppress(KeyboardInterrupt):
                 sys.setprofile(interrupt)
                 try:
@@ -645,3 +647,22 @@ def test_a_process_frozen_during_a_claim_blocks_no_other_process(server):
             os.kill(process.pid, signal.SIGSTOP)
             blocker.rollback()
             assert manager.ack(manager.pull("q")).applied
+
+
+def test_a_step_that_ends_during_an_outage_is_stored_afterwards(server, proxy, caplog):
+    calls = []
+
+    def charge():
+        calls.append("charge")
+        proxy.cut()
+        return "paid"
+
+    with (
+        opened(proxy, timeout=0.3) as manager,
+        Worker(Queue("q", manager), lambda job: steps.run("charge", charge)),
+    ):
+        job = manager.push("q", attempts=1)
+        until(lambda: "waits for the storage" in caplog.text, "the step's save has failed")
+        proxy.mend()
+        with opened(server) as direct:
+            assert (direct.wait_for(job.id, TIMEOUT), calls) == ("paid", ["charge"])

@@ -1,0 +1,100 @@
+"""Steps in the asyncio tasks that a handler creates.
+
+An exception ends only its own task. `asyncio.wait` and `gather(..., return_exceptions=True)` do not
+pass it on, so the handler would take a wait that has ended the run for a wait that is over.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from bunqueue_py.errors import UnrecoverableError
+from bunqueue_py.model.steps import HANDLER_TASK, RunNote, Suspension
+
+
+def _current_task() -> Any:
+    # A program without coroutines does not have to import asyncio.
+    find_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
+    return sys.modules["asyncio"].current_task() if find_loop and find_loop() else None
+
+
+def _handler_beside(task: Any) -> Any:
+    """The handler's task; `None` if the application runs this event loop by itself."""
+    handler = HANDLER_TASK.get()
+    return handler if handler is not None and handler.get_loop() is task.get_loop() else None
+
+
+def is_in_handler() -> bool:
+    """Whether the caller is in the task of a coroutine handler itself."""
+    handler = HANDLER_TASK.get()
+    return handler is not None and handler is _current_task()
+
+
+def is_cancellation(error: BaseException) -> bool:
+    return issubclass(type(error), getattr(sys.modules.get("asyncio"), "CancelledError", ()))
+
+
+def race_error(name: str) -> UnrecoverableError:
+    return UnrecoverableError(
+        f"step {name!r} waits in asyncio.wait(FIRST_COMPLETED), but a job can wait for only one "
+        "thing at a time: wait for one signal with a timeout, and send the answer as its value"
+    )
+
+
+def _races(waiter: Any, task: Any) -> bool:
+    """Whether the task `waiter` is in an `asyncio.wait` for the first of `task` and others."""
+    import asyncio
+
+    coroutine = waiter.get_coro()
+    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
+        if frame.f_code is asyncio.wait.__code__:
+            given = frame.f_locals
+            tasks = given["fs"] if given["return_when"] == asyncio.FIRST_COMPLETED else ()
+            return len(tasks) > 1 and task in tasks
+        coroutine = coroutine.cr_await
+    return False
+
+
+def is_in_race() -> bool:
+    """Whether the handler waits for the first of the caller's task and others."""
+    task = _current_task()
+    handler = None if task is None else _handler_beside(task)
+    return handler is not None and handler is not task and _races(handler, task)
+
+
+def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
+    """Called by the task that has ended the run. When that task is done, and before the handler
+    wakes, cancels the handler unless the task's exception reaches it anyway."""
+    task = _current_task()
+    if task is None or (handler := _handler_beside(task)) is task:
+        return
+    import asyncio
+
+    awaited = getattr(handler, "_fut_waiter", None)
+
+    def stop(_: object) -> None:
+        # `is_in_race` sees only the handler's own task, since this search takes longer.
+        racing = [other for other in asyncio.all_tasks() if _races(other, task)]
+        if racing and isinstance(run.ending, Suspension):
+            run.ending = race_error(run.ending.args[1])
+        goes_on = handler is not None and not has_running_steps() and _goes_on(handler, awaited)
+        for other in racing or [handler] * goes_on:
+            run.has_cancelled_handler = other.cancel()
+        if not task.cancelled():
+            task.exception()  # Otherwise asyncio logs that nobody has retrieved the exception.
+
+    task.add_done_callback(stop)
+
+
+def _goes_on(handler: Any, awaited: Any) -> bool:
+    """Whether the handler still waits for the future `awaited`, and no exception is on its way."""
+    if (
+        getattr(handler, "_fut_waiter", None) is not awaited
+        or getattr(handler, "cancelling", int)()
+    ):
+        return False
+    if awaited is None or not awaited.done():
+        return True
+    return not awaited.cancelled() and awaited.exception() is None
