@@ -198,16 +198,17 @@ class _TransactionStep:
         for cause in error_and_causes(self._error):
             if getattr(cause, "sqlstate", None) == _COMMIT_REFUSED:
                 self._refuse_ended_transaction()
-        if self._error is not None:  # psycopg swallows its `Rollback`, and a rollback may fail too
+        if self._error is not None:
+            # `error` may differ: psycopg swallows its `Rollback`, and the rollback itself may fail.
             raise self._error
         if error is None:
             call.keep("done", self._value)
             call.job._forgive_attempts()
             return
+        if not self._is_written:
+            raise error
         # The reply to the commit may have been lost, so the stored step decides.
-        for row in (
-            call.patiently(call.manager._settled_steps, call.job) if self._is_written else ()
-        ):
+        for row in call.patiently(call.manager._settled_steps, call.job):
             if (row.kind, row.name) == call.key:
                 log(_log, logging.WARNING, "step %r is committed despite %r", call.name, error)
                 call.keep(row.status, row.value)

@@ -666,3 +666,24 @@ def test_a_step_that_ends_during_an_outage_is_stored_afterwards(server, proxy, c
         proxy.mend()
         with opened(server) as direct:
             assert (direct.wait_for(job.id, TIMEOUT), calls) == ("paid", ["charge"])
+
+
+def test_a_transaction_step_waits_out_an_outage_to_learn_of_its_commit(server, proxy, caplog):
+    class Unreliable(psycopg.Connection):
+        @contextmanager
+        def transaction(self):
+            with super().transaction():
+                yield
+            proxy.cut()
+            raise psycopg.OperationalError("the reply was lost")
+
+    def handler(job):
+        with Unreliable.connect(server.address) as db:
+            return steps.transaction("charge", db, lambda db: "paid")
+
+    with opened(proxy, timeout=0.3) as manager, Worker(Queue("q", manager), handler):
+        job = manager.push("q", attempts=1)
+        until(lambda: "waits for the storage" in caplog.text, "reading the step has failed")
+        proxy.mend()
+        with opened(server) as direct:
+            assert direct.wait_for(job.id, TIMEOUT) == "paid"
