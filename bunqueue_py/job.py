@@ -72,6 +72,7 @@ class JobManager(RunManager, Protocol):
     def remove(self, job_id: str, /) -> bool: ...
     def retry(self, job_id: str, /, *, fresh: bool) -> bool: ...
     def signal(self, job_id: str, name: str, value: Any, /) -> bool: ...
+    def step_result(self, job_id: str, name: str, timeout: Duration | None, /) -> Any: ...
     def promote(self, job_id: str, /) -> bool: ...
     def discard(self, job_id: str, /) -> bool: ...
     def change_priority(self, job_id: str, priority: int, lifo: bool | None, /) -> bool: ...
@@ -385,7 +386,7 @@ class Job(JobSnapshot, Generic[R]):
         the wait, and is on disk when this call returns.
 
         Returns False, and changes nothing, if the job has finished, the wait has timed out, or the
-        signal was sent before with another value. Raises `JobNotFoundError`, and
+        signal was sent before with an unequal value. Raises `JobNotFoundError`, and
         `SerializationError` or `ValidationError` beyond the limits of steps.
         """
         return self._manager.signal(self._id, name, value)
@@ -394,6 +395,24 @@ class Job(JobSnapshot, Generic[R]):
         """Returns the job's steps and signals, in the order in which they were stored. Raises
         `JobNotFoundError`."""
         return self._manager.job_steps(self._id)
+
+    def step_result(self, name: str, timeout: Duration | None = None) -> Any:
+        """Waits until the job has stored that step, and returns its value. For `steps.start`, the
+        value is the child's id.
+
+        Raises `StepFailedError` if the step has failed permanently, `JobStateError` if the job has
+        finished without it, `SerializationError` if this process does not know the value's class,
+        `JobNotFoundError`, `WaitTimeoutError`, `ManagerClosedError`.
+
+        >>> from bunqueue_py import Queue, QueueManager, Worker, steps
+        >>> def book(job):
+        ...     steps.run("reference", str, 17)
+        ...     steps.wait("confirmed", timeout=3600)
+        >>> with QueueManager() as manager, Worker(Queue("trips", manager), book):
+        ...     manager.push("trips").step_result("reference", timeout=10)
+        '17'
+        """
+        return self._manager.step_result(self._id, name, timeout)
 
     def promote(self) -> bool:
         """Makes a delayed job ready at once; see `Queue.promote`."""

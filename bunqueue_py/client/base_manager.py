@@ -18,6 +18,7 @@ from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.queue_operations import QueueOperations, identify, name_of_queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
+from bunqueue_py.client.step_values import StepWait, has_equal_signal
 from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
 from bunqueue_py.errors import (
     DuplicateJobError,
@@ -821,7 +822,20 @@ class BaseManager(QueueOperations):
                 "outside of joining(), after the commit"
             )
         encoded = None if value is None else self._encode(value, "the signal's value")
-        return self._engine.signal(job_id, queue, name, encoded)
+        return self._engine.signal(job_id, queue, name, encoded) or has_equal_signal(
+            self, job_id, name, encoded
+        )
+
+    def step_result(self, job: Job | str, name: str, timeout: Duration | None = None) -> Any:
+        """See `Job.step_result`."""
+        return self._step_wait(job, name, timeout).wait()
+
+    async def _step_result_async(self, job: Job | str, name: str, timeout: Duration | None) -> Any:
+        return await self._step_wait(job, name, timeout).wait_async()
+
+    def _step_wait(self, job: Job | str, name: str, timeout: Duration | None) -> StepWait:
+        name, timeout_ms = checked_name(name, "name"), timeout_to_ms(timeout)
+        return StepWait(self, identify(job, None)[0], name, timeout_ms)
 
     def job_steps(self, job: Job | str) -> list[Step]:
         """See `Job.steps`."""

@@ -640,6 +640,10 @@ class AsyncCalls:
         """See `QueueManager.wait_for`; `await job` is the same without a timeout."""
         return await self._manager.wait_for_async(job_id, timeout)
 
+    async def step_result(self, job: Job | str, name: str, timeout: Duration | None = None) -> Any:
+        """See `Job.step_result`."""
+        return await self._manager._step_result_async(job, name, timeout)
+
 
 def _interrupts_locked_call(handler_package: str | None) -> bool:
     """Whether a call that may hold a lock is further up this thread's stack. If so, a signal

@@ -192,6 +192,12 @@ class Links:
         while chunk := list(islice(items, EDGES_A_ROW)):
             yield [part for item in chunk for part in item]
 
+    def last_chunk(self) -> tuple[int, list[Any]]:
+        """Returns the number and the content of the last of `chunks`, without making the others."""
+        number, before = divmod(len(self.edges) - 1, EDGES_A_ROW)
+        items = list(islice(reversed(self.edges.items()), before + 1))
+        return number, [part for item in reversed(items) for part in item]
+
     def recount(self) -> None:
         """Counts the unmet edges again."""
         self.unmet = len(self.waited_for())

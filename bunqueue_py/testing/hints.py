@@ -156,15 +156,18 @@ def advance_call(wait_ms: int) -> str:
 # -- endless waits ---------------------------------------------------------------------------------
 
 
-def no_result_error(sim: Simulation, job_or_id: Job | str) -> BunqueueError:
-    """Says why waiting for the job's result would never end."""
+def no_result_error(
+    sim: Simulation, job_or_id: Job | str, step: str | None = None
+) -> BunqueueError:
+    """Says why waiting for the job's result, or for that step, would never end."""
     job_id = job_or_id.id if isinstance(job_or_id, Job) else job_or_id
     job = sim.manager.get_job(job_id)
     if job is None:
         return BunqueueError(f"{label_of(sim, job_id)} {describe_state(sim, job_id)}")
+    part = "" if step is None else f"step {step!r} of "
     return _endless_wait_error(
         sim,
-        f"waiting for {label_of(sim, job_id)} can never end: it {_state_text(sim, job)}. "
+        f"waiting for {part}{label_of(sim, job_id)} can never end: it {_state_text(sim, job)}. "
         + next_step(sim, job),
     )
 

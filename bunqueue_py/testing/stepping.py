@@ -77,12 +77,17 @@ class EndlessWaits:
         self._waits: dict[Any, dict[asyncio.Future[Any], Callable[[], BaseException]]] = {}
         #: by wait: the task that waits
         self._tasks: dict[asyncio.Future[Any], Any] = {}
+        self._polls: dict[asyncio.Future[Any], Callable[[], None]] = {}
 
     async def wait_for(
-        self, wait: Coroutine[Any, Any, Any], make_error: Callable[[], BaseException] | None
+        self,
+        wait: Coroutine[Any, Any, Any],
+        make_error: Callable[[], BaseException] | None,
+        poll: Callable[[], None] = lambda: None,
     ) -> Any:
         """Awaits `wait`, but raises `make_error()` once nothing can end the wait. `make_error` is
-        `None` if the wait is certain to end."""
+        `None` if the wait is certain to end. `poll` is called at each check, for a wait that no
+        event ends: with a timer of its own, such a wait would keep the loop from being idle."""
         if make_error is None:
             return await wait
         if len(asyncio.all_tasks()) < 2:
@@ -94,6 +99,7 @@ class EndlessWaits:
         task.add_done_callback(lambda _: None if done.done() else done.set_result(None))
         waits = self._waits.setdefault(loop, {})
         waits[done], self._tasks[done] = make_error, asyncio.current_task()
+        self._polls[done] = poll
         if len(waits) == 1:
             loop.call_soon(self._check, loop, waits, 0)
         try:
@@ -101,13 +107,15 @@ class EndlessWaits:
             return task.result()
         finally:
             task.cancel()
-            del waits[done], self._tasks[done]
+            del waits[done], self._tasks[done], self._polls[done]
             if not waits and self._waits.get(loop) is waits:
                 del self._waits[loop]
 
     def _check(self, loop: Any, waits: dict[Any, Any], idle: int) -> None:
         if not waits:
             return
+        for done in waits:
+            self._polls[done]()
         idle = idle + 1 if _is_idle(loop, [self._tasks[done] for done in waits]) else 0
         if idle < IDLE_CHECKS:
             loop.call_later(IDLE_PAUSE_S, self._check, loop, waits, idle)

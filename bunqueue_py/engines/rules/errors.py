@@ -35,7 +35,8 @@ def awaits_signal_error(job_id: str, name: str) -> JobStateError:
 
 
 def cancel_text(why: str | None) -> str:
-    return "cancelled while it ran" if why is None else f"cancelled: {bounded(why, 4_000)}"
+    """The error of a cancelled job, which may have been running or waiting between two steps."""
+    return "cancelled before it finished" if why is None else f"cancelled: {bounded(why, 4_000)}"
 
 
 def not_found_error(job_id: str) -> JobNotFoundError:

@@ -18,7 +18,7 @@ from bunqueue_py.engines.memory.ops.marks import mark, mark_held_key
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.registries.dependencies import GONE
 from bunqueue_py.engines.memory.shard.deadlines import TTL
-from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, unfinished_size
 from bunqueue_py.engines.memory.shard.unique_keys import key_conflict, key_of
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.repeats import next_run
@@ -220,7 +220,7 @@ def refuse_full_backlog(state: State, records: Iterable[JobRecord], now: int) ->
         elif not _is_duplicate(queue, record, now):
             prior = None if key is None else queue.unique_keys.holder(key, now)
             if prior is not None and not has_begun(prior):
-                size -= len(prior.data)  # it is replaced
+                size -= unfinished_size(prior)  # it is replaced
             name = (queue, record.custom_id if key is None else None, key)
             policy = record.dedup_policy
             if name not in named or (isinstance(policy, DedupPolicy) and policy.mode == REPLACE):

@@ -198,6 +198,14 @@ def mark_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
             dirty.mark_metadata(EDGES_KIND, edges_name(record.id, i), chunk)
 
 
+def mark_last_edge(queue: QueueState, record: JobRecord, links: Links) -> None:
+    """`mark_edges` after one edge was appended, which changes only the last row."""
+    dirty = queue.shard.dirty
+    if dirty is not None and len(links.edges) > INLINE_EDGES:
+        number, chunk = links.last_chunk()
+        dirty.mark_metadata(EDGES_KIND, edges_name(record.id, number), chunk)
+
+
 def store_edge(queue: QueueState, record: JobRecord, links: Links, job_id: str) -> None:
     """Marks an edge whose status could not be derived from the dependency after a restart, because
     it depends on which job failed first or the dependency was retried."""

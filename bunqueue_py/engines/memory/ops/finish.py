@@ -10,7 +10,7 @@ from bunqueue_py.engines.memory.ops.dependents import note_deletion, note_end, s
 from bunqueue_py.engines.memory.ops.marks import delete_log, mark, mark_deleted, mark_history
 from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit, interrupt
 from bunqueue_py.engines.memory.shard.deadlines import RETENTION
-from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size, unfinished_size
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.diagnostics import note_run
@@ -51,7 +51,7 @@ def complete(
     else:
         remove_from_place(queue, record, now)
     record.complete(now, size)
-    shard.backlog_bytes -= len(record.data)
+    shard.backlog_bytes -= len(record.data) if record.extras is None else unfinished_size(record)
     queue.completed_total += 1
     shard.completions += 1
     if record.unique_key is not None:
@@ -111,7 +111,7 @@ def fail_permanently(
     interrupt(queue.shard, record.delivery, cancel_reason(failure))
     remove_from_place(queue, record, now)
     record.fail(failure, now, attempt_row=attempt_row, lost=lost)
-    queue.shard.backlog_bytes -= len(record.data)
+    queue.shard.backlog_bytes -= unfinished_size(record)
     drop_ttl(queue, record)
     if record.unique_key is not None:
         queue.unique_keys.free(record)
@@ -211,7 +211,7 @@ def delete_record(
     else:
         interrupt(shard, record.delivery, LOCK_LOST)
         remove_from_place(queue, record, state.now())
-        shard.backlog_bytes -= len(record.data)
+        shard.backlog_bytes -= unfinished_size(record)
     if queue.counted:
         queue.counted.pop(job_id, None)
     custom_id = record.custom_id

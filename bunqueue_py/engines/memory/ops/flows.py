@@ -18,7 +18,12 @@ from bunqueue_py.engines.memory.ops.admit import (
 from bunqueue_py.engines.memory.ops.archive import missing_job_error
 from bunqueue_py.engines.memory.ops.change import find_record, require_present
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status, settle_blocked
-from bunqueue_py.engines.memory.ops.dependents import drop_edges, mark_edges, unpin_outcome
+from bunqueue_py.engines.memory.ops.dependents import (
+    drop_edges,
+    mark_edges,
+    mark_last_edge,
+    unpin_outcome,
+)
 from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import (
     after_lock,
@@ -158,7 +163,7 @@ def add_drafts(
             _adopt_child(state, parent_record, records[-1], now)
         jobs = _admit_all(state, flow, now, done_on_file)
         if parent_record is not None and step is not None:
-            put_step(parent_record, step, by_run=True)
+            put_step(state, parent_record, step, by_run=True)
     except BaseException:
         _remove_all(parent_record, records)
         raise
@@ -339,7 +344,7 @@ def _adopt_child(state: State, parent_record: JobRecord, child: JobRecord, now: 
         parent_record.block(now)
         queue.block(parent_record)
     mark(queue, parent_record)
-    mark_edges(queue, parent_record, links)
+    mark_last_edge(queue, parent_record, links)
 
 
 def _remove_all(parent_record: JobRecord | None, records: Sequence[JobRecord]) -> None:

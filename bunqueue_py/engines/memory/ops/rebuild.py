@@ -29,7 +29,7 @@ from bunqueue_py.engines.memory.shard.deadlines import (
     Deadlines,
     watch_for_stall,
 )
-from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size, unfinished_size
 from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key, seq_of
 from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN, OldestCompleted, Shard
 from bunqueue_py.engines.memory.state import State
@@ -223,7 +223,7 @@ def _rebuild_queue(
 
 
 def _unfinished_bytes(records: Iterable[JobRecord]) -> int:
-    return sum(len(record.data) for record in records if record.state <= ACTIVE)
+    return sum(unfinished_size(record) for record in records if record.state <= ACTIVE)
 
 
 def _place_pending(

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from bunqueue_py.engines.memory.ops.admit import grow_backlog
 from bunqueue_py.engines.memory.ops.marks import mark, mark_step, mark_steps_deleted
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.job import ACTIVE, JobRecord
 from bunqueue_py.model.links import IGNORED, STATUS, status_of
 from bunqueue_py.model.steps import (
     MAX_STEPS,
@@ -38,7 +39,7 @@ def check_room(state: State, record: JobRecord, row: StepRow) -> None:
         raise too_large_steps_error(record.id, size, state.max_data_bytes)
 
 
-def put_step(record: JobRecord, row: StepRow, *, by_run: bool) -> None:
+def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> None:
     extras = record.need_extras()
     if extras.steps is None:
         extras.steps = JobSteps()
@@ -46,11 +47,14 @@ def put_step(record: JobRecord, row: StepRow, *, by_run: bool) -> None:
     if by_run and (extras.step_state is None or extras.step_state.forgiven != record.attempts_made):
         extras.step_state, extras.stall_count = StepState(record.attempts_made), 0
         mark(record.queue, record)
+    size_before = extras.steps.size
     extras.steps.put(row)
+    if record.state <= ACTIVE:
+        grow_backlog(state, record.queue, extras.steps.size - size_before)
     mark_step(record, extras.steps, (row.kind, row.name))
 
 
-def prepare_retry(record: JobRecord, *, fresh: bool) -> None:
+def prepare_retry(state: State, record: JobRecord, *, fresh: bool) -> None:
     """Deletes the steps that a retry runs again. A failed loop keeps its cursor."""
     extras = record.extras
     if extras is None or extras.steps is None:
@@ -59,7 +63,7 @@ def prepare_retry(record: JobRecord, *, fresh: bool) -> None:
     keys = list(steps.rows) if fresh else [*(step_state.redo if step_state else ())]
     for key in () if fresh else keys.copy():
         if (row := steps.get(key)) is not None and (row := reopened(row)) is not None:
-            put_step(record, row, by_run=False)
+            put_step(state, record, row, by_run=False)
             keys.remove(key)
     mark_steps_deleted(record.queue, record.id, keys)
     for key in keys:

@@ -68,7 +68,7 @@ def save_step(
         if stands is None or (stands.status == "open" and (kind == "loop" or stands.at_ms <= now)):
             stands, row = None, StepRow(kind, name, status, now, value)
             check_room(state, record, row)
-            put_step(record, row, by_run=True)
+            put_step(state, record, row, by_run=True)
             commit = next_commit(state)
     if stands is None:
         after_change(state, queue.shard, commit, job_id)
@@ -97,7 +97,7 @@ def suspend(
             now, row = state.now(), find_step(record, (kind, name))
             if row is None:
                 row = StepRow(kind, name, "open", now + delay_ms, None)
-                put_step(record, row, by_run=True)
+                put_step(state, record, row, by_run=True)
             left_ms = max(0, row.at_ms - now) if row.status == "open" else 0
             requeue_run(state, queue, record, now, left_ms, started=True)
             extras = record.need_extras()
@@ -127,7 +127,7 @@ def signal(
             # first: if Ctrl-C comes in between, a job that is ready too early only waits again
             if is_awaited and record.run_at_ms > now:
                 _end_delay(state, record, now)
-            put_step(record, row, by_run=False)
+            put_step(state, record, row, by_run=False)
             commit = next_commit(state)
     if is_new:
         after_change(state, queue.shard, commit, job_id)

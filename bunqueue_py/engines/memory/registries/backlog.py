@@ -33,7 +33,7 @@ class Backlog:
         self.due = DueTime(context.alarm)
 
     def size(self) -> int:
-        """The bytes of data of all unfinished jobs."""
+        """The bytes of the data and steps of all unfinished jobs."""
         return sum(shard.backlog_bytes for shard in self._shards)
 
     def review(self, held: Shard | None = None) -> str | None:

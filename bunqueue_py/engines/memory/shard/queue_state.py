@@ -615,6 +615,12 @@ def _first_item(entry: tuple[int, JobRecord]) -> int:
     return entry[0]
 
 
+def unfinished_size(record: JobRecord) -> int:
+    """How many bytes an unfinished job adds to the backlog."""
+    extras = record.extras
+    return len(record.data) + (0 if extras is None or extras.steps is None else extras.steps.size)
+
+
 def finished_size(record: JobRecord) -> int:
     """How many bytes a finished job counts against `max_completed_bytes`."""
     size, extras = record.result_size, record.extras

@@ -1,0 +1,113 @@
+"""Reading the value of one step or signal from outside of its job."""
+
+from __future__ import annotations
+
+from threading import Lock
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.errors import (
+    JobNotFoundError,
+    JobStateError,
+    SerializationError,
+    StepFailedError,
+    WaitTimeoutError,
+)
+from bunqueue_py.model.steps import StepRow, read_failure, value_of
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.base_manager import BaseManager
+
+_FIRST_PAUSE_MS, _LONGEST_PAUSE_MS = 4, 500
+
+
+def has_equal_signal(manager: BaseManager, job_id: str, name: str, encoded: bytes | None) -> bool:
+    """Whether the job has that signal with an equal value. The engines compare only bytes, which
+    depend on the order of a dict or set."""
+    if encoded is None:
+        return False
+    try:
+        rows = manager._engine.read_steps(job_id)
+    except JobNotFoundError:
+        return False
+    row = next((row for row in rows if row[:3] == ("signal", name, "done")), None)
+    try:
+        return row is not None and bool(value_of(row, manager.decode) == manager.decode(encoded))
+    except Exception:  # The application's serializer or `__eq__` may raise anything.
+        return False
+
+
+class StepWait:
+    """One call of `step_result`. It polls, because storing a step emits no event."""
+
+    def __init__(
+        self, manager: BaseManager, job_id: str, name: str, timeout_ms: int | None
+    ) -> None:
+        self._manager, self._job_id, self._name = manager, job_id, name
+        self.timeout_ms = timeout_ms
+        self._row: StepRow | None = None
+        self._state = JobState.UNKNOWN
+
+    def wait(self) -> Any:
+        clock, never_released = self._manager._engine.clock, Lock()
+        never_released.acquire()
+        began = clock.timeline_ms()
+        while not self.is_over() and (pause_ms := self._pause_ms(clock.timeline_ms() - began)):
+            clock.wait(never_released, pause_ms)
+        return self.outcome()
+
+    async def wait_async(self) -> Any:
+        """The timeout uses the clock of the event loop."""
+        import asyncio
+
+        now, call = asyncio.get_running_loop().time, self._manager._call_async
+        began = now()
+        while not await call(self.is_over) and (
+            pause_ms := self._pause_ms(int((now() - began) * 1000))
+        ):
+            await asyncio.sleep(pause_ms / 1000)
+        return await call(self.outcome)
+
+    def _pause_ms(self, waited_ms: int) -> int:
+        """How long to sleep before the next poll; 0 once the timeout has passed."""
+        pause_ms = min(max(_FIRST_PAUSE_MS, waited_ms // 4), _LONGEST_PAUSE_MS)
+        if self.timeout_ms is None:
+            return pause_ms
+        return max(0, min(pause_ms, self.timeout_ms - waited_ms))
+
+    def is_over(self) -> bool:
+        """Polls once. Returns whether the step is stored or the job has finished."""
+        # The state is read first. Otherwise a job that stores the step and finishes between the
+        # two reads would seem to have finished without the step.
+        self._state = self._manager.get_state(self._job_id)
+        rows = self._manager._engine.read_steps(self._job_id)
+        # A child's result has the name of the step that started the child, and anyone can send a
+        # signal that has the name of another step. Neither is that step's value.
+        named = [row for row in rows if row.name == self._name and row.kind != "result"]
+        row = min(named, key=lambda row: row.kind == "signal", default=None)
+        self._row = None if row is None or row.status == "open" else row
+        return self._row is not None or self._state in (JobState.COMPLETED, JobState.FAILED)
+
+    def outcome(self) -> Any:
+        """Returns or raises what the last poll has found."""
+        manager, job_id, name, row = self._manager, self._job_id, self._name, self._row
+        if row is None and self._state in (JobState.COMPLETED, JobState.FAILED):
+            raise JobStateError(
+                f"job {job_id} has {self._state} without storing the step {name!r}", job_id=job_id
+            )
+        if row is None:
+            why = manager.why_waiting(job_id) or f"it is {self._state}"
+            raise WaitTimeoutError(
+                f"job {job_id} did not store the step {name!r} within the time given: {why}"
+            )
+        # A step that is only in memory would run again after a crash, perhaps with another value.
+        manager._engine.flush(None)
+        if row.status == "failed":
+            raise StepFailedError(name, read_failure(row)[0])
+        try:
+            return value_of(row, manager.decode)
+        except SerializationError as error:
+            raise SerializationError(
+                f"step {name!r} of job {job_id} cannot be read here. The process that reads a step "
+                f"must know the class of its value, so register the class here too: {error}"
+            ) from error
