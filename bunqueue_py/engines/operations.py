@@ -398,6 +398,11 @@ class Operations(Queries):
         """Deletes a job. Raises `JobNotFoundError`, and `JobStateError` if the job is active."""
 
     @abstractmethod
+    def remove_unstarted(self, job_id: str, /) -> None:
+        """Deletes a waiting job, unless it has stored a step or used an attempt. Raises
+        `JobNotFoundError`."""
+
+    @abstractmethod
     def retry_job(self, job_id: str, queue: str | None, fresh: bool, /) -> None:
         """Runs a failed or completed job again, with all its attempts. Raises `JobNotFoundError`;
         `JobStateError` if the job has not finished or an unfinished job has its custom id; and

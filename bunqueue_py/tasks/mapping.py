@@ -16,7 +16,6 @@ from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
     JobNotFoundError,
-    JobStateError,
     ManagerClosedError,
     ResultExpiredError,
     ValidationError,
@@ -24,7 +23,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import DirectMailbox, RawEvent
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, checked_bool, checked_int
-from bunqueue_py.types import Duration, JobState
+from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     import asyncio
@@ -33,8 +32,6 @@ if TYPE_CHECKING:
 
 _Input = tuple[Any, ...] | Exception | None
 """The arguments of a call, the error of a source, or the end."""
-
-_STARTED = (JobState.ACTIVE, JobState.COMPLETED, JobState.FAILED)
 
 
 class _KeptResults:
@@ -235,14 +232,10 @@ class Window:
         # a closed manager or an outage must not hide the error that has ended the map
         with suppress(BunqueueError):
             for job in self._jobs:
-                with suppress(JobNotFoundError, JobStateError):
+                with suppress(JobNotFoundError):
                     # a duplicate belongs to whoever added it first
-                    if not job.duplicate and not _has_started(job.refresh()):
-                        job.remove()
-
-
-def _has_started(job: Job) -> bool:
-    return job.state in _STARTED or job.attempts_made > 0
+                    if not job.duplicate:
+                        self._manager.backend.remove_unstarted(job.id)
 
 
 async def _read_inputs(iterables: Iterable[Any], inputs: asyncio.Queue[_Input]) -> None:

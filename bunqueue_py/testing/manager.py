@@ -32,7 +32,48 @@ if TYPE_CHECKING:
 _ENDED = (JobState.COMPLETED, JobState.FAILED, JobState.UNKNOWN)
 
 
-class SteppedManager(QueueManager):
+class SimulatedManager(QueueManager):
+    """What all managers of a harness share: a wait for a step does not poll on a frozen clock."""
+
+    _simulation: Simulation
+    _endless_waits: EndlessWaits
+
+    def step_result(self, job: Job | str, name: str, timeout: Duration | None = None) -> Any:
+        step = self._step_wait(job, name, timeout)
+        is_over = step.is_over()
+        if not (
+            is_over or step.timeout_ms == 0 or self._simulation.run_while_waiting(step.is_over)
+        ):
+            raise hints.no_result_error(self._simulation, job, name)
+        return step.outcome()
+
+    async def _step_result_async(self, job: Job | str, name: str, timeout: Duration | None) -> Any:
+        step, over = self._step_wait(job, name, timeout), asyncio.Event()
+
+        async def wait() -> None:
+            seconds = None if step.timeout_ms is None else step.timeout_ms / 1000
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(over.wait(), seconds)
+
+        def poll() -> None:
+            # An error ends the wait, and the last poll below raises it again for the caller.
+            with suppress(BunqueueError):
+                if not step.is_over():
+                    return
+            over.set()
+
+        is_over = step.is_over()
+        if not (
+            is_over or step.timeout_ms == 0 or self._simulation.run_while_waiting(step.is_over)
+        ):
+            await self._endless_waits.wait_for(
+                wait(), lambda: hints.no_result_error(self._simulation, job, name), poll
+            )
+            step.is_over()
+        return step.outcome()
+
+
+class SteppedManager(SimulatedManager):
     """A manager without threads. After `crash`, existing `Queue` and `Job` objects work with what
     the storage has kept."""
 
@@ -167,40 +208,6 @@ class SteppedManager(QueueManager):
             wait,
             None if ended() else lambda: hints.no_result_error(self._simulation, job_id),
         )
-
-    def step_result(self, job: Job | str, name: str, timeout: Duration | None = None) -> Any:
-        step = self._step_wait(job, name, timeout)
-        is_over = step.is_over()
-        if not (
-            is_over or step.timeout_ms == 0 or self._simulation.run_while_waiting(step.is_over)
-        ):
-            raise hints.no_result_error(self._simulation, job, name)
-        return step.outcome()
-
-    async def _step_result_async(self, job: Job | str, name: str, timeout: Duration | None) -> Any:
-        step, over = self._step_wait(job, name, timeout), asyncio.Event()
-
-        async def wait() -> None:
-            seconds = None if step.timeout_ms is None else step.timeout_ms / 1000
-            with suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(over.wait(), seconds)
-
-        def poll() -> None:
-            # An error ends the wait, and the last poll below raises it again for the caller.
-            with suppress(BunqueueError):
-                if not step.is_over():
-                    return
-            over.set()
-
-        is_over = step.is_over()
-        if not (
-            is_over or step.timeout_ms == 0 or self._simulation.run_while_waiting(step.is_over)
-        ):
-            await self._endless_waits.wait_for(
-                wait(), lambda: hints.no_result_error(self._simulation, job, name), poll
-            )
-            step.is_over()
-        return step.outcome()
 
     def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
         try:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import ManagedWorker
@@ -14,7 +13,8 @@ from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.job import Job
 from bunqueue_py.storage.base import Storage
-from bunqueue_py.testing.stepping import SteppedExecutor
+from bunqueue_py.testing.manager import SimulatedManager
+from bunqueue_py.testing.stepping import EndlessWaits, SteppedExecutor
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.memory import SteppedMemoryEngine
@@ -76,13 +76,14 @@ class SteppedSharedEngine(SharedEngine):
         self.simulation.worker_ended(worker)
 
 
-class ConnectedManager(QueueManager):
+class ConnectedManager(SimulatedManager):
     """The manager that `Harness.join` returns."""
 
     _engine: SteppedSharedEngine
 
     def __init__(self, owner: SteppedMemoryEngine) -> None:
         self._owner = owner
+        self._simulation, self._endless_waits = owner.simulation, EndlessWaits()
         super().__init__(config=owner.simulation.config, clock=owner.clock, background=False)
 
     def _make_engine(  # type: ignore[override]

@@ -17,7 +17,9 @@ from bunqueue_py import (
     Repeat,
     Tasks,
     ValidationError,
+    steps,
 )
+from bunqueue_py.testing import Harness
 from tests.support.checks import break_off, pass_time
 
 in_memory = pytest.mark.differs_on("postgres", "Backlog", reason="the jobs are in the database")
@@ -180,3 +182,38 @@ class TestLimit:
 def test_postgres_refuses_the_limit():
     with pytest.raises(ValidationError, match=r"max_backlog_bytes.*PostgreSQL"):
         QueueManager(config=ManagerConfig(max_backlog_bytes=1000))
+
+
+class TestSteps:
+    @pytest.fixture
+    def h(self):
+        with Harness(config=ManagerConfig(backlog_alarm_bytes=1000, max_backlog_bytes=1000)) as h:
+            yield h
+
+    @in_memory
+    def test_steps_and_signals_count_while_their_job_is_unfinished(self, h):
+        def handler(job):
+            steps.run("download", data, 600)
+            steps.wait("approval", 60)
+
+        def is_full():
+            try:
+                h.queue("other").add("n", "x").remove()
+            except BacklogFullError:
+                return True
+            return False
+
+        h.worker("q", handler)
+        job = h.queue("q").add("n")
+        h.run_until_idle()
+        assert not is_full()
+        job.signal("note", data(600))
+        assert is_full()
+        assert not h.manager.health().ok
+        h.manager.cancel(job)
+        assert not is_full()
+        job.retry()
+        assert is_full()
+        job.signal("approval")
+        h.drain()
+        assert not is_full()

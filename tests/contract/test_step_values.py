@@ -74,9 +74,9 @@ def test_a_stored_step_is_returned_while_the_job_waits_and_afterwards(h, booking
 
 
 def test_an_open_step_is_not_a_result(h, booking, step_result):
-    with pytest.raises(WaitTimeoutError, match="step 'paid' .* waits for the signal"):
+    with pytest.raises(WaitTimeoutError, match=r"step 'paid' .* waits for the signal"):
         step_result(h.manager, booking, "paid", 0)
-    with pytest.raises(BunqueueError, match="waiting for step 'paid' of .* can never end"):
+    with pytest.raises(BunqueueError, match=r"waiting for step 'paid' of .* can never end"):
         step_result(h.manager, booking, "paid", 5)
     with pytest.raises(ValidationError):
         step_result(h.manager, booking, "")
@@ -153,13 +153,17 @@ def test_the_reader_must_know_the_class_of_the_value(tmp_path):
     serializer = JsonSerializer()
     serializer.register(Link)
     path, config = tmp_path / "jobs.db", ManagerConfig(serializer=serializer)
-    with QueueManager(path, config=config) as manager:
-        with Worker(Queue("q", manager), lambda job: steps.run("link", Link, "here").url):
-            job = manager.push("q")
-            assert job.step_result("link", TIMEOUT) == Link("here")
-    with QueueManager(path, config=ManagerConfig(serializer=JsonSerializer())) as manager:
-        with pytest.raises(SerializationError, match="must know the class of its value.*Link"):
-            manager.step_result(job.id, "link")
+    with (
+        QueueManager(path, config=config) as manager,
+        Worker(Queue("q", manager), lambda job: steps.run("link", Link, "here").url),
+    ):
+        job = manager.push("q")
+        assert job.step_result("link", TIMEOUT) == Link("here")
+    with (
+        QueueManager(path, config=ManagerConfig(serializer=JsonSerializer())) as manager,
+        pytest.raises(SerializationError, match=r"must know the class of its value.*Link"),
+    ):
+        manager.step_result(job.id, "link")
 
 
 def test_a_signal_may_be_repeated_with_an_equal_value_in_another_order(h, booking):

@@ -749,3 +749,32 @@ def test_an_async_test_can_run_a_coroutine_with_steps(h, start):
         return start(handler).return_value
 
     assert asyncio.run(test()) == 7
+
+
+def test_a_map_that_ends_early_keeps_the_jobs_that_are_between_two_steps(h):
+    tasks = Tasks(h.manager, queue="q")
+
+    @tasks.task
+    def fulfil(order: int) -> None:
+        h.queue("q").pause()
+        steps.wait("packed", DAY)
+
+    def caller(job):
+        with pytest.raises(Exception, match="can never end"):
+            next(fulfil.map([1, 2]))
+
+    with tasks.workers():
+        h.worker("caller", caller)
+        h.queue("caller").add("n")
+        h.run_until_idle(raise_errors=True)
+    counts = h.queue("q").counts()
+    assert (counts.delayed, counts.total) == (1, 1)
+
+
+def test_a_child_that_is_between_two_steps_is_not_removed_as_unprocessed(h):
+    h.worker("children", lambda job: steps.wait("go", DAY))
+    parent = h.queue("parents").add("n")
+    begun, other = (parent.add_child(FlowNode(queue, "n")) for queue in ("children", "idle"))
+    h.run_until_idle()
+    assert parent.remove_unprocessed_children() == [other.id]
+    assert begun.refresh().state == "delayed"

@@ -12,7 +12,7 @@ from bunqueue_py import BunqueueError
 from bunqueue_py.clock import SystemClock as SystemClock
 from bunqueue_py.engines.memory.ops import cleanup
 from bunqueue_py.engines.memory.ops.locking import check_status
-from bunqueue_py.engines.memory.shard.queue_state import finished_size
+from bunqueue_py.engines.memory.shard.queue_state import finished_size, unfinished_size
 from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.alarms import NEVER
@@ -43,7 +43,7 @@ def _check_shards(state: State, shards: Sequence[Shard]) -> None:
         sizes = sum(map(finished_size, completed))
         assert shard.finished_bytes == sizes, "bytes of finished jobs"
         unfinished = [r for q in shard.queues.values() for r in q.records() if r.state <= ACTIVE]
-        assert shard.backlog_bytes == sum(len(r.data) for r in unfinished), "bytes of the backlog"
+        assert shard.backlog_bytes == sum(map(unfinished_size, unfinished)), "bytes of the backlog"
     state.schedules.check()
     state.logs.check()
     records = sum(q.admitted - q.departed for q in state.queues.values())

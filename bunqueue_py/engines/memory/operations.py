@@ -131,6 +131,7 @@ class MemoryOperations(Operations, OutboxOperations):
 
     # changing one job
     remove_job = with_state(change.remove)
+    remove_unstarted = with_state(change.remove_unstarted)
     retry_job = with_state(change.retry)
     promote = with_state(change.promote)
     discard = with_state(change.discard)

@@ -142,6 +142,7 @@ class PostgresOperations(Operations):
 
     # changing one job
     remove_job = sql_change(Operations.remove_job, "remove_job")
+    remove_unstarted = sql_change(Operations.remove_unstarted, "remove_unstarted")
     retry_job = if_open(change.retry_job)
     promote = sql_change(Operations.promote, "promote")
     discard = sql_change(Operations.discard, "discard")

@@ -124,6 +124,7 @@ class ForwardedOperations(Operations, OutboxOperations):
 
     # changing one job
     remove_job = replayed(Operations.remove_job)
+    remove_unstarted = replayed(Operations.remove_unstarted)
     retry_job = replayed(Operations.retry_job)
     promote = replayed(Operations.promote)
     discard = replayed(Operations.discard)

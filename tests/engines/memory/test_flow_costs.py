@@ -154,3 +154,21 @@ def test_a_child_costs_less_than_two_jobs_of_a_batch(
             return steps(call)
 
     assert a_job_more(wide) < 1.6 * a_job_more(batch)
+
+
+def test_adding_a_child_writes_only_the_last_edges_of_its_parent(tmp_path: Path) -> None:
+    clock = VirtualClock()
+    with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:
+        nodes = [FlowNode("q", "x") for _ in range(1_022)]
+        parent = FlowProducer(manager).fan_in(nodes, FlowNode("p", "p")).job
+        manager.flush()
+        for _ in range(4):
+            before = written(manager).rows_written
+            parent.add_child(FlowNode("q", "x"))
+            manager.flush()
+            assert written(manager).rows_written - before <= 4
+        children = parent.refresh().children_ids
+    with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:
+        found = manager.get_job(parent.id)
+        assert found is not None
+        assert found.children_ids == children

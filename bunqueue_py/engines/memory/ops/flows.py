@@ -66,6 +66,7 @@ from bunqueue_py.model.job import (
     PENDING,
     REMOVED,
     JobRecord,
+    has_begun,
     links_of,
 )
 from bunqueue_py.model.links import (
@@ -524,7 +525,7 @@ def _waiting_children(state: State, record: JobRecord) -> list[str]:
     waiting = []
     for other, code in edges.items():
         child = state.index.get(other)
-        if is_child(code) and child is not None and child.state in (PENDING, BLOCKED):
+        if is_child(code) and child is not None and not has_begun(child):
             waiting.append(other)
     return waiting
 
@@ -535,7 +536,7 @@ def _remove_if_waiting(state: State, record: JobRecord) -> bool:
     queue: QueueState = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
-        waits = state.index.get(record.id) is record and record.state in (PENDING, BLOCKED)
+        waits = state.index.get(record.id) is record and not has_begun(record)
         if waits:
             remove_job(state, queue, record, state.now())
             if not queue.active:

@@ -204,7 +204,7 @@ end $$;
 create or replace function _unstarted_children(job_id text) returns text[] language sql as $$
   select array(
     select other from edge where job = job_id and status = 'unmet' and is_child
-      and (select state from job where id = other for update) < 'active'
+      and (select not _has_begun(child) from job child where id = other for update)
     order by number)
 $$;
 

@@ -17,6 +17,15 @@ create or replace function _require_dead(j job) returns void language sql as $$
   select _raise_about(j.id, 'JobStateError', 'job %s is not among the dead letters') where j.state <> 'failed'
 $$;
 
+create or replace function remove_unstarted(job_id text) returns void language plpgsql as $$
+declare
+  j job := _find(job_id);
+begin
+  if not _has_begun(j) and j.attempts_made = 0 then
+    perform remove_job(job_id, null);
+  end if;
+end $$;
+
 create or replace function remove_job(job_id text, queue_name text, only_dead boolean default false)
 returns void language plpgsql as $$
 declare
