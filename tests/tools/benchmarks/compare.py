@@ -241,7 +241,7 @@ class Entry:
 NONE, LAG, SECOND = "nothing", "the last 10 to 100 ms", "the last second"
 AGAIN, LOST = "runs again", "is lost"
 ENTRIES = [
-    Entry("bunqueue_py", with_ours, LAG, LAG, AGAIN),
+    Entry("bunqueue_py", with_ours, NONE, LAG, AGAIN),
     Entry("bunqueue_py, joined", partial(with_ours, share="join"), NONE, LAG, AGAIN, server=owner),
     Entry("bunqueue_py, durable", partial(with_ours, durable=True), NONE, NONE, AGAIN),
     Entry("huey, SQLite", partial(with_huey, fsync=True), NONE, NONE, LOST, ("huey",)),
