@@ -15,6 +15,7 @@ from bunqueue_py.storage.sqlite.database import VERSION
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from tests.released.releases import HERE, STORIES, assert_same, copied, program_of
 from tests.support.commands import clock_in_the_past, files, run_command
+from tests.support.sqlite_files import kill_with_a_journal
 
 OLD_RELEASES = [("0965dc8", 2), ("0dd773a", 3)]
 
@@ -81,6 +82,25 @@ def test_a_restore_after_a_crash_gives_the_backup_and_keeps_the_old_files(run, p
     assert (state_of(path), state_of(aside), files(backup)) == (NEW, OLD, backup_before)
     assert "replaced-2" in run("restore", aside, "-y")[2]
     assert state_of(path) == OLD
+
+
+@pytest.mark.slow
+def test_a_restore_sets_the_journal_aside_with_the_file(run, path, tmp_path):
+    kill_with_a_journal(path, tmp_path / "backup.db")
+    assert run("restore", tmp_path / "backup.db", "-y")[0] == 0
+    assert (os.path.exists(f"{path}.recent"), state_of(path)) == (False, NEW)
+    assert run("restore", f"{path}.replaced-1", "-y")[0] == 0
+    assert state_of(path) == state_of(f"{path}.replaced-1") == (["early", "recent"], False)
+
+
+@pytest.mark.slow
+def test_reading_commands_say_that_they_cannot_see_the_journal(run, path, tmp_path):
+    kill_with_a_journal(path, tmp_path / "backup.db")
+    commands = ["status"], ["jobs"], ["backup", tmp_path / "copy.db"]
+    assert [run(*each)[2].count("only in the journal") for each in commands] == [1, 1, 1]
+    assert run("pause", "q")[0] == 0
+    _, listed, said = run("jobs")
+    assert ("recent" in listed, "journal" in said) == (True, False)
 
 
 DAMAGE = {

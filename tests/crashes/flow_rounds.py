@@ -38,7 +38,7 @@ def play_flows(path: Path, seed: int, found: Found) -> None:
     """One or two children, one after the other, each killed; then everything is finished."""
     for generation in range(random.Random(seed).choice((1, 1, 2))):
         plan = {**plan_of(seed + 1000 * generation), "module": "tests.crashes.flow_child"}
-        journal, _ = kill_one(path, generation, plan)
+        journal = kill_one(path, generation, plan)
         if not path.exists():
             return
         found["kills"] += 1
@@ -80,7 +80,7 @@ def play_big_flow(path: Path, seed: int, found: Found) -> None:
 
 
 def whole_or_not_at_all(path: Path, generation: int, journal: Journal, found: Found) -> None:
-    """A flow that was being added is there or not; one that was added before the last commit is."""
+    """A flow that was being added is there or not; one whose call has returned is there."""
     there: Counter[tuple[int, int]] = Counter()
     sizes: dict[tuple[int, int], int] = {}
     roots: set[tuple[int, int]] = set()
@@ -102,13 +102,10 @@ def whole_or_not_at_all(path: Path, generation: int, journal: Journal, found: Fo
         elif op["flow"] is not None:
             found["adds that were killed and left nothing"] += 1
     for t, done in journal.done.items():
-        flows = [op["flow"] for op in done if op["flow"] is not None]
-        for op in done[: journal.promised.get(t, 0)]:
+        for op in done:
             if op["flow"] is not None:
-                assert (t, op["flow"]) in roots, "a flow was committed and is lost"
+                assert (t, op["flow"]) in roots, "a flow was added and is lost"
                 found["committed flows"] += 1
-        kept = [flow for flow in flows if (t, flow) in roots]
-        assert kept == flows[: len(kept)], "a later flow without an earlier one"
 
 
 def no_effect_is_half_applied(manager: QueueManager, found: Found) -> None:

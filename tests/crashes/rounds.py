@@ -7,7 +7,6 @@ import json
 import os
 import random
 import sqlite3
-import statistics
 import struct
 import subprocess
 import sys
@@ -21,6 +20,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from bunqueue_py import QueueManager
+from bunqueue_py.storage.sqlite.database import read_meta
+from bunqueue_py.storage.sqlite.journal import replay
 from tests.crashes.books import (
     PENDING,
     Balance,
@@ -45,32 +46,24 @@ Counts = dict[str, int]
 """The number of completed jobs of each queue, by its counts per minute."""
 
 
-class Losses:
+class Totals:
     """The sums over all rounds."""
 
     def __init__(self) -> None:
         self.points: Counter[str] = Counter()
-        self.operations = self.lost = self.commits = self.generations = 0
-        self.ages: list[float] = []
+        self.operations = self.commits = self.generations = 0
 
-    def add(self, journal: Journal, killed_at: int, balances: list[Balance]) -> None:
+    def add(self, journal: Journal, balances: list[Balance]) -> None:
         self.generations += 1
         self.points[journal.point or "at random"] += 1
         self.commits += journal.commits
-        for found in balances:
-            self.operations += found.returned
-            self.lost += found.returned - found.kept
-            if found.first_lost is not None:
-                self.ages.append((killed_at - found.first_lost["at"]) / 1e6)
+        self.operations += sum(found.returned for found in balances)
 
     def report(self) -> str:
-        ages = sorted(self.ages) or [0.0]
         points = ", ".join(f"{point}: {n}" for point, n in sorted(self.points.items()))
         return (
             f"{self.generations} kills, {self.commits} commits, {self.operations} operations "
-            f"returned, {self.lost} of them lost, all newer than the last commit; the oldest lost "
-            f"one was {statistics.median(ages):.1f} ms old in the median, {ages[-1]:.1f} ms at "
-            f"most; killed {points}"
+            f"returned, none of them lost; killed {points}"
         )
 
 
@@ -98,8 +91,8 @@ def plan_of(seed: int) -> dict[str, Any]:
     return {**plan, "n": rng.randint(1, span), "threads": rng.randint(1, 3), "seed": seed}
 
 
-def kill_one(path: Path, generation: int, plan: dict[str, Any]) -> tuple[Journal, int]:
-    """Runs a child on the file until it is killed; returns its journal and the moment."""
+def kill_one(path: Path, generation: int, plan: dict[str, Any]) -> Journal:
+    """Runs a child on the file until it is killed; returns its journal."""
     journal = path.with_name(f"journal{generation}")
     child_plan = {
         "seconds": 0.4,
@@ -121,15 +114,13 @@ def kill_one(path: Path, generation: int, plan: dict[str, Any]) -> tuple[Journal
             time.sleep(random.Random(plan["seed"]).uniform(0.0, plan.get("span", 0.35)))
             if child.poll() is None:
                 os.kill(child.pid, SIGKILL)
-        killed_at = time.monotonic_ns()
         _, errors = child.communicate(timeout=60)
     finally:
         child.kill()
     assert child.returncode == KILLED, errors.decode()
     text = journal.read_text() if journal.exists() else ""
     assert '"broken"' not in text, text[text.index('"broken"') :]
-    found = read_journal(text.splitlines())
-    return found, found.killed_at or killed_at
+    return read_journal(text.splitlines())
 
 
 class StoredJob(NamedTuple):
@@ -176,13 +167,15 @@ def stored_jobs(connection: sqlite3.Connection) -> Iterator[StoredJob]:
 
 @contextmanager
 def left_behind(path: Path) -> Iterator[sqlite3.Connection | None]:
-    """The file as it was left; a copy, so that nothing is recovered of it. `None` if it is empty
-    yet."""
+    """The file as it was left, with the changes in its journal. It is a copy, so that no job is
+    recovered in the file itself. `None` if it is empty yet."""
     copy = crash_copy(path, path.with_name("copy.db"))
     try:
         with closing(sqlite3.connect(copy)) as connection:
             assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
             tables = connection.execute("SELECT COUNT(*) FROM sqlite_schema").fetchone()[0]
+            if tables:
+                replay(connection, str(path), read_meta(connection, "openings"))
             yield connection if tables else None
     finally:
         for suffix in ("", "-wal", "-shm"):
@@ -270,21 +263,21 @@ def differences(found: Books, expected: Books) -> str:
     return f"{len(wrong)} wrong (thread, number, found, expected): {wrong[:5]}"
 
 
-def play(path: Path, seed: int, losses: Losses) -> None:
+def play(path: Path, seed: int, totals: Totals) -> None:
     """A whole round: one to three children, one after the other."""
     generations = random.Random(seed).choice((1, 1, 2, 3))
-    _play(path, [plan_of(seed + 1000 * n) for n in range(generations)], losses)
+    _play(path, [plan_of(seed + 1000 * n) for n in range(generations)], totals)
 
 
-def play_one(path: Path, plan: dict[str, Any], losses: Losses) -> None:
+def play_one(path: Path, plan: dict[str, Any], totals: Totals) -> None:
     """A round with a single child, killed as planned."""
-    _play(path, [plan], losses)
+    _play(path, [plan], totals)
 
 
-def _play(path: Path, plans: list[dict[str, Any]], losses: Losses) -> None:
+def _play(path: Path, plans: list[dict[str, Any]], totals: Totals) -> None:
     before: Books = {}
     for generation, plan in enumerate(plans):
-        journal, killed_at = kill_one(path, generation, plan)
+        journal = kill_one(path, generation, plan)
         if not path.exists():
             continue
         with left_behind(path) as connection:
@@ -292,7 +285,8 @@ def _play(path: Path, plans: list[dict[str, Any]], losses: Losses) -> None:
         balances = [
             balance(t, journal, books.get((generation, t), {})) for t in sorted(journal.done)
         ]
-        losses.add(journal, killed_at, balances)
+        assert not (lost := [each.first_lost for each in balances if each.first_lost]), lost
+        totals.add(journal, balances)
         _check_older(books, before, generation, journal)
         for found in balances:
             _check_counts(counts, found, journal)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
-from tests.crashes.rounds import Losses, play, play_one
+from tests.crashes.rounds import Totals, play, play_one
 from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 
@@ -18,24 +18,24 @@ def test_a_kill_during_a_commit_neither_splits_nor_loses_a_commit(
     tmp_path: Path, when: str
 ) -> None:
     point = {"point": "statement", "when": when, "match": "COMMIT", "n": 2}
-    play_one(tmp_path / "jobs.db", {**point, "threads": 1, "seed": 1}, Losses())
+    play_one(tmp_path / "jobs.db", {**point, "threads": 1, "seed": 1}, Totals())
 
 
 @pytest.mark.slow
 def test_a_kill_at_any_time_loses_no_accepted_job(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    losses = Losses()
-    for seed in range(slow_rounds(10, 200)):
+    totals = Totals()
+    for seed in range(slow_rounds(10, 500)):
         folder = tmp_path / str(seed)
         folder.mkdir()
         try:
-            play(folder / "jobs.db", seed, losses)
+            play(folder / "jobs.db", seed, totals)
         except Exception as error:
             raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
-    print(losses.report())
-    assert losses.commits
-    assert losses.operations
+    print(totals.report())
+    assert totals.commits
+    assert totals.operations
 
 
 @pytest.mark.slow

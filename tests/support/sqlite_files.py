@@ -290,3 +290,18 @@ def opened(path: Path | str) -> Iterator[sqlite3.Connection]:
         yield connection
     finally:
         close_database(connection, str(path))
+
+
+def kill_with_a_journal(path: Path, backup: Path) -> None:
+    """Leaves a file with the job "early", which `backup` has too, and the job "recent", which is
+    only in the journal."""
+    program = """
+import os, sys
+from bunqueue_py import QueueManager, SqliteStorage
+manager = QueueManager(SqliteStorage(sys.argv[1], flush_interval=600, max_lag=3600))
+manager.push("q", name="early")
+manager.backup(sys.argv[2])
+manager.push("q", name="recent")
+os._exit(0)
+"""
+    subprocess.run([sys.executable, "-c", program, path, backup], check=True, timeout=60)

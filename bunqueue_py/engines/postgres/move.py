@@ -44,6 +44,7 @@ from bunqueue_py.model.webhooks import WEBHOOK_EVENTS
 from bunqueue_py.storage.base import Recovered
 from bunqueue_py.storage.outbox import DatabaseLocked, read_rows
 from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.storage.sqlite import journal
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.storage.sqlite.database import open_database, read_meta
 from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
@@ -151,7 +152,10 @@ class _Copy:
         self._path, self._connection, self._clean = path, connection, clean
         self.serializer = str(read_meta(connection, "serializer") or _DEFAULTS.serializer.name)
         connection.execute("BEGIN")
-        apply_unflushed(connection, UnflushedPaths(path))
+        paths = UnflushedPaths(path)
+        # An unflushed file has every change, also those in the journal.
+        if not any(file.applied for file in apply_unflushed(connection, paths)):
+            journal.replay(connection, path, paths.opening - 1)
 
     def restore(self, clock: Clock) -> State:
         connection, path = self._connection, self._path

@@ -19,7 +19,7 @@ from bunqueue_py._util.durations import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
 from bunqueue_py.model.options import Options
-from bunqueue_py.storage.sqlite import database, maintenance, unflushed
+from bunqueue_py.storage.sqlite import database, journal, maintenance, unflushed
 from bunqueue_py.storage.sqlite.connection import (
     SQLITE_ERRORS,
     connect_immutable,
@@ -98,12 +98,14 @@ def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str 
     finally:
         with suppress(OSError):  # it would hide the first error; the next restore deletes the file
             remove_database(staged)
+    # After `outdate_unflushed`, no manager would apply these files, even if a kill left them here.
+    remove_file(path + journal.SUFFIX)
     unflushed.set_aside(paths, aside)
     return aside if _files_of(aside) else None
 
 
 def _files_of(path: str) -> list[str]:
-    names = (*log_files(path), path + unflushed.SUFFIX, path)
+    names = (*log_files(path), path + journal.SUFFIX, path + unflushed.SUFFIX, path)
     return [name for name in names if os.path.lexists(name)]
 
 
@@ -111,7 +113,11 @@ def _stage(backup: str, staged: str, clock: Clock) -> None:
     remove_database(staged)
     database.copy_database(backup, staged)
     with closing(connect_writable(staged)) as connection:
+        connection.execute("BEGIN")
+        # The backup may be a file that was set aside after a crash.
+        journal.replay(connection, backup, database.read_meta(connection, "openings"))
         unflushed.outdate_unflushed(connection, clock.wall_ms())
+        connection.execute("COMMIT")
     maintenance.remove_log(staged)
 
 
@@ -120,15 +126,20 @@ def _copy_aside(path: str, aside: str) -> None:
     is open, so closing the files ends none of SQLite's locks."""
     try:
         # The database comes last, so that an interrupted copy never lacks its log.
-        for name in filter(os.path.exists, (*log_files(path), path)):
+        for name in filter(os.path.exists, (*log_files(path), path + journal.SUFFIX, path)):
             copy = aside + name.removeprefix(path)
             shutil.copyfile(name, copy)
             sync_file(copy)
             give_access_like(name, copy)
         sync_folder(os.path.dirname(path))
     except BaseException:
-        remove_database(aside)
+        _remove_copy(aside)
         raise
+
+
+def _remove_copy(aside: str) -> None:
+    for name in _files_of(aside):
+        remove_file(name)
 
 
 def _detach_log(path: str, aside: str) -> None:
@@ -142,7 +153,7 @@ def _detach_log(path: str, aside: str) -> None:
             if not isinstance(explained(error, path), StorageCorruptError):
                 raise
         except StorageError as error:
-            remove_database(aside)
+            _remove_copy(aside)
             raise StorageError(f"{shown(path)} was not replaced: {error}") from error
     if os.path.exists(path) and has_log(path):
         # Without its log, a damaged file might open and show a state that never existed.

@@ -32,6 +32,7 @@ from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.postgres import tools
 from tests.released.releases import FILES, STORIES, assert_same, copied, program_of
 from tests.support.commands import files
+from tests.support.sqlite_files import kill_with_a_journal
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -324,3 +325,10 @@ def test_a_large_move_handles_an_unknown_serializer_and_jobs_that_are_only_on_di
         last_jobs = manager.get_jobs("q", offset=count - 99)
         assert [job.data for job in last_jobs] == list(range(count - 99, count + 1))
         assert [job.data for job in manager.pull_batch("q", 1_100)] == list(range(1_100))
+
+
+def test_the_journal_of_a_killed_process_is_moved_too(run, url, path, tmp_path):
+    kill_with_a_journal(path, tmp_path / "backup.db")
+    assert run("move", path, url)[0] == 0
+    with QueueManager(url) as manager:
+        assert [job.name for job in manager.get_jobs("q")] == ["early", "recent"]

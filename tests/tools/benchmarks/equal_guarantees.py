@@ -1,7 +1,7 @@
 """bunqueue_py against huey on SQLite, with the same guarantee on both sides.
 
-Unit: our rate in units of huey's. Durable calls face `fsync=True`. A joined process faces
-`fsync=False`: in both, an add survives a kill of its process, but not a power cut.
+Unit: our rate in units of huey's. Durable calls face `fsync=True`. Plain and joined adds face
+`fsync=False`: on both sides, an add survives a kill of its process, but not a power cut.
 """
 
 from __future__ import annotations
@@ -88,6 +88,11 @@ def huey_run(jobs: int) -> float:
         return each_call(lambda: task.huey.execute(task.huey.dequeue()), jobs)
 
 
+def plain_add(jobs: int) -> float:
+    with new_file() as path, QueueManager(path) as manager:
+        return each_call(partial(Queue("q", manager).add, "task", PAYLOAD), jobs)
+
+
 def durable_add(jobs: int, threads: int = 1) -> float:
     with new_file() as path, QueueManager(path) as manager:
         add = partial(Queue("q", manager).add, "task", PAYLOAD, durable=True)
@@ -135,6 +140,7 @@ def measure(settings: Settings) -> list[Row]:
     compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)  # as an installed package is
     jobs = settings.size(quick=320, full=1_600)
     aims = {
+        ("plain add", plain_add, partial(huey_add, fsync=False), (10 * jobs,)): 2.5,
         ("durable add, 1 thread", durable_add, huey_add, (jobs,)): 0.9,
         ("durable add, 16 threads", durable_add, huey_add, (jobs, 16)): 3.7,
         ("durable run", durable_run, huey_run, (jobs,)): 1.5,
