@@ -24,6 +24,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.fail_fast import fail_fast
+from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.executor import (
@@ -389,7 +390,7 @@ class AsyncExecutor(Executor):
             jobs = await self._claim(min(capacity, MAX_CLAIM))
             if jobs and self._paused:
                 # they may have been added after `pause` returned, before this loop learned of it
-                self._engine.release_unstarted([(job.id, job.token) for job in jobs])
+                self._release_unstarted(jobs)
                 return
             calls = [HandlerCall([job]) for job in jobs]
         else:
@@ -448,9 +449,13 @@ class AsyncExecutor(Executor):
         except BaseException:
             for token in list(waiting.unfinished):
                 self._calls.pop(token, None)
-            self._engine.release_unstarted([(job.id, job.token) for job in jobs])
+            self._release_unstarted(jobs)
             raise
         return [job for job in jobs if str(job.token) in waiting.unfinished]
+
+    @without_waiting()
+    def _release_unstarted(self, jobs: Sequence[Job]) -> None:
+        self._engine.release_unstarted([(job.id, job.token) for job in jobs])
 
     def _launch(self, call: HandlerCall) -> None:
         assert self._loop is not None
@@ -577,7 +582,8 @@ class AsyncExecutor(Executor):
         if self._end_may_block(job):
             await self._off_loop(end)
         else:
-            end()
+            with without_waiting():
+                end()
 
     def _end_may_block(self, job: Job) -> bool:
         waits_for_disk = job._options.durable or job._steps is not None
@@ -590,6 +596,7 @@ class AsyncExecutor(Executor):
         return call.unfinished.pop(token, None) is not None
 
     @fail_fast()
+    @without_waiting()
     def _release(self, call: HandlerCall, job: Job, token: str) -> None:
         if self._take_unfinished(call, token):
             # before the release, so that a close on another thread sees it
@@ -611,7 +618,9 @@ class AsyncExecutor(Executor):
     def _flush(self) -> None:
         batch, self._unacked = self._unacked, []
         if batch:
-            self._ack(batch)
+            # If the journal is full, the next claim waits for the commit, off the loop.
+            with without_waiting():
+                self._ack(batch)
             self._changed.set()
 
     def _ack(self, batch: list[Finished]) -> None:

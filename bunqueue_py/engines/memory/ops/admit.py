@@ -13,7 +13,7 @@ from bunqueue_py.engines.memory.ops.finish import (
     fail_permanently,
     remove_job,
 )
-from bunqueue_py.engines.memory.ops.locking import changing, check_open, check_status
+from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_open, check_status
 from bunqueue_py.engines.memory.ops.marks import mark, mark_held_key
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.registries.dependencies import GONE
@@ -359,6 +359,7 @@ def release_key(state: State, queue_name: str, key: str) -> bool:
         taken = queue.unique_keys.release(key, now)
         if holder is not None and holder.state != REMOVED:
             mark(queue, holder)
+    after_change(state, shard)
     return taken
 
 

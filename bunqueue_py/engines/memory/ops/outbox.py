@@ -15,7 +15,13 @@ from typing import Any
 from bunqueue_py.engines.memory.ops.admit import admission_error, admit
 from bunqueue_py.engines.memory.ops.dependencies import dependency_status
 from bunqueue_py.engines.memory.ops.flows import add_drafts
-from bunqueue_py.engines.memory.ops.locking import after_lock, changing, check_open, refuse_push
+from bunqueue_py.engines.memory.ops.locking import (
+    after_lock,
+    changing,
+    check_open,
+    refuse_push,
+    wait_for_writer,
+)
 from bunqueue_py.engines.memory.ops.push import completed_on_file, ensure_queue, rename_dependencies
 from bunqueue_py.engines.memory.registries.dependencies import GONE
 from bunqueue_py.engines.memory.registries.outboxes import (
@@ -83,6 +89,7 @@ def leave_deletion_to_adds(state: State, database: str) -> None:
     if database not in state.outboxes.deleted_by_adds:
         _store(state, OUTBOX_KIND, [database], DELETED_BY_ADDS)
         state.outboxes.deleted_by_adds[database] = []
+        wait_for_writer(state)
 
 
 def watch_outbox(state: State, database: str, row_id: str) -> list[str]:

@@ -1,0 +1,73 @@
+"""Moves the marks of the shards to the journal, so that they survive a kill."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from bunqueue_py.engines.memory.ops.dependents import mark_changed_edges
+from bunqueue_py.engines.memory.ops.rebuild import rebuild
+from bunqueue_py.engines.memory.shard.dirty import Dirty
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.shard.shard import BROKEN, Shard
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.rows import row_of
+from bunqueue_py.storage.sqlite.journal import Journal
+
+
+def try_to_log(state: State, journal: Journal) -> bool:
+    """Logs all changes so far. Returns `False` if the journal has no room. Called without a lock,
+    and never waits for the disk."""
+    shards, is_logged = state.shards.shards, None
+    while is_logged is None:
+        # `behind` is read first, because a commit adds marks to `owed` before it clears `behind`.
+        behind = tuple(journal.behind)
+        if len(behind) > 1:
+            wanted = [shards[index] for index in behind]
+            is_logged = state.shards.holding(wanted, partial(_log_held, state, journal))
+        elif behind or journal.owed:
+            shard = shards[behind[0] if behind else 0]
+            with shard.lock:
+                is_logged = _log_held(state, journal, (shard,))
+        else:
+            return True
+    return is_logged
+
+
+def log_add(state: State, journal: Journal, shard: Shard, record: JobRecord) -> None:
+    """Called at the end of an add, which saves taking the shard's lock again. Whatever this cannot
+    log is left to `try_to_log`."""
+    dirty = shard.dirty
+    if dirty is None or not dirty.touched or len(journal.behind) > 1:
+        return
+    if dirty.release_only_job(record) and journal.log_new_job(row_of(record, seq_of(record) or 0)):
+        dirty.changed = {}
+        dirty.touched = False
+        journal.behind.discard(shard.index)
+    else:
+        _log_held(state, journal, (shard,))
+
+
+def _log_held(state: State, journal: Journal, held: Sequence[Shard]) -> bool | None:
+    """Logs the marks of these locked shards as one record. Returns `None` if other shards have
+    marks too: those changes may be older, and must be in the same record."""
+    indexes = [shard.index for shard in held]
+    if not journal.behind.issubset(indexes):
+        return None
+    touched: list[Dirty] = []
+    for shard in held:
+        if shard.status == BROKEN:
+            rebuild(state, shard)
+        dirty = shard.dirty
+        if dirty is not None and dirty.touched:
+            if dirty.changed_edges:
+                mark_changed_edges(dirty)
+            touched.append(dirty)
+    # The shards keep their marks until the journal has them, so Ctrl-C loses none.
+    if not journal.log(list(map(Dirty.release, touched))):
+        return False
+    for dirty in touched:
+        dirty.clear()
+    journal.behind.difference_update(indexes)
+    return True
