@@ -15,7 +15,7 @@ import json
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from json.encoder import encode_basestring_ascii as quoted
-from typing import NamedTuple
+from typing import NamedTuple, cast
 from zlib import crc32
 
 from bunqueue_py.model.rows import DATA, JobRow, Marks
@@ -83,9 +83,8 @@ def _json_encoder(on_bytes: Callable[[bytes], None]) -> Callable[[object, int], 
     if make is None:
         encoder = json.JSONEncoder(default=on_bytes)
         return lambda value, _: encoder.iterencode(value)
-    in_c: Callable[[object, int], Iterable[str]]
     in_c = make(None, on_bytes, quoted, None, ":", ",", False, False, True)
-    return in_c
+    return cast("Callable[[object, int], Iterable[str]]", in_c)
 
 
 def entries_in(body: bytes) -> Iterator[Entry]:

@@ -115,7 +115,7 @@ def _stage(backup: str, staged: str, clock: Clock) -> None:
     with closing(connect_writable(staged)) as connection:
         connection.execute("BEGIN")
         # The backup may be a file that was set aside after a crash.
-        journal.replay(connection, backup, database.read_meta(connection, "openings"))
+        journal.replay(connection, backup, unflushed.last_opening(connection))
         unflushed.outdate_unflushed(connection, clock.wall_ms())
         connection.execute("COMMIT")
     maintenance.remove_log(staged)
