@@ -332,14 +332,6 @@ def in_multiprocessing_child() -> bool:
     return process is not None and process.parent_process() is not None
 
 
-def in_daemonic_child() -> bool:
-    """Whether the parent terminates this process without warning, as `multiprocessing.Pool` does.
-    Jobs that it adds must be on disk when the call returns."""
-    # getattr: another thread may be importing the module
-    current = getattr(sys.modules.get("multiprocessing.process"), "_current_process", None)
-    return current is not None and current.daemon
-
-
 MAX_THREADS = 32
 AIO_THREAD = "aio"
 """The threads that make blocking calls for coroutines are named `bunqueue-aio-<n>`. Such a call

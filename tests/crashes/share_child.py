@@ -1,7 +1,8 @@
 """A process that shares a file: adds jobs, works on them, or does nothing but own the file.
 
 `share_child.py PATH BOOKS ROLE SECONDS PATIENCE`. It writes lines to `BOOKS/<pid>`, each at once:
-`accepted ID`, `began ID`, `ended ID`, and `tick ID` for a run of the schedule. It closes its
+`accepted ID`, `began ID`, `ended ID`, `acked ID`, `tick ID` for a run of the schedule, and
+`changed ID` or `removed ID` for a job of the queue `parked`, which has no worker. It closes its
 manager when the file `BOOKS.<pid>.close` appears: Windows has no SIGTERM that can be handled.
 """
 
@@ -39,6 +40,13 @@ def main() -> None:
         while not must_close():
             time.sleep(0.02)
 
+    def change_parked_jobs() -> None:
+        changed, removed = Queue("parked", manager).add_bulk([("job", "old")] * 2)
+        changed.update_data("new")
+        note("changed", changed.id)
+        removed.remove()
+        note("removed", removed.id)
+
     with QueueManager(path, share=True) as manager:
         jobs, flows = Queue(QUEUE, manager), FlowProducer(manager)
         jobs.schedulers.upsert("tick", every=0.25)
@@ -54,11 +62,13 @@ def main() -> None:
                 note("waited", str(max(between - began, time.monotonic() - between)))
                 for job in (flow.job, flow.children[0].job):
                     note("accepted", job.id)
+                change_parked_jobs()
                 time.sleep(0.001 if not float(seconds) else 0.1)
                 if role == "add once":
                     wait()
         elif role == "work":
-            with Worker(jobs, handler, concurrency=4, lock_duration=30):
+            with Worker(jobs, handler, concurrency=4, lock_duration=30) as worker:
+                worker.on("completed", lambda job, result: note("acked", job.id))
                 wait()
         else:
             wait()

@@ -84,6 +84,7 @@ def test_no_job_is_lost_or_run_twice_when_a_process_sharing_the_file_exits(
         assert found.accepted
         assert not found.lost
         assert not found.twice
+        assert not found.undone
         assert found.ticks[0] == found.ticks[1]
 
 

@@ -19,5 +19,5 @@ def test_a_child_is_on_disk_when_a_worker_gets_it(tmp_path, monkeypatch, is_asyn
         monkeypatch.setattr(flows, "wait_for_commit", lambda _, commit, __: commits.append(commit))
         child_id = manager._start_step(parent, "child", FlowNode("children", "child"))
         child = asyncio.run(manager.aio.pull("children")) if is_async else manager.pull("children")
-        assert storage._writer.last_committed >= commits[0]
+        assert storage._writer._coordinator.last_committed >= commits[0]
         assert child.id == child_id

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from bunqueue_py import QueueManager
 from tests.support.forks import WITHOUT_HOOKS, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -123,16 +124,22 @@ def test_a_multiprocessing_child_writes_its_jobs_at_a_normal_exit(
 
 
 @pytest.mark.parametrize("parent_owns", [False, True])
-def test_an_add_in_a_daemonic_child_waits_for_its_commit(tmp_path: Path, parent_owns: bool) -> None:
+def test_adds_of_a_daemonic_child_survive_its_termination(
+    tmp_path: Path, parent_owns: bool
+) -> None:
     code = f"""
+    import os
     if {parent_owns}:
         tasks.manager
     with multiprocessing.get_context("fork").Pool(1) as pool:
         for target in (add, add_bulk, add_flow):
             pool.apply(target)
-            print(on_disk())
+    print(on_disk(), flush=True)
+    os._exit(0)
     """
-    assert run(tmp_path, CHILDREN, code) == ["1", "2", "3"]
+    assert run(tmp_path, CHILDREN, code) == ["0"]
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        assert manager.counts("default").waiting == 3
 
 
 def test_an_add_in_an_ordinary_child_does_not_wait_for_its_commit(tmp_path: Path) -> None:

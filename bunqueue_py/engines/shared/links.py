@@ -17,7 +17,7 @@ from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.calls import Link, Packed
 from bunqueue_py.engines.shared.channel import Connection, OwnerSilent, connect
-from bunqueue_py.engines.shared.server import LAST_COMMIT_S, Greeting, Peer
+from bunqueue_py.engines.shared.server import LAST_NOTICES_S, Greeting, Peer
 from bunqueue_py.engines.shared.takeover import Takeover
 from bunqueue_py.engines.shared.transport import BacklogFull, Disconnected
 from bunqueue_py.errors import StorageLockedError
@@ -167,9 +167,9 @@ class SocketLink:
         self._end()
 
     def disown(self) -> None:
-        # the last notices say which calls are on disk, and so must not be replayed
+        # The last notices may end runs, which must not be reported to the next owner.
         if self._reader is not threading.current_thread():
-            self._reader.join(LAST_COMMIT_S)
+            self._reader.join(LAST_NOTICES_S)
         self._end()
 
     def _end(self) -> None:

@@ -27,24 +27,24 @@ def repeatable(operation: F) -> F:
     return cast(F, method)
 
 
-def replayed(operation: F) -> F:
-    """The operation changes something and is idempotent. The call is kept until its change is on
-    disk, and replayed to the next owner if the owner exits before that."""
+def resent(operation: F) -> F:
+    """The operation changes something and is idempotent. If the owner exits before it replies,
+    the call is resent to the next owner."""
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
-        return engine.calls.replayed("operation", operation.__name__, list(args), options)
+        return engine.calls.resent("operation", operation.__name__, list(args), options)
 
     return cast(F, method)
 
 
 def ends_run(operation: F) -> F:
-    """`replayed`, for an operation that ends the run whose token is its second argument. The
+    """`resent`, for an operation that ends the run whose token is its second argument. The
     operation also needs an entry in `_RUN_ENDINGS` of the server."""
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
-        return engine.calls.replayed(
+        return engine.calls.resent(
             "operation", operation.__name__, list(args), options, ends=[args[1]]
         )
 
@@ -52,8 +52,8 @@ def ends_run(operation: F) -> F:
 
 
 def once(operation: F) -> F:
-    """The operation is not idempotent, so it is never repeated. The call returns when its change is
-    on disk, and raises `StorageError` if the owner exits before that."""
+    """The operation is not idempotent, so it is never repeated. The call raises `StorageError` if
+    the owner exits before it replies."""
 
     def method(engine: SharedEngine, /, *args: Any, **options: Any) -> Any:
         engine.check_open()
@@ -112,7 +112,7 @@ class ForwardedOperations(Operations, OutboxOperations):
     renew_batch = repeatable(Operations.renew_batch)
     update_progress = repeatable(Operations.update_progress)
     add_log = repeatable(Operations.add_log)
-    cancel = replayed(Operations.cancel)
+    cancel = resent(Operations.cancel)
 
     # steps: a second call finds the row of the first, which is on disk before the reply
     save_step = repeatable(Operations.save_step)
@@ -123,14 +123,14 @@ class ForwardedOperations(Operations, OutboxOperations):
     flush = repeatable(Operations.flush)
 
     # changing one job
-    remove_job = replayed(Operations.remove_job)
-    remove_unstarted = replayed(Operations.remove_unstarted)
-    retry_job = replayed(Operations.retry_job)
-    promote = replayed(Operations.promote)
-    discard = replayed(Operations.discard)
-    update_data = replayed(Operations.update_data)
-    change_priority = replayed(Operations.change_priority)
-    change_delay = replayed(Operations.change_delay)
+    remove_job = resent(Operations.remove_job)
+    remove_unstarted = resent(Operations.remove_unstarted)
+    retry_job = resent(Operations.retry_job)
+    promote = resent(Operations.promote)
+    discard = resent(Operations.discard)
+    update_data = resent(Operations.update_data)
+    change_priority = resent(Operations.change_priority)
+    change_delay = resent(Operations.change_delay)
 
     # changing many jobs
     retry_all = once(Operations.retry_all)
@@ -144,38 +144,38 @@ class ForwardedOperations(Operations, OutboxOperations):
     failed_dependencies = repeatable(Operations.failed_dependencies)
     ignored_failures = repeatable(Operations.ignored_failures)
     unprocessed_children = repeatable(Operations.unprocessed_children)
-    remove_dependency = replayed(Operations.remove_dependency)
+    remove_dependency = resent(Operations.remove_dependency)
     remove_unprocessed_children = once(Operations.remove_unprocessed_children)
 
     # deduplication keys
     key_owner = repeatable(Operations.key_owner)
-    release_key = replayed(Operations.release_key)
+    release_key = resent(Operations.release_key)
 
     # pauses, limits and groups
-    set_paused = replayed(Operations.set_paused)
-    set_group_paused = replayed(Operations.set_group_paused)
-    set_concurrency = replayed(Operations.set_concurrency)
-    set_rate = replayed(Operations.set_rate)
-    clear_rate = replayed(Operations.clear_rate)
-    cool_down = replayed(Operations.cool_down)
+    set_paused = resent(Operations.set_paused)
+    set_group_paused = resent(Operations.set_group_paused)
+    set_concurrency = resent(Operations.set_concurrency)
+    set_rate = resent(Operations.set_rate)
+    clear_rate = resent(Operations.clear_rate)
+    cool_down = resent(Operations.cool_down)
     limits_of = repeatable(Operations.limits_of)
     group_of = repeatable(Operations.group_of)
     group_names = repeatable(Operations.group_names)
-    configure_stalls = replayed(Operations.configure_stalls)
+    configure_stalls = resent(Operations.configure_stalls)
     get_stall_settings = repeatable(Operations.get_stall_settings)
 
     # dead letters
-    configure_dead_letters = replayed(Operations.configure_dead_letters)
+    configure_dead_letters = resent(Operations.configure_dead_letters)
     get_dlq_settings = repeatable(Operations.get_dlq_settings)
-    retry_dead_letter = replayed(Operations.retry_dead_letter)
+    retry_dead_letter = resent(Operations.retry_dead_letter)
     retry_dead_letters = once(Operations.retry_dead_letters)
-    remove_dead_letter = replayed(Operations.remove_dead_letter)
+    remove_dead_letter = resent(Operations.remove_dead_letter)
     purge_dead_letters = once(Operations.purge_dead_letters)
 
     # schedulers
-    upsert_schedule = replayed(Operations.upsert_schedule)
-    remove_schedule = replayed(Operations.remove_schedule)
-    set_schedule_paused = replayed(Operations.set_schedule_paused)
+    upsert_schedule = resent(Operations.upsert_schedule)
+    remove_schedule = resent(Operations.remove_schedule)
+    set_schedule_paused = resent(Operations.set_schedule_paused)
     run_schedule_now = once(Operations.run_schedule_now)
 
     # metrics

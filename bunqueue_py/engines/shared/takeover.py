@@ -1,17 +1,16 @@
 """Takeover: when the owner of a shared file has exited, another process opens the file, and the
-connected processes report what is missing from it.
+connected processes report what they were doing.
 
-The file has the state of the last commit. Jobs may have been added since, and runs may have started
-or ended. The connected processes know of these and replay their calls. Only then does the new owner
-decide which runs are lost, and hand out jobs again.
+The file and its journal have every change whose call has returned, but do not say which runs
+continue. The connected processes report their runs and resend their unanswered calls. Only then
+does the new owner decide which runs are lost, and hand out jobs again.
 """
 
 from __future__ import annotations
 
-import json
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -22,18 +21,10 @@ from bunqueue_py.engines.memory.ops.workers import renew
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.model.cancel import LOCK_LOST, DeliveryOwner
-from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord
-from bunqueue_py.storage.sqlite.reader import Reader, find_metadata
-from bunqueue_py.storage.sqlite.storage import SqliteStorage
-from bunqueue_py.storage.sqlite.writer import LAST_COMMIT
+from bunqueue_py.model.job import ACTIVE, PENDING, JobRecord
 
 REPORT_TIMEOUT_S = 1.0
 """How long a new owner waits for the reports of the other processes."""
-
-
-Step = Callable[[bool], bool]
-"""A part of a report. Returns `False` if it needs something that another process may yet report.
-Its argument says whether this is the last try."""
 
 
 class Run(NamedTuple):
@@ -52,7 +43,7 @@ class Run(NamedTuple):
 class Takeover:
     """The time from the opening of the file until its new owner hands out jobs.
 
-    `lost`: the records of the runs that were active at the last commit. Adopted runs are removed
+    `lost`: the records of the runs that were active in the file. Adopted runs are removed
     from this list. `expected`: how many processes will report, this one included if it was
     connected to the earlier owner.
     """
@@ -62,12 +53,10 @@ class Takeover:
         self._lost = lost
         self._expected = expected
         self._lock = make_lock("takeover", LEAF)
-        #: the deferred steps; `None` once the time for reports is over
-        self._deferred: list[Step] | None = []
-        self._callbacks: set[Callable[[], object]] = set()
+        #: held by `reporting`, around operations that take all other locks
+        self._report_lock = threading.Lock()
+        self._is_overdue = False
         self._all_reported = threading.Event()
-        #: the opening and the last commit of the earlier owner; read before a report changes them
-        self.last_commit = _read_last_commit(state)
         if expected:
             # what fell due between two owners is late, not missed, also after a regular close
             state.schedules.missed_by_time = state.now() - LATE_MS
@@ -89,41 +78,32 @@ class Takeover:
         self.opened.set()
         self.ended.set()
 
-    def attempt(self, step: Step, then: Callable[[], object]) -> bool:
-        """Runs the step, and returns whether it could be done now. Otherwise the step is deferred
-        until all processes have reported, and `then` is called once after all deferred steps."""
-        if self._deferred is not None and step(False):
-            return True
-        with self._lock:
-            if self._deferred is not None:
-                self._deferred.append(step)
-                self._callbacks.add(then)
-                return False
-        self.opened.wait()
-        step(True)
-        return True
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """Makes a part of a report atomic. A late report waits until the lost runs have been
+        recovered."""
+        with self._report_lock:
+            if self._is_overdue:
+                self.opened.wait()
+            yield
 
-    def adopt(self, run: Run, owner: str | None, last: bool) -> bool:
-        """A `Step` that lets the run continue under its token. `owner`, the lock owner, is notified
-        if the job was handed out again."""
+    def adopt(self, run: Run, owner: str | None) -> None:
+        """Lets the run continue under its token. `owner`, the lock owner, is notified if the job
+        was handed out again. Called within `reporting`."""
         state = self._state
         record = state.index.get(run.job_id)
         if record is None:
-            return last
+            return
         queue = record.queue
         with queue.lock, changing(state, queue.shard):
-            is_taken = record.state == ACTIVE and record not in self._lost
-            is_behind = record.state == BLOCKED or record.attempts_made < run.attempts
-            if (is_taken or is_behind) and not last:
-                return False  # the end of an earlier run, or of a dependency, has yet to come
             if record.attempts_made > run.attempts or record.state not in (PENDING, ACTIVE):
-                return True  # the end of this run is on disk
+                return  # the file has the end of this run
             now = state.now()
-            if is_taken:
-                # reported too late: it was handed out again
+            if record.state == ACTIVE and record not in self._lost:
+                # The job was handed out again.
                 if owner.__class__ is DeliveryOwner:
                     owner.on_end(run.job_id, run.token, LOCK_LOST)
-                return True
+                return
             if record.state == PENDING:
                 queue.unplace(record, now)
                 # The file may have it as delayed, if what woke it was not saved. A run that is
@@ -140,7 +120,6 @@ class Takeover:
                 record.started_ms = run.started_ms
         if run.lease_ms is not None:
             renew(state, run.job_id, run.token, run.lease_ms)
-        return True
 
     def reported(self) -> None:
         """Notes that one more process has finished its report."""
@@ -150,27 +129,7 @@ class Takeover:
                 self._all_reported.set()
 
     def wait(self) -> None:
-        """Waits for the reports, then runs the deferred steps."""
+        """Waits for the reports. The caller then recovers the runs that were not adopted."""
         wait_for_event(self._all_reported, REPORT_TIMEOUT_S)
-        with self._lock:
-            steps, self._deferred = self._deferred or [], None
-        before = None
-        while len(steps) != before:
-            # one step may be what another one waits for
-            before, steps = len(steps), [step for step in steps if not step(False)]
-        for step in steps:
-            step(True)
-        self._lost = []  # the caller now recovers the runs that were not adopted
-        for callback in self._callbacks:
-            callback()
-
-
-def _read_last_commit(state: State) -> list[int]:
-    if not isinstance(state.storage, SqliteStorage):
-        return [0, 0]
-    reader = Reader(state.storage.real_path)
-    for _, body in reader.read(lambda connection: find_metadata(connection, *LAST_COMMIT)):
-        with suppress(ValueError, TypeError):  # without it, more calls are replayed
-            opening, commit = map(int, json.loads(body))
-            return [opening, commit]
-    return [0, 0]
+        with self._report_lock:
+            self._is_overdue, self._lost = True, []

@@ -767,14 +767,30 @@ def test_a_worker_survives_a_long_time_without_an_owner(path: Path, is_async: bo
             joined.close()
 
 
-def test_close_reports_calls_that_no_owner_has_saved(path: Path) -> None:
+def test_close_reports_calls_that_no_owner_has_answered(path: Path) -> None:
     with program(path, OWNER_THAT_WRITES_LATE) as owner:
         owner.read()
         manager = QueueManager(path, share="join")
-        manager.push("q")
+        manager.push("q", "answered")
     until(lambda: "no process" in repr(manager), "it has noticed the owner's death")
-    with impatient(manager), pytest.raises(StorageError, match="1 of the last calls may not be"):
-        manager.close()
+    with impatient(manager):
+        with pytest.raises(StorageError, match="as soon as"):
+            manager.push("q", "unanswered")
+        with pytest.raises(StorageError, match="1 of the last calls may not be"):
+            manager.close()
+    with QueueManager(path) as alone:
+        assert [job.data for job in alone.get_jobs("q")] == ["answered"]
+
+
+@pytest.mark.parametrize("call", ["flush", "close"])
+def test_flush_and_close_wait_for_the_disk(path: Path, call: str) -> None:
+    with program(path, OWNER_THAT_WRITES_LATE) as owner:
+        owner.read()
+        with QueueManager(path, share="join") as manager, QueueManager.open_readonly(path) as view:
+            manager.push("q")
+            assert view.counts("q").waiting == 0
+            getattr(manager, call)()
+            assert view.counts("q").waiting == 1
 
 
 def test_a_completed_and_deleted_job_does_not_return_when_the_owner_closes(path: Path) -> None:

@@ -1,10 +1,11 @@
-"""The owner of a shared file dies, and another one goes on with the file as of the last commit."""
+"""The owner of a shared file dies, and another one goes on with the file and its journal."""
 
 from __future__ import annotations
 
 import shutil
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from bunqueue_py import (
     FlowProducer,
     JobSpec,
     JobState,
+    LockError,
     ManagerConfig,
     Queue,
     QueueManager,
@@ -72,7 +74,8 @@ class NextOwner(QueueManager):
 
 
 class Sharers:
-    """`joined` goes on when the owner dies. What came after the last `commit` is lost with it."""
+    """`joined` goes on when the owner dies. What came after the last `commit` is only in the
+    journal."""
 
     def __init__(self, folder: Path) -> None:
         self.clock = VirtualClock()
@@ -80,22 +83,16 @@ class Sharers:
         self._owners = 1
         self.owner = QueueManager(self._path(1), clock=self.clock, background=False)
         self.joined = Survivor(self.owner, self.clock)
-        #: reports after `joined`
         self.second = Survivor(self.owner, self.clock)
-        self._copy()
+        #: in the order of their reports
+        self.survivors = [self.joined, self.second]
 
     def _path(self, number: int) -> Path:
         return self._folder / f"{number}.db"
 
-    def _copy(self) -> None:
-        for ending in ("", "-wal"):
-            if Path(f"{self._path(1)}{ending}").exists():
-                shutil.copy(f"{self._path(1)}{ending}", f"{self._path(0)}{ending}")
-
     def commit(self) -> None:
         """Has the owner write everything."""
         self.owner.flush()
-        self._copy()
 
     def tell(self) -> None:
         """Lets the owner's notices arrive."""
@@ -104,21 +101,41 @@ class Sharers:
 
     def change_owner(self, config: ManagerConfig | None = None) -> None:
         """The owner dies, and another process takes over."""
+        old, path = self._path(self._owners), self._path(self._owners + 1)
         self._owners += 1
-        path = self._path(self._owners)
-        for file in self._folder.glob("0.db*"):
-            shutil.copy(file, f"{path}{file.name[4:]}")
-        dead, self.owner = (
-            self.owner,
-            NextOwner(path, self.clock, [self.joined, self.second], config),
-        )
+        for ending in ("", "-wal", ".recent"):
+            if Path(f"{old}{ending}").exists():
+                shutil.copy(f"{old}{ending}", f"{path}{ending}")
+        dead, self.owner = self.owner, NextOwner(path, self.clock, self.survivors, config)
         dead.close()
+
+    def die_in_next_call(
+        self,
+        *,
+        made: bool,
+        meanwhile: Callable[[], object] = bool,
+        config: ManagerConfig | None = None,
+    ) -> None:
+        """The owner dies without answering the next call of `joined`, which it has `made` or
+        not."""
+        link = self.joined._engine.calls.link
+        call = link.call
+
+        def dies(message: Any, *, waits: float) -> Any:
+            link.call = call
+            if made:
+                call(message, waits=waits)
+            meanwhile()
+            self.change_owner(config)
+            raise Disconnected
+
+        link.call = dies
 
 
 @pytest.fixture
 def sharers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sharers]:
-    # without threads every change is written at once, but the next owner gets only the copy
-    monkeypatch.setattr(Writer, "last_committed", 0)
+    # Without threads, the owner would commit every change at once.
+    monkeypatch.setattr(Writer, "_throttle", lambda *_: None)
     made = Sharers(tmp_path)
     yield made
     made.joined.close()
@@ -205,7 +222,7 @@ def test_a_run_is_lost_if_its_process_died_with_the_owner(sharers: Sharers) -> N
     assert sharers.joined.get_job(job.id).attempts_made == 1
 
 
-def test_a_non_idempotent_call_is_not_replayed(sharers: Sharers) -> None:
+def test_a_non_idempotent_call_is_not_resent(sharers: Sharers) -> None:
     manager = sharers.joined
     manager.push_batch("q", [("job", 1), ("job", 2)])
     link = manager._engine.calls.link
@@ -299,40 +316,107 @@ def test_an_owner_that_dies_while_listeners_are_registered_is_abandoned(sharers:
     assert calls.link is not link
 
 
-def test_a_replayed_ack_batch_reports_unknown_tokens_as_not_issued(sharers: Sharers) -> None:
+def test_a_resent_ack_batch_reports_unknown_tokens_as_not_issued(sharers: Sharers) -> None:
     job, calls = sharers.joined.push("q", 1), sharers.joined._engine.calls
     batch = ["ack_batch", [[(job.id, "of an earlier run", None)]], {}]
-    outcomes, _ = calls.ask(calls.link, "replay_unanswered", "", "operation", *batch)
+    outcomes, _ = calls.ask(calls.link, "resend", "", "operation", *batch)
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
 
 
-def test_a_replayed_add_has_the_original_data(sharers: Sharers) -> None:
+def test_a_resent_add_has_the_original_data(sharers: Sharers) -> None:
     data = {"to": "ann"}
+    sharers.die_in_next_call(made=False, meanwhile=lambda: data.update(to="bob"))
     job = sharers.joined.push("q", data)
-    data["to"] = "bob"
-    sharers.change_owner()
     assert sharers.owner.get_job(job.id).data == {"to": "ann"}
 
 
-def test_a_replayed_add_may_depend_on_a_job_that_is_replayed_later(sharers: Sharers) -> None:
+ADDS: dict[str, Callable[[QueueManager], Any]] = {
+    "job": lambda manager: manager.push("q"),
+    "batch": lambda manager: manager.push_batch("q", [("job", 1)])[0],
+    "flow": lambda manager: FlowProducer(manager).add(FlowNode("q", "job")).job,
+}
+
+
+@pytest.mark.parametrize("made", [False, True])
+@pytest.mark.parametrize("add", ADDS)
+def test_an_unanswered_add_adds_its_job_once(sharers: Sharers, add: str, made: bool) -> None:
+    sharers.die_in_next_call(made=made)
+    job = ADDS[add](sharers.joined)
+    assert [sharers.owner.pull("q") for _ in range(2)] == [job, None]
+
+
+@pytest.mark.parametrize("made", [False, True])
+@pytest.mark.parametrize("end", ["ack", "ack_batch"])
+def test_an_unanswered_ack_completes_its_job(sharers: Sharers, end: str, made: bool) -> None:
+    manager = sharers.joined
+    job = manager.push("q")
+    run = manager.pull("q")
+    sharers.die_in_next_call(made=made)
+    outcome = manager.ack(run) if end == "ack" else manager.ack_batch([run])[0]
+    assert outcome.applied
+    assert (job.refresh().state, job.attempts_made) == (JobState.COMPLETED, 0)
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+@pytest.mark.parametrize("end", ["fail", "release"])
+def test_an_unanswered_end_of_a_run_does_not_end_the_next_run(
+    sharers: Sharers, end: str, reverse: bool
+) -> None:
+    manager, runs = sharers.joined, []
+    job = manager.push("q", attempts=3, backoff=0)
+    first = manager.pull("q")
+    if reverse:
+        sharers.survivors.reverse()
+    sharers.die_in_next_call(made=True, meanwhile=lambda: runs.append(sharers.second.pull("q")))
+    with suppress(LockError):
+        getattr(manager, end)(first, *(["no"] if end == "fail" else []))
+    assert manager.pull("q") is None
+    assert sharers.second.ack(runs[0]).applied
+    assert job.refresh().attempts_made == (end == "fail")
+
+
+def test_an_add_may_depend_on_an_unwritten_job_of_another_process(sharers: Sharers) -> None:
     first = sharers.second.push("q", 1)
+    sharers.die_in_next_call(made=False)
     job = sharers.joined.push("q", 2, depends_on=[first.id], priority=9)
-    sharers.change_owner()
     run = sharers.owner.pull("q")
     assert (run.id, sharers.owner.pull("q")) == (first.id, None)
     sharers.owner.ack(run)
     assert sharers.owner.pull("q").id == job.id
 
 
-def test_the_backlog_limit_of_the_next_owner_refuses_no_replayed_add(sharers: Sharers) -> None:
+@pytest.mark.parametrize("add", ADDS)
+def test_the_backlog_limit_of_the_next_owner_refuses_no_resent_add(
+    sharers: Sharers, add: str
+) -> None:
     manager = sharers.joined
     manager.push("q", "first")
-    manager.push_batch("q", [("job", "second")])
-    FlowProducer(manager).add(FlowNode("q", "job", "third"))
-    sharers.change_owner(ManagerConfig(max_backlog_bytes=1))
+    sharers.die_in_next_call(made=False, config=ManagerConfig(max_backlog_bytes=1))
+    ADDS[add](manager)
     with pytest.raises(BacklogFullError):
         manager.push("q", "new")
-    assert sharers.owner.counts("q").waiting == 3
+    assert sharers.owner.counts("q").waiting == 2
+
+
+def test_changes_survive_if_all_processes_die(sharers: Sharers) -> None:
+    manager = sharers.joined
+    done, running, removed, changed = (manager.push("q", n, backoff=0) for n in range(4))
+    manager.ack(manager.pull("q"), "result")
+    manager.remove(removed)
+    changed.update_data("new")
+    manager.push("drained")
+    manager.drain("drained")
+    manager.pause("paused")
+    assert manager.pull("q") == running
+    sharers.survivors = []
+    sharers.change_owner()
+    owner = sharers.owner
+    assert owner.get_result(done.id) == "result"
+    assert owner.get_job(running.id).attempts_made == 1
+    assert owner.get_job(removed.id) is None
+    assert owner.get_job(changed.id).data == "new"
+    assert owner.counts("drained").waiting == 0
+    assert owner.is_paused("paused")
 
 
 def test_the_backlog_limit_spares_an_add_that_was_accepted_while_the_owner_was_frozen(
@@ -396,26 +480,16 @@ def test_a_signal_is_not_missed_if_the_suspended_run_is_reported_again(
     assert manager.pull("q") == job
 
 
-def test_a_requeued_job_is_waiting_even_if_its_add_is_replayed_later(sharers: Sharers) -> None:
+def test_a_requeued_job_is_waiting_even_if_its_add_was_not_written(sharers: Sharers) -> None:
     job = sharers.second.push("q", 1)
     sharers.joined.release(sharers.joined.pull("q"))
     sharers.change_owner()
     assert sharers.owner.get_state(job.id) == JobState.WAITING
 
 
-def test_no_replay_if_the_commit_notice_precedes_the_reply(sharers: Sharers) -> None:
-    link = sharers.joined._engine.calls.link
-    call = link.call
-
-    def told_first(message: Any, *, waits: float) -> Any:
-        reply = call(message, waits=waits)
-        sharers.owner.drain("q")
-        link.peer.step()
-        return reply
-
-    link.call = told_first
+def test_a_drained_job_does_not_return(sharers: Sharers) -> None:
     sharers.joined.push("q", 1)
-    sharers.commit()
+    sharers.owner.drain("q")
     sharers.change_owner()
     assert sharers.owner.counts("q").waiting == 0
 
@@ -458,25 +532,21 @@ def test_a_schedule_that_fell_due_after_the_owner_closed_still_fires(sharers: Sh
     assert sharers.joined.counts("ticks").waiting == 1
 
 
-def test_a_parent_is_requeued_using_no_attempt_if_the_owner_dies_before_it_starts(
-    sharers: Sharers,
-) -> None:
-    owner, link = sharers.owner, sharers.joined._engine.calls.link
-    FlowProducer(owner).add(FlowNode("q", "parent", children=[FlowNode("q", "child")]))
-    owner.ack(owner.pull("q"))
+def test_a_claim_that_is_answered_as_the_owner_dies_uses_no_attempt(sharers: Sharers) -> None:
+    calls = sharers.joined._engine.calls
+    job, link = sharers.owner.push("q", attempts=1), calls.link
     call = link.call
 
-    def dies_after_the_commit(message: Any, *, waits: float) -> Any:
-        if message[0][0] != "flush":
-            return call(message, waits=waits)
-        sharers.commit()
-        sharers.change_owner()
-        raise Disconnected
+    def dies_after_the_reply(message: Any, *, waits: float) -> Any:
+        reply = call(message, waits=waits)
+        calls._link = None  # as when the connection for notices ends first
+        return reply
 
-    link.call = dies_after_the_commit
-    parent = sharers.joined.pull("q")
-    assert sharers.owner is not owner
-    assert (parent.name, parent.attempts_made) == ("parent", 0)
+    link.call = dies_after_the_reply
+    run = sharers.joined.pull("q")
+    sharers.change_owner()
+    assert run == job
+    assert sharers.joined.ack(run).applied
 
 
 def begin_second_of_two(sharers: Sharers) -> Any:
@@ -513,11 +583,8 @@ def test_a_prefetched_job_that_has_not_started_uses_no_attempt(sharers: Sharers)
     assert sharers.owner.pull("q").attempts_made == 0
 
 
-def test_a_deleted_job_does_not_return_if_its_commit_notice_was_never_sent(
-    sharers: Sharers,
-) -> None:
+def test_a_completed_and_deleted_job_does_not_return(sharers: Sharers) -> None:
     sharers.joined.push("q", remove_on_complete=True)
     sharers.owner.ack(sharers.owner.pull("q"))
-    sharers.commit()
     sharers.change_owner()
     assert sharers.joined.pull("q") is None
