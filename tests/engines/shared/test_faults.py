@@ -34,7 +34,10 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.engines.shared import engine, links, server, sockets
+from bunqueue_py.engines.shared.channel import OwnerSilent
 from tests.engines.shared.programs import OWNER, Program, address_file, impatient, problems, program
+from tests.support import ROOT
+from tests.support.faulty_disk import Disk
 from tests.support.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.slow
@@ -219,6 +222,120 @@ def test_an_owner_that_does_not_ignore_sigpipe_survives_a_lost_peer(path: Path) 
             with other.frozen(), impatient(manager), pytest.raises(StorageError):
                 manager.counts("q")  # closes the connection before the owner can reply
             assert manager.push("q", 1, durable=True).data == 1
+
+
+# -- a disk that fails -----------------------------------------------------------------------------
+
+
+def fill_journal(manager: QueueManager) -> StorageError:
+    """Adds jobs to the queue `filler` until an add raises, and returns that error."""
+    with pytest.raises(StorageError, match="journal is full or missing.*disk I/O") as caught:
+        for _ in range(100):
+            manager.push("filler", "x" * 100_000)
+    return caught.value
+
+
+def test_changes_are_refused_while_the_disk_fails_and_the_journal_is_full(
+    disk: Disk, owner: QueueManager, joined: QueueManager
+) -> None:
+    disk.fail()
+    job = joined.push("q")  # the journal has room
+    first = fill_journal(joined)
+    assert first.accepted
+    assert joined.get_job(first.job_id) is not None
+    before = joined.counts("filler")
+    for call in (joined.push, joined.pause, joined.drain, joined.pull):
+        with pytest.raises(StorageError, match="was refused") as caught:
+            call("filler")
+        assert not caught.value.accepted
+    assert (joined.counts("filler"), joined.is_paused("filler")) == (before, False)
+    with pytest.raises(StorageError, match="not everything is on disk"):
+        joined.flush()
+    disk.mend()
+    joined.flush()
+    assert joined.pull("q") == job
+
+
+def test_a_claim_that_cannot_be_logged_is_undone(
+    disk: Disk, owner: QueueManager, joined: QueueManager
+) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        waits = pool.submit(joined.pull, "q", TIMEOUT)
+        until(lambda: owner.backend.others_wait("q"), "the claim waits")
+        disk.fail()
+        fill_journal(joined)
+        job = owner.push("q")
+        with pytest.raises(StorageError, match="was refused"):
+            waits.result()
+    assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
+    disk.mend()
+
+
+@pytest.mark.parametrize("on_loop", [False, True])
+def test_a_worker_reports_its_job_and_pauses_while_nothing_can_be_logged(
+    disk: Disk, owner: QueueManager, joined: QueueManager, on_loop: bool
+) -> None:
+    gate, errors = Gate(), []
+
+    async def coroutine(job: Any) -> Any:
+        return await asyncio.to_thread(gate, job)
+
+    first, second = joined.push("q", 1, attempts=1), joined.push("q", 2, attempts=1, delay=3600)
+    with Worker(Queue("q", joined), coroutine if on_loop else gate, concurrency=1) as worker:
+        worker.on("error", errors.append)
+        gate.await_begun()
+        disk.fail()
+        fill_journal(joined)
+        owner.promote(second.id)
+        gate.open.set()
+        assert first.result(TIMEOUT) == 1
+        until(lambda: any("was refused" in str(error) for error in errors), "a claim is refused")
+        threading.Event().wait(0.2)
+        assert len(errors) < 20
+        assert second.refresh().state == "waiting"
+        disk.mend()
+        owner.flush()
+        assert second.result(TIMEOUT) == 2
+
+
+def test_a_report_that_could_not_be_logged_goes_to_the_next_owner(path: Path) -> None:
+    code = """
+    import pytest
+    from tests.support.faulty_disk import Disk
+    disk = Disk(pytest.MonkeyPatch())
+    manager = QueueManager(path, share=True); say('open'); input()
+    disk.fail(); say('fails'); input()
+    """
+    with program(path, code, PYTHONPATH=str(ROOT)) as other:
+        assert other.read() == "open"
+        with QueueManager(path, share=True) as manager:
+            job = manager.push("q", attempts=1)
+            run = manager.pull("q")
+            other.go_on()
+            assert other.read() == "fails"
+            fill_journal(manager)
+            with pytest.raises(StorageError, match="only in the owner's memory") as caught:
+                manager.ack(run, "done")
+            assert caught.value.accepted
+            other.kill()
+            assert job.result(TIMEOUT) == "done"
+
+
+def test_an_add_that_was_accepted_during_a_timeout_is_not_refused_for_a_full_journal(
+    disk: Disk, owner: QueueManager, joined: QueueManager
+) -> None:
+    def times_out_once(message: Any, *, waits: float) -> Any:
+        del link.call
+        raise OwnerSilent("the owner does not answer")
+
+    disk.fail()
+    fill_journal(joined)
+    link = joined._engine.calls.link
+    link.call = times_out_once
+    with pytest.raises(StorageError, match="as soon as"):
+        joined.push("q")
+    until(lambda: owner.counts("q").waiting == 1, "the job is added")
+    disk.mend()
 
 
 # -- the socket ------------------------------------------------------------------------------------
