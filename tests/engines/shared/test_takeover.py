@@ -24,6 +24,7 @@ from bunqueue_py import (
     QueueManager,
     StorageError,
 )
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
@@ -134,7 +135,16 @@ class Sharers:
 
 @pytest.fixture
 def sharers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sharers]:
-    # Without threads, the owner would commit every change at once.
+    start_writing, start = MemoryEngine.start_writing, Writer.start
+
+    def start_with_journal(engine: MemoryEngine) -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(engine, "runs_threads", True)
+            patch.setattr(Writer, "start", lambda *a, **k: start(*a, **{**k, "threaded": False}))
+            start_writing(engine)
+
+    # An owner without threads would have no journal, and would commit every change at once.
+    monkeypatch.setattr(MemoryEngine, "start_writing", start_with_journal)
     monkeypatch.setattr(Writer, "_throttle", lambda *_: None)
     made = Sharers(tmp_path)
     yield made
