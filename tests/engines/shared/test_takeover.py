@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import (
+    Ack,
     BacklogFullError,
     BulkAddError,
     FlowNode,
@@ -362,7 +363,7 @@ def test_an_unanswered_ack_completes_its_job(sharers: Sharers, end: str, made: b
     job = manager.push("q")
     run = manager.pull("q")
     sharers.die_in_next_call(made=made)
-    outcome = manager.ack(run) if end == "ack" else manager.ack_batch([run])[0]
+    outcome = manager.ack(run) if end == "ack" else manager.ack_batch([Ack(run, None)])[0]
     assert outcome.applied
     assert (job.refresh().state, job.attempts_made) == (JobState.COMPLETED, 0)
 
