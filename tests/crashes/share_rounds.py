@@ -113,6 +113,7 @@ def end_some(
         end({"owner": owner, "adder": others[1], "worker": others[0]}[who], how, books, ended)
     time.sleep(dice.uniform(0.2, 0.5))
     living = [child for child in children if child.poll() is None]
+    assert all(child.pid in ended for child in children if child.returncode), "a process crashed"
     for child in living:
         if child in (others[1], others[3]):
             end(child, "close", books, ended)
@@ -159,7 +160,7 @@ def end(child: subprocess.Popen[str], how: str, books: Path, ended: set[int]) ->
         child.kill()
     else:
         Path(f"{books}.{child.pid}.close").touch()
-    child.wait(TIMEOUT)
+    assert child.wait(TIMEOUT) == 0 or how == "kill"
 
 
 def balance(folder: Path, killed: set[int], parked: dict[str, str]) -> Books:
