@@ -229,7 +229,7 @@ def test_an_owner_that_does_not_ignore_sigpipe_survives_a_lost_peer(path: Path) 
 
 def fill_journal(manager: QueueManager) -> StorageError:
     """Adds jobs to the queue `filler` until an add raises, and returns that error."""
-    with pytest.raises(StorageError, match="journal is full or missing.*disk I/O") as caught:
+    with pytest.raises(StorageError, match=r"journal is full or missing.*disk I/O") as caught:
         for _ in range(100):
             manager.push("filler", "x" * 100_000)
     return caught.value
