@@ -63,10 +63,13 @@ class World:
         return self.m.webhooks.add(self.url, "job.completed", queue="unused")
 
 
+ALIKE = [("a", None), ("a", None), ("a", "1"), ("a", None), ("b", None), ("a", None)]
+
 Step = Callable[[World], object]
 
 CHANGES: dict[str, Step] = {
     "push": lambda w: w.q.add("new", "x"),
+    "push, alike": lambda w: [w.q.add(name, custom_id=key) for name, key in ALIKE],
     "push, long": lambda w: w.q.add("new", "x" * 5000, custom_id="long"),
     "push, not ASCII": lambda w: w.q.add('é"\\', "é\n", custom_id='é"', tags=["é"]),
     "push, dependent": lambda w: w.q.add("new", depends_on=[w.delayed, w.done]),

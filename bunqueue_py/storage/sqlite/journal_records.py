@@ -18,7 +18,17 @@ from json.encoder import encode_basestring_ascii as quoted
 from typing import NamedTuple, cast
 from zlib import crc32
 
-from bunqueue_py.model.rows import DATA, JobRow, Marks
+from bunqueue_py.model.rows import (
+    CREATED,
+    CUSTOM_ID,
+    DATA,
+    DEDUP,
+    ENTERED,
+    EXTRAS,
+    STARTED,
+    JobRow,
+    Marks,
+)
 from bunqueue_py.storage.sqlite.rows import COLUMNS, RowEncoder
 from bunqueue_py.storage.sqlite.unflushed import Entry, entries_besides_rows
 
@@ -40,11 +50,14 @@ class Record(NamedTuple):
 class BodyEncoder:
     """Encodes changes as the body of a record. For one thread at a time."""
 
-    __slots__ = ("_blobs", "_rows", "_to_json")
+    __slots__ = ("_blobs", "_plain_fields", "_plain_meta", "_rows", "_to_json")
 
     def __init__(self) -> None:
         self._rows = RowEncoder()
         self._blobs: list[bytes] = []
+        #: the last job without per-job options: what its meta depends on, and that meta as JSON
+        self._plain_fields: tuple[object, ...] = ()
+        self._plain_meta = ""
         self._to_json = _json_encoder(self._blobs.append)
 
     def changes(self, changes: Iterable[Marks], max_bytes: int) -> bytes | None:
@@ -70,10 +83,25 @@ class BodyEncoder:
     def new_job(self, row: JobRow) -> bytes | None:
         """A faster `changes` for one job that has a short payload and no result. Returns `None` if
         the job's text is not valid Unicode."""
-        meta, data = self._rows.meta(row), row[DATA]
-        if not isinstance(meta, str) or data is None:
-            return None
-        text = _NEW_JOB % (quoted(row[0]), quoted(row[1]), *row[2:7], quoted(meta), len(data))
+        fields, data = row[STARTED:DATA], row[DATA]
+        is_new = row[CREATED] == row[ENTERED]
+        if is_new and fields == self._plain_fields:
+            meta = self._plain_meta
+        else:
+            unquoted = self._rows.meta(row)
+            if not isinstance(unquoted, str):
+                return None
+            meta = quoted(unquoted)
+            if is_new and row[CUSTOM_ID] is row[DEDUP] is row[EXTRAS] is None:
+                # Ctrl-C in between must not leave the fields of one job with the meta of another.
+                self._plain_fields = ()
+                self._plain_meta = meta
+                self._plain_fields = fields
+        assert data is not None
+        job_id, queue, seq, state, priority, run_at, entered = row[:CREATED]
+        text = _NEW_JOB % (
+            quoted(job_id), quoted(queue), seq, state, priority, run_at, entered, meta, len(data)
+        )  # fmt: skip
         return text.encode() + data
 
 
