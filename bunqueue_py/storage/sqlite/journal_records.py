@@ -22,9 +22,7 @@ from bunqueue_py.model.rows import (
     CREATED,
     CUSTOM_ID,
     DATA,
-    DEDUP,
     ENTERED,
-    EXTRAS,
     STARTED,
     JobRow,
     Marks,
@@ -92,7 +90,7 @@ class BodyEncoder:
             if not isinstance(unquoted, str):
                 return None
             meta = quoted(unquoted)
-            if is_new and row[CUSTOM_ID] is row[DEDUP] is row[EXTRAS] is None:
+            if is_new and row[CUSTOM_ID:DATA] == (None, None, None):
                 # Ctrl-C in between must not leave the fields of one job with the meta of another.
                 self._plain_fields = ()
                 self._plain_meta = meta
