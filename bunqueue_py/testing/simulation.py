@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import warnings
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from bunqueue_py._util.callers import level_of_application
@@ -137,16 +137,16 @@ class Simulation:
         self.executors = tuple(map(_executor, self.workers))
         self._listeners = tuple(worker._listeners for worker in self.workers)
 
-    def jobs_added(self, jobs: Iterable[Job]) -> None:
+    def jobs_added(self, jobs: Sequence[Job]) -> None:
         """Jobs were added, or found again as duplicates."""
-        new = [job for job in jobs if not job.duplicate]
-        for job in new:
+        for job in jobs:
             if job._run_at_ms < job._created_ms and not self._has_warned_of_run_at:
                 self._warn_of_real_time(job)
         if self.manager._transaction():
             return
-        for job in new:
-            self.jobs.put(job)
+        for job in jobs:
+            if not job.duplicate:
+                self.jobs.put(job)
         if self.immediate and not self._running:
             self._run_ready(RUNAWAY, _is_first_attempt if self._raises_at_once else None)
 
