@@ -19,7 +19,7 @@ import pytest
 
 from bunqueue_py import Queue, QueueManager, StorageCorruptError, StorageError, Worker
 from bunqueue_py.engines.memory.ops.locking import log_changes
-from bunqueue_py.storage.sqlite import journal, writer
+from bunqueue_py.storage.sqlite import journal, unflushed, writer
 from bunqueue_py.storage.sqlite.journal_records import packed, records_in
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.forks import WITHOUT_HOOKS, run
@@ -204,6 +204,29 @@ def test_health_says_when_the_disk_fails_and_the_journal_is_full(
         manager.push("q")
         assert journal_problems(manager) == ""
         assert len(rows_after_kill(path)["jobs"]) == 63
+
+
+@pytest.mark.parametrize(
+    ("jobs", "fate"), [(3, "are only in the journal"), (99, "are LOST, except for those in")]
+)
+def test_a_close_that_can_write_no_file_says_what_the_journal_keeps(
+    path: Path, disk: Disk, small: None, monkeypatch: pytest.MonkeyPatch, jobs: int, fate: str
+) -> None:
+    def no_room(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(unflushed, "_write_file", no_room)
+    manager = never_committing(path)
+    disk.fail()
+    for number in range(jobs):
+        manager.push("q", number)
+    manager.pull("q")
+    with pytest.raises(StorageError, match=fate):
+        manager.close()
+    disk.mend()
+    kept = data_in(path)
+    assert kept == list(range(len(kept)))
+    assert len(kept) == 3 if jobs == 3 else 3 < len(kept) < jobs
 
 
 def test_without_a_journal_calls_wait_for_their_commit_until_it_can_be_created(
