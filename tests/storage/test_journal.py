@@ -17,7 +17,14 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import Queue, QueueManager, StorageCorruptError, StorageError, Worker
+from bunqueue_py import (
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    StorageCorruptError,
+    StorageError,
+    Worker,
+)
 from bunqueue_py.engines.memory.ops.locking import log_changes
 from bunqueue_py.storage.sqlite import journal, unflushed, writer
 from bunqueue_py.storage.sqlite.journal_records import packed, records_in
@@ -119,6 +126,27 @@ def test_the_reports_of_a_worker_survive(path: Path) -> None:
         copy = copy_as_killed(path, path.with_name("killed.db"))
     with QueueManager(copy) as manager:
         assert manager.counts("q").completed == 20
+
+
+@pytest.mark.parametrize("call", ["obliterate", "clean", "remove", "retry"])
+def test_a_change_of_a_job_that_is_only_in_the_file_survives(path: Path, call: str) -> None:
+    config = ManagerConfig(keep_completed=None, max_completed_bytes=1)
+    with never_committing(path, config=config) as manager:
+        job = manager.push("q")
+        manager.ack(manager.pull("q"))
+    with never_committing(path, config=config) as manager:
+        queue = Queue("q", manager)
+        until(lambda: queue.counts().completed == 0, "the job has left memory")
+        before = rows_after_kill(path)
+        if call == "obliterate":
+            queue.obliterate()
+        elif call == "clean":
+            queue.clean(0, state="completed")
+        else:
+            getattr(queue, call)(job.id)
+        after_kill = rows_after_kill(path)
+        manager.flush()
+        assert before["jobs"] != after_kill["jobs"] == rows_after_kill(path)["jobs"]
 
 
 def test_a_record_includes_the_changes_of_a_commit_that_is_still_running(

@@ -20,7 +20,7 @@ from bunqueue_py.engines.memory.ops.archive import (
 from bunqueue_py.engines.memory.ops.counters import keep_counters
 from bunqueue_py.engines.memory.ops.dependents import pin_tombstone
 from bunqueue_py.engines.memory.ops.finish import delete_oldest_completed
-from bunqueue_py.engines.memory.ops.locking import changing, check_status
+from bunqueue_py.engines.memory.ops.locking import changing, check_status, wait_for_writer
 from bunqueue_py.engines.memory.ops.marks import mark_queue, mark_steps_deleted
 from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.shard.deadlines import SWEEP_AT
@@ -391,7 +391,7 @@ def purge_from_file(state: State, queue: QueueState, until_ms: int, limit: int) 
         for _, _, job_id in rows:
             if job_id not in state.index and job_id not in state.dependencies.dependents:
                 state.results.drop(job_id)
-        storage.wait_for_writer()
+        wait_for_writer(state)
     return gone
 
 
