@@ -343,7 +343,7 @@ MUTATIONS = (
     Mutation(
         "a commit has the changes of one shard only",
         "engines/memory/ops/persist.py",
-        r"for shard in shards(:\s+if shard\.dirty is not None:\s+mark_changed_edges)",
+        r"for shard in shards(:\s+dirty = shard\.dirty\s+if dirty is not None and dirty\.touched)",
         r"for shard in shards[:1]\1",
         SQLITE,
     ),
