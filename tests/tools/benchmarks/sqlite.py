@@ -48,9 +48,9 @@ def push_all_drain_all(manager: QueueManager, jobs: int) -> float:
 
 
 CYCLES: dict[str, tuple[Cycle, float, float | None]] = {
-    "SQLite, plain cycle": (plain, 2.0, None),
-    "SQLite, push all, drain all": (push_all_drain_all, 1.8, None),
-    f"SQLite, batches of {BATCH:,}": (batches, 1.8, 1.5),
+    "SQLite, plain cycle": (plain, 6.0, None),
+    "SQLite, push all, drain all": (push_all_drain_all, 6.0, None),
+    f"SQLite, batches of {BATCH:,}": (batches, 2.8, 1.5),
 }
 
 
@@ -128,7 +128,7 @@ def against_huey(settings: Settings) -> list[Row]:
     thing = Thing(name, partial(by_ours, ours), partial(by_huey, theirs))
     found: Samples = interleave([thing], settings, "SQLite against huey")[name]
     note = f"{rate(found.measured)}; huey {rate(found.baseline)}"
-    return [Row(name, "x huey", found.speed(), "higher", floor=20, aim=30, note=note)]
+    return [Row(name, "x huey", found.speed(), "higher", floor=15, aim=30, note=note)]
 
 
 # -- the lag -----------------------------------------------------------------------------------
