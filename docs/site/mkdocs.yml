@@ -134,6 +134,7 @@ nav:
           - internals/decisions/crash-safe-steps.md
           - internals/decisions/empty-queues.md
           - internals/decisions/job-order.md
+          - internals/decisions/journal.md
           - internals/decisions/json-format.md
           - internals/decisions/memory-first.md
           - internals/decisions/observing.md
