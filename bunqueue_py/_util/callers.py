@@ -1,4 +1,4 @@
-"""Finds the application's code in the stack, so that a warning can point at that code."""
+"""What the package finds out about the code that calls it, for its warnings."""
 
 import sys
 
@@ -9,3 +9,11 @@ def level_of_application() -> int:
     while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
         level, frame = level + 1, frame.f_back
     return level
+
+
+def in_django_test() -> bool:
+    """Returns whether Django's test runner or pytest-django has set up its test environment."""
+    # `setup_test_environment` creates the outbox. So does the mail backend `locmem`, which is also
+    # used outside of tests.
+    modules = sys.modules
+    return "django.test.utils" in modules and hasattr(modules.get("django.core.mail"), "outbox")

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 from django.conf import settings
 from django.core import checks
 
+from bunqueue_py._util.callers import in_django_test
 from bunqueue_py.client.manager import checked_storage
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
-from bunqueue_py.workers.django_support import is_testing
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
@@ -60,7 +60,7 @@ def _storage_key(options: Mapping[str, Any]) -> object:
 
 def warn_if_testing(backend: Backend) -> None:
     """Warns if a test is about to add a job to the storage that the project's settings name."""
-    if not is_testing():
+    if not in_django_test():
         return
     project = settings
     while hasattr(inner := getattr(project, "default_settings", None), "is_overridden"):

@@ -27,8 +27,8 @@ from bunqueue_py.tasks.mapping import Window
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
+    from bunqueue_py.model.handler_options import RetryRules
     from bunqueue_py.tasks.registry import Tasks
-    from bunqueue_py.workers.options import RetryRules
 
 
 P = ParamSpec("P")

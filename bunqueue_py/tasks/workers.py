@@ -8,9 +8,8 @@ from typing import Literal
 
 from typing_extensions import Self, TypedDict
 
+from bunqueue_py.model.handler_options import ErrorClasses, Hook
 from bunqueue_py.types import Duration, RateLimit, Recycle
-from bunqueue_py.workers.hooks import Hook
-from bunqueue_py.workers.options import ErrorClasses
 from bunqueue_py.workers.worker import Worker, close_together, run_until_closed
 
 

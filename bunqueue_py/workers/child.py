@@ -66,6 +66,7 @@ from bunqueue_py.model.failure import (
     undecodable_of,
 )
 from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.handler_options import checked_hooks
 from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
 from bunqueue_py.model.job import ExtrasRow
 from bunqueue_py.model.rows import CURRENT_JOB, DATA, EXTRAS
@@ -91,7 +92,7 @@ from bunqueue_py.serializers import (
 )
 from bunqueue_py.types import Duration, JobState
 from bunqueue_py.workers.django_support import applies_max_age, closing_connections, set_up_django
-from bunqueue_py.workers.hooks import checked_hooks, with_hooks
+from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.options import check_no_generator, checked_handler
 from bunqueue_py.workers.outcomes import (
     RunError,

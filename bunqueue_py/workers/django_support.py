@@ -1,5 +1,4 @@
-"""What workers and tasks do in a Django project: set Django up, close its database connections,
-and notice its tests.
+"""What workers do in a Django project: set Django up, and close its database connections.
 
 Django is looked up in `sys.modules`, so that a program without Django imports nothing of it.
 """
@@ -51,14 +50,6 @@ def set_up_django() -> None:
 
 def _is_set_up() -> bool:
     return getattr(getattr(sys.modules.get("django.apps"), "apps", None), "ready", False)
-
-
-def is_testing() -> bool:
-    """Returns whether Django's test runner or pytest-django has set up its test environment."""
-    # `setup_test_environment` creates the outbox. So does the mail backend `locmem`, which is also
-    # used outside of tests.
-    modules = sys.modules
-    return "django.test.utils" in modules and hasattr(modules.get("django.core.mail"), "outbox")
 
 
 def closing_connections(handler: Any, coroutines: bool = True) -> Any:

@@ -37,11 +37,12 @@ from bunqueue_py.model.failure import (
     type_of_error,
     undecodable_of,
 )
+from bunqueue_py.model.handler_options import Errors, RetryRules
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
-from bunqueue_py.workers.options import Errors, RetryRules, WorkerOptions
+from bunqueue_py.workers.options import WorkerOptions
 
 if TYPE_CHECKING:
     import asyncio

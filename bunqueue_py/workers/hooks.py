@@ -2,43 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager
-from inspect import isasyncgenfunction, iscoroutine, iscoroutinefunction, isgeneratorfunction
+from inspect import iscoroutine, iscoroutinefunction
 from types import TracebackType
 from typing import Any
 
-from bunqueue_py._util.durations import shown
-from bunqueue_py.errors import BunqueueError, UnrecoverableError, ValidationError
+from bunqueue_py.errors import BunqueueError, UnrecoverableError
 from bunqueue_py.model.checks import is_function
-from bunqueue_py.model.import_path import ByPath, Handler
+from bunqueue_py.model.handler_options import (
+    Hook,
+    check_async_hooks,
+    is_async_hook,
+    name_of_function,
+)
+from bunqueue_py.model.import_path import Handler
 from bunqueue_py.workers.outcomes import finishing_steps
-
-Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
-
-
-def checked_hooks(around: object) -> tuple[Hook, ...]:
-    if not isinstance(around, Sequence) or isinstance(around, str):
-        raise ValidationError(f"around must be a list of hooks, not {shown(around)}")
-    for hook in around:
-        if not is_function(isgeneratorfunction, hook) and not _is_async(hook):
-            raise ValidationError(
-                "a hook must be a generator function that takes the job and has one yield, "
-                f"without @contextmanager; not {shown(hook)}"
-            )
-    return tuple(around)
-
-
-def check_async_hooks(hooks: Iterable[Hook], handlers: Iterable[Any]) -> None:
-    """Raises `ValidationError` if an async hook would have to run around a plain function."""
-    for hook in filter(_is_async, hooks):
-        for fn in handlers:
-            # a path is checked by the process that imports it
-            if not isinstance(fn, ByPath) and not is_function(iscoroutinefunction, fn):
-                raise ValidationError(
-                    f"the hook {_name(hook)} is async, but {_name(fn)} is a plain function: make "
-                    "the hook a plain generator, which serves both kinds"
-                )
 
 
 def with_hooks(handler: Any, hooks: Sequence[Hook]) -> Any:
@@ -63,8 +42,8 @@ def _around_function(handler: Handler, hooks: Sequence[Hook]) -> Handler:
             if iscoroutine(result):
                 result.close()
                 raise UnrecoverableError(
-                    f"{_name(handler)} has returned a coroutine, which would run after its hooks "
-                    "have ended: define the handler with async def"
+                    f"{name_of_function(handler)} has returned a coroutine, which would run after "
+                    "its hooks have ended: define the handler with async def"
                 )
             return result
 
@@ -72,7 +51,7 @@ def _around_function(handler: Handler, hooks: Sequence[Hook]) -> Handler:
 
 
 def _around_coroutine(handler: Handler, hooks: Sequence[Hook]) -> Handler:
-    kinds = [(hook, _is_async(hook)) for hook in hooks]
+    kinds = [(hook, is_async_hook(hook)) for hook in hooks]
 
     async def call(job: Any) -> Any:
         returned = _Returned()
@@ -144,7 +123,7 @@ class _HookRun:
             # Python replaces these two when they leave a generator
             is_replaced = isinstance(thrown, (StopIteration, StopAsyncIteration))
             if error is not thrown and not (is_replaced and error.__cause__ is thrown):
-                note = f"Raised by the hook {_name(self._hook)}."
+                note = f"Raised by the hook {name_of_function(self._hook)}."
                 if note not in (notes := getattr(error, "__notes__", [])):
                     vars(error)["__notes__"] = [*notes, note]  # `add_note` needs Python 3.11
                 raise
@@ -153,12 +132,6 @@ class _HookRun:
                 thrown.__traceback__ = trace  # the stored stack trace is to end in the handler
 
     def _misuse(self, what: str) -> BunqueueError:
-        return BunqueueError(f"the hook {_name(self._hook)} {what}; it must yield exactly once")
-
-
-def _is_async(hook: Any) -> bool:
-    return is_function(isasyncgenfunction, hook)
-
-
-def _name(fn: Any) -> str:
-    return getattr(fn, "__qualname__", None) or shown(fn)
+        return BunqueueError(
+            f"the hook {name_of_function(self._hook)} {what}; it must yield exactly once"
+        )

@@ -3,7 +3,7 @@ functions, into one function."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
@@ -24,12 +24,12 @@ from bunqueue_py._util.sync import ExitForkedChild, ThreadPool
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.handler_options import Hook, RetryRules
 from bunqueue_py.model.import_path import ByPath
-from bunqueue_py.model.limits import MAX_PER_WINDOW, RateWindow
+from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
-from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
-from bunqueue_py.workers.hooks import Hook
+from bunqueue_py.types import BatchOptions, Duration, Recycle
 
 MAX_BATCH_SIZE = 10_000
 
@@ -220,15 +220,6 @@ def _is_coroutine_function(fn: Any) -> bool:
 
 MAX_CONCURRENCY = 10_000
 MAX_PREFETCH = 1_000
-ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
-Errors = tuple[type[BaseException], ...]
-
-
-class RetryRules(NamedTuple):
-    """The checked options `retry_on` and `no_retry_on` of a worker or a task."""
-
-    retry_on: Errors | None
-    no_retry_on: Errors | None
 
 
 @dataclass(frozen=True)
@@ -254,25 +245,10 @@ class WorkerOptions:
         return None if self.rate is None else RateWindow(*self.rate)
 
 
-def checked_executor(executor: object) -> str:
-    if executor not in ("thread", "process"):
-        raise ValidationError(f'executor must be "thread" or "process", not {shown(executor)}')
-    return str(executor)
-
-
 def checked_prefetch(prefetch: Any) -> int | None:
     if prefetch == "auto":
         return None
     return checked_int(prefetch, 'prefetch, unless it is "auto",', 1, MAX_PREFETCH)
-
-
-def checked_rate(limit: object) -> tuple[int, int] | None:
-    if limit is None:
-        return None
-    if not isinstance(limit, RateLimit):
-        raise ValidationError(f"rate_limit must be a RateLimit, not {shown(limit)}")
-    max_starts = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
-    return max_starts, to_ms(limit.per, "rate_limit: per", zero=False)
 
 
 def checked_beat(interval: Duration | None, lease_ms: int) -> int:
@@ -291,25 +267,6 @@ def checked_beat(interval: Duration | None, lease_ms: int) -> int:
             f"not {shown(interval)}"
         )
     return beat_ms
-
-
-def checked_retry_rules(retry_on: object, no_retry_on: object) -> RetryRules:
-    return RetryRules(
-        _checked_errors(retry_on, "retry_on"), _checked_errors(no_retry_on, "no_retry_on")
-    )
-
-
-def _checked_errors(value: object, option: str) -> Errors | None:
-    """Checks `retry_on` or `no_retry_on`, which may be one exception class or several."""
-    if value is None:
-        return None
-    classes = (value,) if isinstance(value, type) else value
-    if not isinstance(classes, Sequence) or isinstance(classes, str):
-        raise ValidationError(f"{option} must be exception classes, not {shown(value)}")
-    for cls in classes:
-        if not isinstance(cls, type) or not issubclass(cls, BaseException):
-            raise ValidationError(f"{option} must be exception classes, not {shown(cls)}")
-    return tuple(classes)
 
 
 def checked_recycle(recycle: object) -> Recycle | None:

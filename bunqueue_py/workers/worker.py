@@ -24,28 +24,32 @@ from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationErro
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import DirectMailbox, LogThrottle, log
 from bunqueue_py.model.fail_fast import fail_fast
+from bunqueue_py.model.handler_options import (
+    ErrorClasses,
+    Hook,
+    checked_executor,
+    checked_hooks,
+    checked_rate,
+    checked_retry_rules,
+)
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 from bunqueue_py.workers.django_support import closing_connections
 from bunqueue_py.workers.executor import ExecutorSetup
-from bunqueue_py.workers.hooks import Hook, checked_hooks, with_hooks
+from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
-    ErrorClasses,
     Handler,
     HandlersByName,
     WorkerOptions,
     check_no_generator,
     checked_batch,
     checked_beat,
-    checked_executor,
     checked_handler,
     checked_prefetch,
-    checked_rate,
     checked_recycle,
-    checked_retry_rules,
     parse_paths,
 )
 from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor

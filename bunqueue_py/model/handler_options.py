@@ -1,0 +1,94 @@
+"""The options that both `Worker` and `Tasks` take: retry rules, executor, rate limit and hooks.
+
+They are checked here, so that decorating a task does not import the workers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from typing import Any, NamedTuple
+
+from bunqueue_py._util.durations import shown, to_ms
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_int, is_function
+from bunqueue_py.model.import_path import ByPath
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.types import RateLimit
+
+Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
+ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
+Errors = tuple[type[BaseException], ...]
+
+
+class RetryRules(NamedTuple):
+    """The checked options `retry_on` and `no_retry_on` of a worker or a task."""
+
+    retry_on: Errors | None
+    no_retry_on: Errors | None
+
+
+def checked_retry_rules(retry_on: object, no_retry_on: object) -> RetryRules:
+    return RetryRules(
+        _checked_errors(retry_on, "retry_on"), _checked_errors(no_retry_on, "no_retry_on")
+    )
+
+
+def _checked_errors(value: object, option: str) -> Errors | None:
+    """Checks `retry_on` or `no_retry_on`, which may be one exception class or several."""
+    if value is None:
+        return None
+    classes = (value,) if isinstance(value, type) else value
+    if not isinstance(classes, Sequence) or isinstance(classes, str):
+        raise ValidationError(f"{option} must be exception classes, not {shown(value)}")
+    for cls in classes:
+        if not isinstance(cls, type) or not issubclass(cls, BaseException):
+            raise ValidationError(f"{option} must be exception classes, not {shown(cls)}")
+    return tuple(classes)
+
+
+def checked_executor(executor: object) -> str:
+    if executor not in ("thread", "process"):
+        raise ValidationError(f'executor must be "thread" or "process", not {shown(executor)}')
+    return str(executor)
+
+
+def checked_rate(limit: object) -> tuple[int, int] | None:
+    if limit is None:
+        return None
+    if not isinstance(limit, RateLimit):
+        raise ValidationError(f"rate_limit must be a RateLimit, not {shown(limit)}")
+    max_starts = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
+    return max_starts, to_ms(limit.per, "rate_limit: per", zero=False)
+
+
+def checked_hooks(around: object) -> tuple[Hook, ...]:
+    if not isinstance(around, Sequence) or isinstance(around, str):
+        raise ValidationError(f"around must be a list of hooks, not {shown(around)}")
+    for hook in around:
+        if not is_function(isgeneratorfunction, hook) and not is_async_hook(hook):
+            raise ValidationError(
+                "a hook must be a generator function that takes the job and has one yield, "
+                f"without @contextmanager; not {shown(hook)}"
+            )
+    return tuple(around)
+
+
+def check_async_hooks(hooks: Iterable[Hook], handlers: Iterable[Any]) -> None:
+    """Raises `ValidationError` if an async hook would have to run around a plain function."""
+    for hook in filter(is_async_hook, hooks):
+        for fn in handlers:
+            # a path is checked by the process that imports it
+            if not isinstance(fn, ByPath) and not is_function(iscoroutinefunction, fn):
+                raise ValidationError(
+                    f"the hook {name_of_function(hook)} is async, but {name_of_function(fn)} is a "
+                    "plain function: make the hook a plain generator, which serves both kinds"
+                )
+
+
+def is_async_hook(hook: Any) -> bool:
+    return is_function(isasyncgenfunction, hook)
+
+
+def name_of_function(fn: Any) -> str:
+    return getattr(fn, "__qualname__", None) or shown(fn)
