@@ -214,8 +214,36 @@ def check_no_lock_held() -> None:
         raise LockOrderError(f"foreign code is about to run while {names} is held")
 
 
-def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
-    """Starts a daemon thread named `bunqueue-<name>` and returns it.
+class LibraryThread(threading.Thread):
+    """A thread that this package has started. Its flags say when it may wait for the disk; its name
+    is only for people who read a traceback."""
+
+    never_waits = False
+    """The thread does not wait for a commit even if the journal is full. No caller depends on its
+    changes, and a slow disk must not stop heartbeats."""
+    serves_application = False
+    """The thread makes blocking calls for the application's coroutines. So it waits for a storage
+    that is behind, as a thread of the application would."""
+    slot: Any = None
+    """If the thread runs the handlers of a worker: its `Slot`, a class of a higher layer."""
+
+
+def library_thread() -> LibraryThread | None:
+    """Returns the current thread if this package has started it."""
+    thread = threading.current_thread()
+    return thread if isinstance(thread, LibraryThread) else None
+
+
+def spawn(
+    name: str,
+    target: Callable[[], None],
+    *,
+    never_waits: bool = False,
+    serves_application: bool = False,
+    slot: object = None,
+) -> threading.Thread:
+    """Starts a daemon thread named `bunqueue-<name>` and returns it. `LibraryThread` explains the
+    keywords.
 
     If this raises, because of Ctrl-C for example, `target` is not called: the caller has no thread
     to join then, and a second attempt would start a second one.
@@ -230,7 +258,9 @@ def spawn(name: str, target: Callable[[], None]) -> threading.Thread:
             # a free-threaded Python would pass on the caller's context, and so its transaction
             Context().run(target)
 
-    thread = threading.Thread(target=run, name=f"bunqueue-{name}", daemon=True)
+    thread = LibraryThread(target=run, name=f"bunqueue-{name}", daemon=True)
+    thread.never_waits, thread.serves_application = never_waits, serves_application
+    thread.slot = slot
     try:
         thread.start()
         wanted.append(True)
@@ -313,8 +343,12 @@ child_is_ready = threading.Event()
 
 
 def in_child_of_worker() -> bool:
-    """Whether this process belongs to a worker with `executor="process"`. Its name tells, which is
-    set before the process imports modules of the application."""
+    """Whether this process belongs to a worker with `executor="process"`.
+
+    The process is recognized by its name. The answer is needed while `multiprocessing` imports the
+    main module, before any code of the worker can set a flag. An environment variable would also
+    reach the programs that a handler starts.
+    """
     process = sys.modules.get("multiprocessing.process")
     return process is not None and process.current_process().name.startswith(CHILD_NAME)
 
@@ -333,10 +367,6 @@ def in_multiprocessing_child() -> bool:
 
 
 MAX_THREADS = 32
-AIO_THREAD = "aio"
-"""The threads that make blocking calls for coroutines are named `bunqueue-aio-<n>`. Such a call
-waits for a storage that is behind, like a call on a thread of the application; calls on other
-threads of the library do not."""
 
 _T = TypeVar("_T")
 _Call = tuple["asyncio.AbstractEventLoop", "asyncio.Future[Any]", Callable[[], Any]]
@@ -349,8 +379,11 @@ class ThreadPool:
     the application.
     """
 
-    def __init__(self, name: str = AIO_THREAD, limit: int = MAX_THREADS) -> None:
+    def __init__(
+        self, name: str = "aio", limit: int = MAX_THREADS, *, serves_application: bool = True
+    ) -> None:
         self._name = name
+        self._spawn = partial(spawn, serves_application=serves_application)
         self._limit = limit
         self._lock = make_lock("aio threads", LEAF)
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
@@ -375,7 +408,7 @@ class ThreadPool:
                     self._idle -= 1
                 elif len(self._threads) < self._limit:
                     number = len(self._threads) + 1
-                    self._threads.append(spawn(f"{self._name}-{number}", self._serve))
+                    self._threads.append(self._spawn(f"{self._name}-{number}", self._serve))
         if closed:
             # the manager is closed, so the call raises at once instead of blocking the loop
             return fn()

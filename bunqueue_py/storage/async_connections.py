@@ -108,7 +108,7 @@ class ConnectionBridge:
                 post(_Outcome(error=error))
 
         context = copy_context()
-        spawn("aio-joining", lambda: context.run(serve))
+        spawn("aio-joining", lambda: context.run(serve), serves_application=True)
         try:
             while True:
                 if not self._in_lockstep:

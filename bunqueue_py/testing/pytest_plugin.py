@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from bunqueue_py._util.sync import LibraryThread
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.storage.postgres import is_postgres_address
 from bunqueue_py.testing.harness import Harness
@@ -67,7 +68,7 @@ def no_thread_left(grace: float = _GRACE) -> Iterator[None]:
     ours = [
         thread
         for thread in threading.enumerate()
-        if thread.name.startswith("bunqueue-") and thread not in before
+        if isinstance(thread, LibraryThread) and thread not in before
     ]
     for thread in ours:
         thread.join(grace / len(ours))

@@ -207,7 +207,7 @@ class ThreadExecutor(Executor):
         with self._lock:
             self._live_threads += 1
         try:
-            slot.thread = spawn(f"{self._name}-{number}", partial(self._serve, slot))
+            slot.thread = spawn(f"{self._name}-{number}", partial(self._serve, slot), slot=slot)
         except BaseException:  # the system may refuse another thread; then the worker is closed
             with self._lock:
                 self._live_threads -= 1
@@ -315,8 +315,6 @@ class ThreadExecutor(Executor):
     # -- a slot's thread -----------------------------------------------------------------------
 
     def _serve(self, slot: Slot) -> None:
-        # read by `current_job`, for `JobLogFilter`
-        threading.current_thread().bunqueue_slot = slot  # type: ignore[attr-defined]
         pause_ms = 0
         try:
             while not self.stopping:

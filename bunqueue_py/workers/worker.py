@@ -595,7 +595,9 @@ def _make_executor(
 
         threads, call = None, checked.call
         if isinstance(call, HandlersByName) and call.are_mixed:
-            threads = ThreadPool(f"{setup.name}-hand", options.concurrency)
+            threads = ThreadPool(
+                f"{setup.name}-hand", options.concurrency, serves_application=False
+            )
             call = call.on_threads(threads)
         return AsyncExecutor(setup, setup.tracing.wrap(call), threads)
     if batch is not None and options.prefetch is not None:

@@ -220,7 +220,9 @@ def inserts(bench: Bench) -> list[str]:
     return [text for text in bench.connection.executed if not text.startswith("PRAGMA")]
 
 
-def in_thread(target: Callable[[], object], name: str = "") -> tuple[threading.Thread, list[Any]]:
+def in_thread(
+    target: Callable[[], object], name: str = "", **flags: Any
+) -> tuple[threading.Thread, list[Any]]:
     """A thread that runs it, and where its result or error will be."""
     got: list[Any] = []
 
@@ -231,7 +233,7 @@ def in_thread(target: Callable[[], object], name: str = "") -> tuple[threading.T
             got.append(error)
 
     if name:
-        return spawn(name, run), got
+        return spawn(name, run, **flags), got
     thread = threading.Thread(target=run)
     thread.start()
     return thread, got
@@ -885,17 +887,24 @@ def test_threads_of_workers_wait_beyond_max_unflushed(
     stuck(bench)
     bench.add_many(rows)
 
-    def handler() -> None:
-        threading.current_thread().bunqueue_slot = None  # type: ignore[attr-defined]
-        bench.writer.wait_for_writer()
-
-    thread, got = in_thread(handler, "worker-1")
+    thread, got = in_thread(bench.writer.wait_for_writer, "aio-1", slot=object())
     if rows == 10:
         assert bench.clock.endless.acquire(timeout=60)  # it waits
         assert got == []
         bench.connection.gate.set()
     thread.join(60)
     assert got == [None]
+
+
+def test_a_thread_of_the_application_waits_whatever_its_name(make: Callable[..., Bench]) -> None:
+    bench = make(threaded=True, max_unflushed=10)
+    stuck(bench)
+    bench.add_many(10)
+    thread = threading.Thread(target=bench.writer.wait_for_writer, name="bunqueue-x")
+    thread.start()
+    assert bench.clock.endless.acquire(timeout=60)  # it waits
+    bench.connection.gate.set()
+    thread.join(60)
 
 
 def test_marks_being_written_do_not_shorten_the_interval(bench: Bench) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Job, QueueManager, SerializationError, ValidationError
+from bunqueue_py._util.sync import spawn
 from bunqueue_py.testing import Harness, handler_context, pytest_plugin
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -126,9 +127,8 @@ def test_a_fixture_fails_the_test_that_leaks_a_thread(
     around = played(getattr(pytest_plugin, name), *(() if name == "bunqueue" else (tmp_path,)))
     next(around)
     stop = threading.Event()
-    ours = threading.Thread(target=stop.wait, name="bunqueue-worker-1-0")
-    foreign = threading.Thread(target=stop.wait, name="something else")
-    ours.start()
+    ours = spawn("worker-1-0", stop.wait)
+    foreign = threading.Thread(target=stop.wait, name="bunqueue-of-the-application")
     foreign.start()
     try:
         with pytest.raises(pytest.fail.Exception, match=r"leaves 1 thread.*bunqueue-worker-1-0"):
@@ -146,8 +146,7 @@ def test_a_thread_that_is_about_to_end_is_not_a_leak() -> None:
     next(around)
     manager = QueueManager()
     manager.push("q", delay=3600, ttl=3600)
-    closer = threading.Thread(target=manager.close, name="bunqueue-closer")
-    closer.start()
+    spawn("closer", manager.close)
     assert list(around) == []
 
 

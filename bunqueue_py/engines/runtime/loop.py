@@ -255,7 +255,7 @@ class TaskLoop:
                 return
             alarm.served = True
         try:
-            self._thread = spawn(self._name, self._run)
+            self._thread = spawn(self._name, self._run, never_waits=True)
         except BaseException:  # the system has no more threads now: the next `start` tries again
             alarm.served, alarm.needs_start = False, True
             raise
