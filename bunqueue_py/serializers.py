@@ -17,9 +17,9 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
-from bunqueue_py._util.durations import shown
 from bunqueue_py._util.json_tags import MAX_DEPTH, Tags, brief, type_text
 from bunqueue_py._util.models import is_model
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import SerializationError, ValidationError
 
 __all__ = ["MAX_DEPTH", "JsonSerializer", "PickleSerializer", "Serializer"]

@@ -6,10 +6,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
+from os import PathLike
 from typing import Literal, NamedTuple
 
 Duration = int | float | timedelta
 """Seconds (`int` or `float`) or a `timedelta`; rounded up to a millisecond."""
+
+PathInput = str | bytes | PathLike[str] | PathLike[bytes]
+"""The path of a file."""
 
 
 class AnyGroup(Enum):

@@ -4,11 +4,11 @@ integer milliseconds used inside."""
 from __future__ import annotations
 
 import math
-import os
 from datetime import datetime, timedelta, timezone
 from functools import cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Duration
 
@@ -18,25 +18,6 @@ MAX_DURATION_MS = 36_500 * 86_400_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MICROSECOND = timedelta(microseconds=1)
 _MAX_SECONDS = MAX_DURATION_MS / 1000
-_MAX_PATH = 512
-"""The longest path that SQLite opens."""
-
-
-def shown(value: object) -> str:
-    """A `repr` for error messages: never raises, is cut at 120 characters, and leaves out the
-    password of a URL. An absolute path is not cut, since the file's name is at its end."""
-    try:
-        text = repr(value)
-    # the application's __repr__: an error message must not raise another error
-    except Exception as error:
-        text = f"<{type(value).__name__} whose repr raised {type(error).__name__}>"
-    before, mark, address = text.partition("://")
-    if "@" in address:
-        text = f"{before}{mark}...{address[address.rfind('@') :]}"
-    is_path = type(value) is str and len(value) <= _MAX_PATH and os.path.isabs(value)
-    if len(text) > 120 and not is_path:
-        text = text[:117] + "..."
-    return text.encode("utf-8", "backslashreplace").decode()
 
 
 def to_ms(value: Duration, option: str, *, zero: bool = True) -> int:

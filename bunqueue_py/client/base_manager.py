@@ -13,7 +13,8 @@ from weakref import WeakSet
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import ms_to_datetime, shown, timeout_to_ms, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, timeout_to_ms, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.queue_operations import QueueOperations, identify, name_of_queue

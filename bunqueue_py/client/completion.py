@@ -9,7 +9,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, TypeVar
 
-from bunqueue_py._util.durations import shown, timeout_to_ms
+from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import (

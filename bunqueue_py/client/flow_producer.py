@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.job import Job, SearchResult

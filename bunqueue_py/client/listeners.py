@@ -12,7 +12,8 @@ from types import BuiltinMethodType, MethodType
 from typing import Any, Generic, TypeVar, overload
 from weakref import WeakSet
 
-from bunqueue_py._util.durations import shown, timeout_to_ms
+from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.clock import Clock

@@ -9,7 +9,8 @@ from typing import Any, Literal
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import MAX_DURATION_MS, shown
+from bunqueue_py._util.durations import MAX_DURATION_MS
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.errors import ValidationError

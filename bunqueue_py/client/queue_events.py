@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 from typing_extensions import Self
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import LEAF, WORKER, make_lock
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import ALL, Emitter, Listeners, check_process

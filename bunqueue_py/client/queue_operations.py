@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import ms_to_datetime, optional_datetime, shown, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import DlqEntry, Job, UncommittedJob, dlq_entry
 from bunqueue_py.model.limits import MAX_PER_WINDOW

@@ -10,7 +10,7 @@ import os
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.queue import check_defaults, merged_options
 from bunqueue_py.django.packages import invalid_task_errors
 from bunqueue_py.django.results import import_task, through_json

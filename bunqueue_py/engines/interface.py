@@ -19,8 +19,7 @@ from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.serializers import Serializer
-from bunqueue_py.storage.sqlite.paths import PathInput
-from bunqueue_py.types import ANY, Duration, GroupChoice, Report
+from bunqueue_py.types import ANY, Duration, GroupChoice, PathInput, Report
 
 _T = TypeVar("_T")
 

@@ -7,7 +7,7 @@ from inspect import iscoroutinefunction
 from itertools import islice
 from typing import Any
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.failure import bounded
 

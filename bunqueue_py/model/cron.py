@@ -15,7 +15,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 from zoneinfo import available_timezones
 
-from bunqueue_py._util.durations import find_zone, shown
+from bunqueue_py._util.durations import find_zone
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import CronError, CronExtraError, ValidationError
 
 if TYPE_CHECKING:

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from bunqueue_py._util.durations import optional_datetime, shown
+from bunqueue_py._util.durations import optional_datetime
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import JobCounts, LimitStatus
 

@@ -9,7 +9,7 @@ from typing import Any, Generic
 
 from typing_extensions import TypeVar, Unpack
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import FlowError, ValidationError
 from bunqueue_py.model.checks import checked_queue_name, read_past
 from bunqueue_py.model.links import checked_policy

@@ -9,7 +9,8 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import shown, to_ms
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_int, is_function
 from bunqueue_py.model.import_path import ByPath

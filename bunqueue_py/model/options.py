@@ -13,7 +13,8 @@ from typing import Any, Literal, NamedTuple, TypedDict
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, shown, to_ms
+from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import MAX_NAME
 from bunqueue_py.model.checks import checked_bool as checked_bool

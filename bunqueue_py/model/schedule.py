@@ -10,7 +10,8 @@ from datetime import datetime
 from types import NoneType
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import ms_to_datetime, optional_datetime, shown, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, optional_datetime, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_bool, checked_int, checked_name
 from bunqueue_py.model.codec import LIMIT

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from typing_extensions import TypedDict
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.job import JobRecord
 

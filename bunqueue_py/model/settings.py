@@ -7,7 +7,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from bunqueue_py._util.durations import datetime_to_ms, shown, to_ms
+from bunqueue_py._util.durations import datetime_to_ms, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import checked_bool, checked_int

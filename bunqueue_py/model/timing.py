@@ -10,7 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, shown, to_ms
+from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import on_main_thread
 from bunqueue_py.errors import CronError, ValidationError
 from bunqueue_py.model.checks import checked_int

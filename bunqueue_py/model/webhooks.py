@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_choices, checked_name
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 
-from bunqueue_py._util.durations import shown, to_ms
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_bool, checked_int
 from bunqueue_py.types import Duration

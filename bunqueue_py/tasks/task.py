@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, ov
 
 from typing_extensions import Self, TypeVar, Unpack
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.completion import WINDOW
 from bunqueue_py.client.queue import merged_options
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError

@@ -16,7 +16,7 @@ from importlib import import_module
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.errors import (

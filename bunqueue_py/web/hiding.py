@@ -14,8 +14,8 @@ from json.encoder import encode_basestring
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.display import HIDDEN, as_json_value, with_error_type
-from bunqueue_py._util.durations import shown
 from bunqueue_py._util.json_tags import for_display
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import BunqueueError, JobNotFoundError, SerializationError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded

@@ -10,7 +10,8 @@ from operator import attrgetter
 from typing import Any, TypeVar
 
 from bunqueue_py._util.display import counted
-from bunqueue_py._util.durations import datetime_to_ms, shown
+from bunqueue_py._util.durations import datetime_to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError

@@ -28,7 +28,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar
 
 from bunqueue_py import errors
 from bunqueue_py._util import logs, windows
-from bunqueue_py._util.durations import ms_to_datetime, shown, to_ms
+from bunqueue_py._util.durations import ms_to_datetime, to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import (
     CONNECTION,
     MANAGER,

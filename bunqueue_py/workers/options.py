@@ -19,7 +19,8 @@ from inspect import (
 from types import FunctionType, MethodType
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import shown, to_ms
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import ExitForkedChild, ThreadPool
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job

@@ -17,7 +17,7 @@ from typing import Any, cast, get_args
 
 from typing_extensions import assert_never
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import CHILD_NAME, CONNECTION, make_lock
 from bunqueue_py.client.default_manager import declared_files
 from bunqueue_py.engines.interface import Engine

@@ -43,8 +43,7 @@ from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
 from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.storage.postgres import PostgresStorage
-from bunqueue_py.storage.sqlite.paths import PathInput
-from bunqueue_py.types import ANY, Report
+from bunqueue_py.types import ANY, PathInput, Report
 
 _log = logging.getLogger("bunqueue_py.postgres")
 

@@ -16,7 +16,7 @@ from functools import lru_cache, partial
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, SystemClock, SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
@@ -48,10 +48,10 @@ from bunqueue_py.storage.sqlite import journal
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.storage.sqlite.database import open_database, read_meta
 from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
-from bunqueue_py.storage.sqlite.paths import PathInput, absolute
+from bunqueue_py.storage.sqlite.paths import absolute
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
-from bunqueue_py.types import JobState
+from bunqueue_py.types import JobState, PathInput
 
 BATCH_ROWS = 1_000
 BATCH_BYTES = 4 * 1024 * 1024

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig, Periods
 from bunqueue_py.engines.runtime.alarms import Alarm, DueTime, TaskRegistry

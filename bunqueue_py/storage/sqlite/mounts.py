@@ -12,7 +12,7 @@ import sys
 from contextlib import suppress
 
 from bunqueue_py._util import forks
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 
 if sys.platform == "linux":
     import fcntl

@@ -15,7 +15,7 @@ from contextlib import closing, suppress
 from itertools import count
 from typing import NamedTuple
 
-from bunqueue_py._util.durations import shown
+from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
 from bunqueue_py.model.options import Options
