@@ -52,16 +52,21 @@ union all
 select oid, 'function', oid::regprocedure::text, proname, proowner,
   coalesce(proacl, acldefault('f', proowner))
 from pg_proc where pronamespace = $1::regnamespace
+union all
+select t.oid, 'type', t.oid::regtype::text, typname, typowner,
+  coalesce(typacl, acldefault('T', typowner))
+from pg_class c join pg_type t on t.oid = reltype
+where relnamespace = $1::regnamespace and relkind = 'c'
 """
 
-# Returns statements that give each new object the owner and the grants of `job`, `positions` or
-# `add_ready_job`, whichever is of its kind. $2 lists the objects that are not new.
+# Returns statements that give each new object the owner and the grants of `job`, `positions`,
+# `add_ready_job` or `sent_job`, whichever is of its kind. $2 lists the objects that are not new.
 # Tables come before sequences, because an identity sequence changes its owner only with its table.
 _INHERIT = f"""
 with objects as ({_OBJECTS})
 select string_agg(statement, ';' order by new.kind desc, new.oid, step)
 from objects new join objects old on old.kind = new.kind
-  and old.short_name in ('job', 'positions', 'add_ready_job'), lateral (
+  and old.short_name in ('job', 'positions', 'add_ready_job', 'sent_job'), lateral (
   select 1, format('alter %s %s owner to %s', new.kind, new.name, old.owner::regrole)
   where new.owner <> old.owner
   union all

@@ -125,6 +125,21 @@ def test_new_objects_inherit_the_grants(as_app, storage, later_release, sql, sch
     )
 
 
+def test_a_new_type_inherits_the_owner(address, storage, schema, sql, later_release):
+    role = f"{schema}_owner"
+    sql(f"create role {role}; create schema {schema} authorization {role}")
+    try:
+        open_once(PostgresStorage(with_role(address, role), schema=schema))
+        with later_release("create type ticket as (number int);"):
+            open_once(storage)
+        query = (
+            f"select typowner::regrole::text from pg_type where oid = '{schema}.ticket'::regtype"
+        )
+        assert value(sql, query) == role
+    finally:
+        sql(f"drop owned by {role} cascade; drop role {role}")
+
+
 def test_the_owner_can_still_upgrade_after_a_superuser_has(
     address, storage, schema, sql, later_release
 ):

@@ -10,6 +10,7 @@ DIGESTS = {
     (2, 0): "b4e33643e335c91b",
     (2, 1): "2ce4bf6d4bf3c178",
     (2, 2): "6933d58023bcd570",
+    (2, 3): "d875040902a2459d",
 }
 """By version and revision, of all SQL without comments and layout. Never change an entry."""
 

@@ -1,4 +1,4 @@
--- Handing out jobs.
+-- Handing out jobs to workers. `claim`, at the end of this file, is the entry point.
 
 -- Makes delayed jobs ready whose time has come; returns how many.
 create or replace function _promote_due(queue_name text, most int) returns int language plpgsql as $$
@@ -20,12 +20,16 @@ begin
   return coalesce(cardinality(ids), 0);
 end $$;
 
--- Before a listing. Returns a position that all jobs so far are below, or null if more are due.
+-- Prepares a listing by making due jobs ready. Returns a position that is higher than that of every
+-- existing job, so that the listing can leave out later arrivals. Returns null if more jobs may be
+-- due, and the caller must call again.
 create or replace function prepare_listing(queue_name text) returns bigint language sql as $$
   select _commit_lazily();
   select case when _promote_due(queue_name, 5000) < 5000 then nextval('positions') end
 $$;
 
+-- Each job with its `candidate`: id, group, `seq` if it is in line, whether its ttl has expired,
+-- and whether it has a deadline and so must not be prefetched.
 select _define_view('claimable', $$
 select queue, grp, state, in_line, rank, place, seq, (
   id, grp, case when in_line then seq end,
@@ -33,41 +37,40 @@ select queue, grp, state, in_line, rank, place, seq, (
   due_ms is not null or options ? 'timeout_ms'
 )::candidate as candidate from job$$);
 
--- Locks the next jobs without a group. Among the `in_line` jobs it begins after `past`: while any
--- transaction stays open, the dead entries of all jobs claimed since then remain at the head of the
--- index.
-create or replace function _next_plain(queue_name text, most int, past bigint) returns candidate[] language plpgsql as $$
-declare
-  locked candidate[];
+-- Locks the next jobs without a group. The search among the `in_line` jobs begins after `after_seq`,
+-- because the index keeps a dead entry for each claimed job as long as an older transaction is open.
+-- A search from the head of the index would have to read all those entries.
+create or replace function _lock_ungrouped(queue_name text, wanted int, after_seq bigint)
+returns candidate[] language plpgsql as $$
 begin
-  select array(select candidate from (
+  return array(select candidate from (
     select * from (
-      select candidate, rank, place, seq from claimable where queue = queue_name and in_line and seq > past
-      order by seq limit most for no key update skip locked) lined
+      select candidate, rank, place, seq from claimable where queue = queue_name and in_line and seq > after_seq
+      order by seq limit wanted for no key update skip locked) lined
     union all
     select * from (
       select candidate, rank, place, seq from claimable
       where queue = queue_name and state <= 'prioritized' and grp is null and not in_line
-      order by rank, place, seq limit most for no key update skip locked) others
-  ) both_kinds order by rank, place, seq) into locked;
-  return locked;
+      order by rank, place, seq limit wanted for no key update skip locked) others
+  ) both_kinds order by rank, place, seq);
 end $$;
 
--- Locks the next jobs of these groups: whole rounds of one job from each.
-create or replace function _next_grouped(q queue, names text[], most int) returns candidate[] language plpgsql as $$
+-- Locks the next jobs of these groups, and returns them in rounds of one job from each group.
+create or replace function _lock_grouped(q queue, group_names text[], wanted int)
+returns candidate[] language plpgsql as $$
 begin
   return array(
-    select j.candidate from unnest(names) with ordinality turn (name, n), lateral (
+    select j.candidate from unnest(group_names) with ordinality turn (name, n), lateral (
       select candidate, row_number() over () round from (
         select candidate from claimable where queue = q.name and grp = turn.name and state <= 'prioritized'
         order by rank, place, seq
-        limit least(most / cardinality(names), (
+        limit least(wanted / cardinality(group_names), (
           select _room(lane, q.group_concurrency) from lane where queue = q.name and lane.name = turn.name))
         for no key update skip locked) locked) j
     order by j.round, turn.n);
 end $$;
 
--- Makes locked jobs active. They follow `before` others of the same claim.
+-- Makes locked jobs active. `before` is the number of jobs that the same claim has started already.
 create or replace function _start(
   queue_name text, ids text[], before int, tokens text, lease bigint, holder text, prefetch boolean
 ) returns void language plpgsql as $$
@@ -100,7 +103,7 @@ begin
     or exists (select from lane where queue = queue_name and opens_ms <= _now());
 end $$;
 
--- When a delay or limit will next let a job of the queue start.
+-- The next time at which the end of a delay or of a limit lets a job of the queue start.
 create or replace function _next_start(q queue) returns bigint language plpgsql as $$
 declare
   opens bigint;
@@ -115,8 +118,8 @@ begin
     (select min(opens_ms) from lane where queue = q.name));
 end $$;
 
--- Those of the queues in which a claim may find a job, now or within `soon` ms. Limits are left to
--- the claim, which also learns how long to wait.
+-- Returns the queues in which a claim may find a job, now or within `soon` ms. This function
+-- ignores limits: the claim checks them, and tells its caller how long to wait.
 create or replace function queues_with_work(names jsonb, soon bigint) returns text[] language plpgsql stable as $$
 begin
   return array(
@@ -126,115 +129,155 @@ begin
       or exists (select from job where queue = wanted and state = 'delayed' and run_at_ms <= _now() + soon offset 0)));
 end $$;
 
--- Starts up to `most` jobs: those without a group first, then the groups round-robin. `again`:
--- there may be more, although no call will announce them.
-create or replace function _take(
-  q queue, most int, only_group text, tokens text, lease bigint, holder text, prefetch boolean,
-  inout past bigint, out taken text[], out again boolean
-) language plpgsql as $$
-declare
-  grouped boolean := coalesce(only_group <> '', false);
-  has_lanes boolean := false;
-  expired int := 0;
-  expired_before int;
-  locked candidate[];
-  c candidate;
-  ids text[];
-  turns text[];
-  served text[];
-  -- groups whose ready jobs other calls have locked
-  fruitless text[] := '{}';
+-- Whether the queue or one of its groups has a concurrency limit or a rate limit.
+create or replace function _has_limits(q queue) returns boolean language plpgsql as $$
 begin
-  taken := '{}';
-  again := false;
-  if prefetch and most > 1 then
-    if q.group_concurrency is not null
-        or exists (select from lane where queue = q.name and coalesce(concurrency, max_starts) is not null) then
-      -- prefetched jobs would count as running
-      most := 1;
-    end if;
-  end if;
-  while cardinality(taken) < most and not again loop
-    if not grouped then
-      locked := _next_plain(q.name, most - cardinality(taken), past);
-    elsif not has_lanes then
-      exit when only_group = '' or not _has_group_work(q.name);
-      perform _lock_lanes(q);
-      has_lanes := true;
-      continue;
-    else
-      turns := array(
-        select name from lane where queue = q.name and turn is not null and (name = only_group) is not false
-          and name <> all(fruitless)
-        order by turn limit most - cardinality(taken));
-      again := turns = '{}' and fruitless <> '{}';
-      exit when turns = '{}';
-      locked := _next_grouped(q, turns, most - cardinality(taken));
-      fruitless := fruitless || case when locked = '{}' then turns end;
-    end if;
-
-    ids := '{}';
-    served := '{}';
-    expired_before := expired;
-    foreach c in array locked loop
-      if c.expired then
-        perform _expire(_find(c.id));
-        expired := expired + 1;
-        again := expired >= 1000;
-        -- its group has not had its turn
-        exit when grouped;
-        continue;
-      elsif prefetch and c.runs_alone then
-        -- its timeout would run while it waits for its handler
-        most := greatest(1, cardinality(taken) + cardinality(ids));
-      end if;
-      -- Expired jobs count: beyond the number asked for, a job that is not locked may come first.
-      if cardinality(taken) + cardinality(ids) + expired - expired_before >= most then
-        -- other claims may have skipped it
-        perform _note('ready', q.name);
-        exit;
-      end if;
-      ids := ids || c.id;
-      served := served || c.grp;
-      past := coalesce(c.line_seq, past);
-    end loop;
-    if ids <> '{}' then
-      if has_lanes or q.limited then
-        -- a run that has made room may have ended since the limit scopes were locked
-        perform _read_clock();
-      end if;
-      perform _start(q.name, ids, cardinality(taken), tokens, lease, holder, prefetch);
-      taken := taken || ids;
-    end if;
-
-    if grouped then
-      perform _count_starts(q.name, served);
-      perform _update_turns(q, served, only_group is null);
-      perform _update_turns(q, array(select unnest(turns) except select unnest(served)));
-    elsif cardinality(taken) < most and cardinality(ids) = cardinality(locked) then
-      -- a job may have been committed late, ahead of `past`. A claim that has jobs need not care
-      grouped := past = 0 or taken <> '{}';
-      past := case when grouped then past else 0 end;
-    end if;
-  end loop;
+  return q.group_concurrency is not null
+    or exists (select from lane where queue = q.name and coalesce(concurrency, max_starts) is not null);
 end $$;
 
--- `only_group`: null for any job, '' for those without a group. The tokens are `tokens` and a number.
--- A last row without an id has [`past` for the next claim, time to wait, notes].
+-- How many more jobs the claim should look for.
+create or replace function _still_wanted(c claim_state) returns int language sql immutable as $$
+  select case when c.stopped_early then 0 else c.wanted - cardinality(c.started_ids) end
+$$;
+
+-- Goes through the locked jobs in order: fails the expired ones, and starts the others until the
+-- claim has enough.
+create or replace function _start_candidates(q queue, c claim_state, locked candidate[], grouped boolean)
+returns claim_state language plpgsql as $$
+declare
+  next_job candidate;
+  ids text[] := '{}';
+  expired_now int := 0;
+begin
+  foreach next_job in array locked loop
+    if next_job.expired then
+      perform _expire(_find(next_job.id));
+      expired_now := expired_now + 1;
+      c.expired_count := c.expired_count + 1;
+      -- A backlog of expired jobs must not make one call long.
+      c.stopped_early := c.expired_count >= 1000;
+      -- The group of the expired job keeps its turn, so the groups behind it must wait for the next round.
+      exit when grouped;
+      continue;
+    elsif c.prefetch and next_job.runs_alone then
+      -- The job's timeout or ttl would run while it waits in the worker, so it is only claimed alone.
+      c.wanted := greatest(1, cardinality(c.started_ids) + cardinality(ids));
+    end if;
+    -- Expired jobs count here, because `locked` is in the queue's order only up to the number of jobs
+    -- that were asked for. Beyond that number, a job that was not locked may come first.
+    if cardinality(c.started_ids) + cardinality(ids) + expired_now >= c.wanted then
+      -- Other claims may have skipped the remaining jobs because of our locks, so wake those claims.
+      perform _note('ready', q.name);
+      exit;
+    end if;
+    ids := ids || next_job.id;
+    c.last_seq := coalesce(next_job.line_seq, c.last_seq);
+  end loop;
+  if ids <> '{}' then
+    if grouped or q.limited then
+      -- These jobs may use the place of a run that ended after the clock was last read. With the old
+      -- time, the runs would seem to overlap and exceed the limit.
+      perform _read_clock();
+    end if;
+    perform _start(q.name, ids, cardinality(c.started_ids), c.token_prefix, c.lease_ms, c.holder, c.prefetch);
+    c.started_ids := c.started_ids || ids;
+  end if;
+  return c;
+end $$;
+
+-- Starts jobs without a group, until the claim has enough or no more are ready.
+create or replace function _claim_ungrouped(q queue, c claim_state) returns claim_state language plpgsql as $$
+declare
+  locked candidate[];
+  started_before int;
+begin
+  while _still_wanted(c) > 0 loop
+    locked := _lock_ungrouped(q.name, _still_wanted(c), c.last_seq);
+    started_before := cardinality(c.started_ids);
+    c := _start_candidates(q, c, locked, grouped => false);
+    if cardinality(c.started_ids) - started_before = cardinality(locked) then
+      -- No job has expired, so another round would find nothing new after `last_seq`. But a job with a
+      -- lower `seq` may have been committed late, so a claim without any job searches again from the head.
+      exit when c.started_ids <> '{}' or c.last_seq = 0;
+      c.last_seq := 0;
+    end if;
+  end loop;
+  return c;
+end $$;
+
+-- Starts jobs of the groups, round-robin, until the claim has enough or no group may start a job.
+-- With `only_group`, it starts jobs of that group only.
+create or replace function _claim_grouped(q queue, c claim_state, only_group text)
+returns claim_state language plpgsql as $$
+declare
+  next_groups text[];
+  served_groups text[];
+  -- Other calls have locked all ready jobs of these groups.
+  busy_groups text[] := '{}';
+  locked candidate[];
+  started_before int;
+begin
+  perform _lock_lanes(q);
+  while _still_wanted(c) > 0 loop
+    next_groups := array(
+      select name from lane where queue = q.name and turn is not null and (name = only_group) is not false
+        and name <> all(busy_groups)
+      order by turn limit _still_wanted(c));
+    if next_groups = '{}' then
+      c.stopped_early := busy_groups <> '{}';
+      exit;
+    end if;
+    locked := _lock_grouped(q, next_groups, _still_wanted(c));
+    if locked = '{}' then
+      busy_groups := busy_groups || next_groups;
+    end if;
+    started_before := cardinality(c.started_ids);
+    c := _start_candidates(q, c, locked, grouped => true);
+    served_groups := array(select grp from unnest(locked[:cardinality(c.started_ids) - started_before]));
+    perform _count_starts(q.name, served_groups);
+    perform _update_turns(q, served_groups, served => only_group is null);
+    perform _update_turns(q, array(select unnest(next_groups) except select unnest(served_groups)));
+  end loop;
+  return c;
+end $$;
+
+-- Starts the jobs that the claim asks for: first those without a group, then those of the groups.
+create or replace function _claim_ready(q queue, c claim_state, only_group text)
+returns claim_state language plpgsql as $$
+begin
+  if c.prefetch and c.wanted > 1 and _has_limits(q) then
+    -- Prefetched jobs would count against the limits before they run.
+    c.wanted := 1;
+  end if;
+  if only_group is null or only_group = '' then
+    c := _claim_ungrouped(q, c);
+  end if;
+  if only_group is distinct from '' and _still_wanted(c) > 0 and _has_group_work(q.name) then
+    c := _claim_grouped(q, c, only_group);
+  end if;
+  return c;
+end $$;
+
+-- Starts up to `most` jobs, and returns a row for each. `only_group` is null for any job, and '' for
+-- jobs without a group. `tokens` and `past` are the `token_prefix` and `last_seq` of `claim_state`.
+-- `sent_before` means that Python repeats this call because the reply was lost.
+-- The last row has no id. Its fields are [`past` for the next claim, time to wait, notes].
 create or replace function claim(
   queue_name text, most int, only_group text, tokens text, lease bigint, holder text, prefetch boolean,
   past bigint, sent_before boolean
 ) returns setof sent_job language plpgsql as $$
 declare
   q queue;
-  own lane;
-  took record;
+  queue_lane lane;
+  c claim_state := (most, tokens, lease, holder, prefetch, past, '{}'::text[], 0, false)::claim_state;
   taken text[] := '{}';
   wait bigint;
 begin
   if sent_before then
     perform _lock_settings(queue_name);
-    -- their leases have run while the reply was awaited
+    -- The first call may have started jobs. Return those jobs, and renew their leases, which have
+    -- been running while Python waited for the reply.
     taken := renew_runs((select jsonb_object_agg(id, token) from listed
       where queue = queue_name and state = 'active' and starts_with(token, tokens)));
   end if;
@@ -243,16 +286,15 @@ begin
   if q.paused_ms is null and taken = '{}' then
     if q.limited then
       perform _lock_lanes(q);
-      select * into own from lane where queue = queue_name and name = '';
-      most := least(most, _room(own));
+      select * into queue_lane from lane where queue = queue_name and name = '';
+      c.wanted := least(c.wanted, _room(queue_lane));
     end if;
-    perform _promote_due(queue_name, greatest(most, 512 * least(most + 1, 16)));
-    took := _take(q, most, only_group, tokens, lease, holder, prefetch, past);
-    taken := took.taken;
-    past := took.past;
+    perform _promote_due(queue_name, greatest(c.wanted, 512 * least(c.wanted + 1, 16)));
+    c := _claim_ready(q, c, only_group);
+    taken := c.started_ids;
     if taken = '{}' then
-      wait := case when took.again then 0 else _next_start(q) - _now() end;
-    elsif own.max_starts is not null then
+      wait := case when c.stopped_early then 0 else _next_start(q) - _now() end;
+    elsif queue_lane.max_starts is not null then
       perform _count_starts(queue_name, array_fill(''::text, array[cardinality(taken)]));
     end if;
   end if;
@@ -263,5 +305,5 @@ begin
     from (select id, token, data, fields from shown where id = any(taken) order by arrival offset 0) j,
       lateral (select octet_length(data) + octet_length(fields) <= 98304 / cardinality(taken) fits) size;
   end if;
-  return next (null, null, null, jsonb_build_array(past, wait, _settle()))::sent_job;
+  return next (null, null, null, jsonb_build_array(c.last_seq, wait, _settle()))::sent_job;
 end $$;
