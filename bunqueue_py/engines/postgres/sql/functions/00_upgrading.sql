@@ -1,4 +1,4 @@
--- What only an upgrade calls.
+-- Functions that only an upgrade calls.
 
 -- Creates or replaces a view, unless it has that definition already. Replacing a view locks out every
 -- call that uses the view, until the upgrade commits.

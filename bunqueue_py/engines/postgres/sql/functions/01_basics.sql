@@ -1,5 +1,7 @@
--- Helpers for all other functions. Python calls only the functions without a leading underscore;
--- `schema.py` gives these their search path and planner settings.
+-- Helpers for all other functions. Python calls only the functions without a leading underscore,
+-- and `upgrade.py` gives those their search path and planner settings. In all files, `j` is a job,
+-- `q` a queue and `l` a lane. Parameters keep their names, because PostgreSQL cannot rename them in
+-- place.
 
 create or replace function _now() returns bigint language sql stable as $$
   select coalesce(
@@ -27,7 +29,7 @@ create or replace function _lock_id(purpose text, subject text) returns bigint l
   select hashtextextended(current_schema()::text || ' ' || purpose || ' ' || subject, 0)
 $$;
 
--- An exception of `errors.py`, with its keyword arguments.
+-- Describes an exception of `errors.py` with its keyword arguments, so that Python can raise it.
 create or replace function _error(class text, message text, attributes jsonb default '{}')
 returns jsonb language sql stable as $$
   select jsonb_build_object('class', class, 'message', message, 'attributes', attributes)
@@ -38,12 +40,14 @@ begin
   raise exception using errcode = 'BQ001', message = error->>'message', detail = error::text;
 end $$;
 
--- The first %s of the message is the job's id.
+-- Raises an error about a job. The first %s of the message is the job's id, and the second is
+-- `more`.
 create or replace function _raise_about(job_id text, class text, message text, more text default '')
 returns void language sql as $$
   select _raise(_error(class, format(message, job_id, more), jsonb_build_object('job_id', job_id)))
 $$;
 
+-- The last `most` items of a JSON array.
 create or replace function _last(items jsonb, most int) returns jsonb language sql immutable as $$
   select case when jsonb_array_length(items) <= most then items
     else jsonb_path_query_array(items, '$[last - $n + 1 to last]', jsonb_set('{}', '{n}', most::text::jsonb)) end
@@ -54,13 +58,15 @@ begin
   return array(select jsonb_array_elements_text(items));
 end $$;
 
--- Notes something for the end of the call, once: for `_settle`, or for Python after the commit.
+-- Adds a note to the current call, unless the call has that note already. `_settle` reads the notes
+-- at the end of the call, and Python reads them after the commit.
 create or replace function _note(kind text, subject anyelement) returns void language plpgsql as $$
 declare
   notes text := coalesce(current_setting('bunqueue.notes', true), '');
   note text := ',' || jsonb_build_array(kind, subject)::text;
 begin
-  -- notes about single jobs only feed the log or save a poll, so a huge call may drop some
+  -- A very large call may drop notes about single jobs. Such a note only causes a log line, or
+  -- tells a process what its next poll would find anyway.
   if (octet_length(notes) < 200000 or kind not in ('failure', 'ended', 'outcome'))
       and strpos(notes, note) = 0 then
     notes := set_config('bunqueue.notes', notes || note, true);
@@ -71,6 +77,7 @@ create or replace function _notes() returns jsonb language sql as $$
   select ('[' || substr(coalesce(current_setting('bunqueue.notes', true), ''), 2) || ']')::jsonb
 $$;
 
+-- Whether any listener or webhook wants events of this type from this queue.
 create or replace function _is_heard(queue_name text, event_type text) returns boolean language plpgsql as $$
 begin
   return exists (select from interest where type = event_type and queue in (queue_name, ''));
@@ -84,7 +91,7 @@ begin
   end if;
 end $$;
 
--- The caller has checked `_is_heard`.
+-- Emits the event for each of the jobs. The caller must check `_is_heard` first.
 create or replace function _emit_each(queue_name text, event_type text, ids text[], more jsonb default null)
 returns void language plpgsql as $$
 begin
@@ -135,8 +142,9 @@ begin
         perform _note('ready', queue_name);
       end if;
       if _is_heard(queue_name, 'empty') then
-        -- or the last two jobs, ending at once, would each see the other one running. An
-        -- application ends no run, and would keep the lock until it commits
+        -- Without this lock, the last two jobs could end at once and each see the other one
+        -- running, so neither would emit `empty`. A transaction of the application (`joined`) ends
+        -- no run, and must not take the lock because it would keep it until its commit.
         perform pg_advisory_xact_lock(_lock_id('empty', queue_name)) where not joined;
         if is_idle(queue_name) then
           perform _emit(queue_name, 'empty');
@@ -147,7 +155,8 @@ begin
   return _notes();
 end $$;
 
--- Wraps every call that changes something. A call that may be made twice has no id.
+-- Wraps a call that changes something: stores its reply as a receipt, and settles its notes. A call
+-- that is safe to repeat has no `call_id` and gets no receipt.
 create or replace function finish(sent bigint, call_id text, reply jsonb) returns text language plpgsql as $$
 begin
   if call_id is not null then

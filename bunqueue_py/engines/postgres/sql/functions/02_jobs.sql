@@ -21,7 +21,7 @@ returns job_state language sql stable as $$
   select case when state = 'delayed' then _pending_state(priority, run_at > _now()) else state end
 $$;
 
--- When the current run times out, or counts as lost.
+-- The time at which the current run times out or counts as lost.
 create or replace function _run_deadline(
   queue_name text, options jsonb, started bigint, beat bigint, lease bigint, suspected_until bigint
 ) returns bigint language plpgsql as $$
@@ -46,7 +46,8 @@ returns bigint language sql immutable as $$
     then coalesce((extras->'retried')::bigint, created) + (options->'ttl_ms')::bigint end
 $$;
 
--- true, [count, age], or null
+-- The job's `remove_on_complete` or `remove_on_fail`, whichever applies: true, [count, age], or
+-- null.
 create or replace function _retention(j job) returns jsonb language sql immutable as $$
   select j.options->(case j.state when 'completed' then 'remove_on_complete' when 'failed' then 'remove_on_fail' end)
 $$;
@@ -55,7 +56,8 @@ create or replace function _kept_count(retention jsonb) returns int language sql
   select (nullif(retention, 'true')->>0)::int
 $$;
 
--- `letter` is [since, expires, next retry, automatic retries].
+-- When a finished job is to be deleted. For a dead letter, `extras.letter` is [dead since, expires
+-- at, next automatic retry at, number of automatic retries].
 create or replace function _deletion_time(j job) returns bigint language sql immutable as $$
   select least(j.entered_ms + (_retention(j)->>1)::bigint, (j.extras#>>'{letter,1}')::bigint)
 $$;
@@ -93,7 +95,7 @@ begin
   end if;
 end $$;
 
--- The job, locked. Raises if there is none, or none in that queue.
+-- Locks and returns the job. Raises if the job does not exist or is in another queue.
 create or replace function _find(job_id text, queue_name text default null) returns job language plpgsql as $$
 declare
   j job;
@@ -141,7 +143,8 @@ begin
   return j;
 end $$;
 
--- Makes the job ready or delayed, behind others of the same time unless it keeps its place.
+-- Makes the job ready or delayed. Unless `keeps_place` is set, the job goes behind other jobs with
+-- the same `run_at`.
 create or replace function _make_pending(j job, run_at bigint, keeps_place boolean default false)
 returns job language plpgsql as $$
 begin
@@ -171,7 +174,7 @@ create or replace function _failure(reason text, error text) returns jsonb langu
   select jsonb_build_array(reason, error, '[]'::jsonb)
 $$;
 
--- The failed attempts that do not count, because a step was stored after them.
+-- The number of failed attempts that do not count, because a step was stored after them.
 create or replace function _forgiven(extras jsonb) returns int language sql immutable as $$
   select coalesce((extras#>>'{steps,0}')::int, 0)
 $$;
@@ -196,7 +199,7 @@ begin
   return j;
 end $$;
 
--- Gives a dead letter the deadlines that the settings of its queue ask for.
+-- Sets a dead letter's expiry and next automatic retry from the settings of its queue.
 create or replace function _with_letter(j job) returns job language plpgsql as $$
 declare
   dlq jsonb := _dlq(_need_queue(j.queue));
@@ -218,7 +221,8 @@ end $$;
 -- and retired the run.
 create or replace function _fail_for_good(j job, failure jsonb) returns void language plpgsql as $$
 begin
-  -- the caller's lock may be one that lets others begin to depend on the job
+  -- The caller may hold a weaker lock, which would still let other jobs begin to depend on this
+  -- job.
   perform from job where id = j.id for update;
   j := _with_letter(_enter(_add_step(_with_failure(j, failure, null), 'failed'), 'failed'));
   perform _save(j), _free_key(j.id, j.queue, j.terms), _note_loss(j.id, j.queue), _note('left', j.queue);
@@ -251,7 +255,8 @@ begin
     order by entered_ms desc, arrival desc offset most));
 end $$;
 
--- Leaves out jobs that another call is deleting or retrying.
+-- Deletes finished jobs, and returns how many. Skips jobs that another call is deleting or
+-- retrying.
 create or replace function _delete_finished(ids text[]) returns int language plpgsql as $$
 begin
   if ids = '{}' then

@@ -1,11 +1,12 @@
 -- Jobs that wait for others. The edges of a job are changed under the lock of its row.
 --
--- A job that begins to wait locks the others FOR KEY SHARE before it looks at them. A job that ends
--- is locked FOR UPDATE before it looks for dependents. So one of the two always sees the other.
+-- A call that adds a dependent locks the dependencies FOR KEY SHARE before it reads their states. A
+-- call that ends a job locks that job FOR UPDATE before it looks for dependents. These locks
+-- conflict, so the later call always sees the change of the earlier one.
 
 select _define_view('listed_edge', $$select * from edge where number > 0$$);
 
--- Both in the order of their numbers in `model/links.py`.
+-- This list and the next one are in the order of the numbers in `model/links.py`.
 create or replace function _statuses() returns text[] language sql immutable as $$
   select '{unmet,met,failed_child,ignored,unlinked,skipped}'::text[]
 $$;
@@ -30,7 +31,8 @@ begin
     from listed_edge where job = job_id order by number));
 end $$;
 
--- `kind` is live, done, dead or gone. `deleted`: no retry can change that any more.
+-- The state of a job as its dependents see it. `kind` is live, done, dead or gone. `deleted` means
+-- that the job's row is gone, so no retry can change `kind` any more.
 create or replace function _standing(job_id text, out kind text, out queue text, out error text, out deleted boolean)
 language plpgsql stable as $$
 begin
@@ -45,7 +47,7 @@ begin
   end if;
 end $$;
 
--- Whether a job that may still run depends on it.
+-- Whether a job that may still run depends on this job.
 create or replace function _is_needed(job_id text) returns boolean language plpgsql stable as $$
 begin
   return exists (select from edge e where other = job_id and (select state from job where id = e.job) <> 'completed');
@@ -56,7 +58,9 @@ begin
   return exists (select from edge where job = job_id and status = 'unmet');
 end $$;
 
--- Settles one edge if the other job has ended. Returns the failure of the job, if it must fail.
+-- Updates the edge from a dependent (`job_id`) to a dependency (`other_id`) if the dependency has
+-- ended. Returns the failure if the dependent must fail. `doomed` means that an earlier edge makes
+-- the dependent fail already.
 create or replace function _review_edge(job_id text, other_id text, doomed boolean, other_queue text default null)
 returns jsonb language plpgsql as $$
 declare
@@ -88,8 +92,8 @@ begin
   return null;
 end $$;
 
--- `_review_edge` for all edges of a job. `locking` is needed unless other calls can already see the
--- edges.
+-- Calls `_review_edge` for all open edges of a job. Pass `locking` if other calls cannot see these
+-- edges yet: a dependency could otherwise end unnoticed.
 create or replace function _review(job_id text, locking boolean default false) returns jsonb language plpgsql as $$
 declare
   others text[] := array(
@@ -106,7 +110,8 @@ begin
   return failure;
 end $$;
 
--- The edges of a waiting job have changed: it fails, becomes pending, or keeps waiting.
+-- Called after the edges of a waiting job have changed. Fails the job, makes it pending, or lets it
+-- keep waiting.
 create or replace function _settle_waiting(j job, failure jsonb default null) returns void language plpgsql as $$
 begin
   if j.state <> 'waiting-children' then
@@ -124,7 +129,7 @@ begin
   end if;
 end $$;
 
--- Locks the jobs that wait for these, and returns them in the order in which they began to wait.
+-- Locks the dependents of these jobs, and returns them in the order in which they began to wait.
 create or replace function _lock_dependents(ids text[]) returns text[] language plpgsql as $$
 declare
   dependents text[] := array(
@@ -143,7 +148,8 @@ declare
 begin
   if dependents <> '{}' then
     update edge set status = 'met' where other = any(ids) and status in ('unmet', 'skipped')
-      -- one that an application has committed since the lock is left to its review
+      -- An application may have committed another dependent since `_lock_dependents`. That job is
+      -- not locked here, and `apply_deadlines` reviews its edges later.
       and job in (select unnest(dependents)) is true;
     foreach job_id in array dependents loop
       perform _settle_waiting(job) from job where id = job_id;
@@ -182,13 +188,13 @@ begin
   return done > 0;
 end $$;
 
--- Returns those of the others that the job had depended on.
+-- Removes the job's edges to `others`. Returns the ids of those others that had such an edge.
 create or replace function remove_dependencies(job_id text, others jsonb) returns text[] language plpgsql as $$
 declare
   ids text[] := _texts(others);
   j job;
 begin
-  -- children before their parent, as when they end
+  -- Lock the children before their parent, in the same order as a call that ends a child.
   perform from job where id = any(ids) order by id for no key update;
   j := _find(job_id);
   if j.state = 'completed' then
@@ -258,12 +264,13 @@ begin
   end loop;
 end $$;
 
+-- Makes an existing job the parent of a flow that is being added.
 create or replace function _adopt(parent jsonb) returns void language plpgsql as $$
 declare
   j job;
 begin
   if parent->'outside' <> '[]' then
-    -- two calls could each add half of a cycle
+    -- Without this lock, two calls could each add half of a cycle, and neither would see the cycle.
     perform pg_advisory_xact_lock(_lock_id('cycles', ''));
   end if;
   j := _find(parent->>'id');

@@ -1,6 +1,7 @@
 -- Reading jobs and counts.
 
--- `fields` has what `rows.py` makes a `JobRow` of. Jobs that were added together have the same text.
+-- `rows.py` builds a `JobRow` from `fields`. Jobs that were added together have the same text
+-- there.
 select _define_view('shown', $$
 select *, json_build_array(
   queue, _seen_state(state, priority, run_at_ms), priority, run_at_ms, entered_ms, created_ms, started_ms,
@@ -24,9 +25,9 @@ create or replace function get_by_custom_id(queue_name text, wanted text) return
   select id, null, data, fields from shown where queue = queue_name and custom_id = wanted
 $$;
 
--- A page of the jobs in those states, in the order in which they entered them. `past` is the tag of
--- the last job of the page before, `newest` a value of `positions`. Data is cut to `data_bytes`;
--- null: left out.
+-- Returns a page of the jobs in those states, in the order in which they entered the states. `past`
+-- is the tag of the last job on the previous page. Jobs that arrived after the position `newest`
+-- are left out. Data is cut to `data_bytes`, or left out if that is null.
 create or replace function list_jobs(
   queue_name text, states jsonb, backwards boolean, skipped bigint, most bigint, data_bytes int,
   past bigint[] default null, newest bigint default null
@@ -49,7 +50,8 @@ begin
   ) using queue_name, _texts(states), skipped, most, data_bytes, past, newest;
 end $$;
 
--- The jobs with edges among those that were added last. Ids begin with their time.
+-- Returns those of the `most` newest jobs that have edges. An id begins with the job's creation
+-- time, so ids sort by age.
 create or replace function recent_dependents(most int) returns setof sent_job language sql as $$
   select id, null, case when octet_length(data) <= 4096 then data end, fields from shown
   where id = any(array(select id from (select id, has_edges from job order by id desc limit most) j where has_edges))
@@ -82,7 +84,8 @@ create or replace function ready_since(queue_name text) returns bigint language 
     (select min(run_at_ms) from job where queue = queue_name and state = 'delayed' and run_at_ms <= _now()))
 $$;
 
--- The time of the latest sign that workers take the queue's jobs. Starts are not recorded.
+-- The last time at which a worker was seen to process a job of the queue. No table records starts,
+-- so this looks at the counts of ended jobs and at the newest job in each state.
 create or replace function last_activity(queue_name text) returns bigint language sql stable as $$
   select greatest(
     (select max(at_ms) from tally where queue = queue_name and added = 0),
@@ -92,7 +95,8 @@ create or replace function last_activity(queue_name text) returns bigint languag
       order by entered_ms desc, arrival desc limit 1) newest))
 $$;
 
--- [[name, counts, paused, totals, rates], ...]. In a rate, each new second has the weight `factor`.
+-- Returns [[name, counts, paused, totals, rates], ...]. A rate is a moving average in which the
+-- latest second has the weight `factor`.
 create or replace function queue_stats(factor float8) returns jsonb[] language sql stable as $$
   with recent as materialized (
     select queue, sum(added) added, sum(completed) completed, sum(failed) failed,
@@ -108,7 +112,8 @@ create or replace function queue_stats(factor float8) returns jsonb[] language s
     from queue q left join recent r on r.queue = name order by number)
 $$;
 
--- [[queue, start of a minute, completed, failed], ...]; of all queues for null.
+-- Returns [[queue, start of a minute, completed, failed], ...]. A null `queue_name` means all
+-- queues.
 create or replace function count_by_minute(queue_name text, since bigint) returns jsonb[] language sql stable as $$
   select array(
     select jsonb_build_array(queue, at_ms, sum(completed), sum(failed)) from (
@@ -131,13 +136,14 @@ begin
   from outcome where id = job_id;
 end $$;
 
--- `get_outcome`, which also asks for a signal when an unfinished job ends. The tag is 'busy' if the
--- call must be repeated.
+-- Like `get_outcome`, but also marks an unfinished job as awaited, so that its end sends a
+-- notification. The tag is 'busy' if the job is locked and the caller must call again.
 create or replace function await_outcome(job_id text) returns setof sent_job language plpgsql as $$
 begin
   if (select state <= 'active' and not awaited from job where id = job_id) then
     perform _commit_lazily();
-    -- make claims wait briefly, or they would skip the locked job
+    -- Make claims wait until this call ends. Otherwise they would skip the job while it is locked
+    -- here.
     perform pg_advisory_xact_lock(_lock_id('settings', queue)) from job where id = job_id and state < 'active';
     update job set awaited = true where id = (select id from job where id = job_id for no key update skip locked);
     if not found then
@@ -148,7 +154,7 @@ begin
   return query select * from get_outcome(job_id);
 end $$;
 
--- The tag is the dependency's standing, the data its result.
+-- In each row, the tag is the dependency's `kind` from `_standing`, and the data is its result.
 create or replace function list_dependencies(job_id text, with_results boolean, skipped bigint, most bigint)
 returns setof sent_job language plpgsql stable as $$
 begin
@@ -163,7 +169,8 @@ begin
   ) e, _standing(other) seen;
 end $$;
 
--- What is wrong with the tables, in sentences. Stable, so everything is read from one snapshot.
+-- Returns a sentence for each inconsistency in the tables. The function is stable, so it reads
+-- everything from one snapshot.
 create or replace function find_problems() returns text[] language sql stable as $$
   select array(select format(problem, subject) from (
     select problem, j.id::text from job j, lateral (values

@@ -1,14 +1,16 @@
--- Adding jobs. `push.py` describes the units in which they come.
+-- Adding jobs. They arrive in units: JSON objects with one or more jobs and their common options,
+-- as `push.py` describes.
 --
 -- Two calls that take the same custom id or key at once collide in a unique index. The second is
 -- then repeated, and finds the job of the first.
 
--- `terms` is the deduplication policy, [key, ttl, mode, held, ...]; the modes 0, 1 and 2 are skip,
--- extend and replace.
+-- Frees the deduplication key of a job that has ended. `terms` is the deduplication policy: [key,
+-- ttl, mode, held, ...]. The modes 0, 1 and 2 are skip, extend and replace.
 create or replace function _free_key(job_id text, queue_name text, terms jsonb)
 returns void language plpgsql strict as $$
 begin
-  -- an application may keep the row locked, and the end of a job must not wait for that
+  -- An application's transaction may hold the key's row, and the end of a job must not wait for it.
+  -- A locked key goes into `left_key`, and clean-up deletes it later.
   perform from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held for update skip locked;
   if found then
     delete from unique_key where queue = queue_name and key = terms->>0;
@@ -42,8 +44,9 @@ create or replace function release_key(queue_name text, wanted text) returns boo
   select exists (select from freed where taken)
 $$;
 
--- The job of which the new one is a duplicate, or else the one whose key it takes, locked unless it
--- has begun.
+-- Finds the job that has the new job's custom id or deduplication key. Sets `duplicate_of` if the
+-- new job is a duplicate of that job, or `prior` if the new job takes over that job's key. `prior`
+-- is locked unless it has begun.
 create or replace function _rivals(unit jsonb, joined boolean, out duplicate_of text, out by_key boolean, out prior job)
 language plpgsql as $$
 declare
@@ -62,7 +65,8 @@ begin
       if not _has_begun(prior) then
         select * into prior from job where id = owner_id and state <= 'active' for update;
         if joined and _has_begun(prior) then
-          -- it has started just now. `add_jobs_joined` begins again, which gives up the lock
+          -- The job has just started, and an application must not hold the lock of a running job.
+          -- This error makes `add_jobs_joined` roll back and try again, which releases the lock.
           raise unique_violation;
         end if;
       end if;
@@ -73,7 +77,7 @@ begin
   end loop;
 end $$;
 
--- Groups share these locks, since a server has room for a few thousand only.
+-- All groups share 1,024 advisory locks, because a server can hold only a few thousand locks.
 create or replace function _group_lock_id(unit jsonb) returns bigint language sql stable as $$
   select _lock_id('group', (hashtext(concat(unit->>'queue', ' ', unit#>>'{extras,group}')) & 1023)::text)
 $$;
@@ -115,7 +119,7 @@ begin
   return null;
 end $$;
 
--- Writes the rows of a unit and announces them.
+-- Inserts the jobs of a unit, and emits their events.
 create or replace function _insert(unit jsonb, payloads bytea, waits boolean, to_review boolean)
 returns void language plpgsql as $$
 declare
@@ -158,8 +162,9 @@ begin
     from shown where id = job_id), '{}');
 end $$;
 
--- Adds a unit. Returns null if it was added unchanged; otherwise the `error`, or the job as it is
--- now, which may be another one. `joined`: this is a transaction of the application.
+-- Adds a unit. Returns null if the unit was added as given. Otherwise returns the `error`, or
+-- describes the job as it is stored now; for a duplicate, that is the original job. `joined` means
+-- that this call runs in a transaction of the application.
 create or replace function _admit(unit jsonb, payloads bytea, joined boolean default false)
 returns jsonb language plpgsql as $$
 declare
@@ -178,7 +183,7 @@ begin
     if rival.duplicate_of is not null then
       original := _described(rival.duplicate_of);
       if (_rivals(unit, joined)).duplicate_of is distinct from rival.duplicate_of then
-        -- it has ended just now
+        -- The original has just ended, so the new job may no longer be a duplicate.
         return _admit(unit, payloads, joined);
       end if;
       if rival.by_key and unit#>'{terms,2}' = '1' then
@@ -204,7 +209,8 @@ begin
     perform _add_edges(job_id, unit->'edges');
   end if;
   if reviewed then
-    -- a lock of the application would keep the dependencies from ending until it commits
+    -- An application's transaction must not lock the dependencies, or they could not end until it
+    -- commits.
     problem := _review(job_id, locking => not joined);
     waits := problem is not null or _must_wait(job_id);
   end if;
@@ -215,7 +221,8 @@ begin
   return case when reviewed then _described(job_id) end;
 end $$;
 
--- `_admit`, but a refusal gives up the lock on the job that stays.
+-- Like `_admit`, but rolls back after a refusal. That releases the lock on the job which was to be
+-- replaced.
 create or replace function _replace_joined(unit jsonb, payloads bytea) returns jsonb language plpgsql as $$
 declare
   answer jsonb;
@@ -258,7 +265,8 @@ declare
   aliases jsonb := '{}';
   queue_name text;
   added int := 0;
-  -- by unit, the number of its group; by that number, the most pending jobs that the group can have
+  -- `group_numbers` has the number of each unit's group. `group_sizes` has, by that number, an
+  -- upper bound for the group's pending jobs.
   group_numbers int[];
   group_sizes bigint[];
   g int;
@@ -267,7 +275,8 @@ begin
     perform _commit_durably();
   end if;
   if not joined and units @? '$[1 to last] ? (exists(@.custom_id) || exists(@.terms))' then
-    -- two batches with the same custom ids or keys in another order would deadlock again and again
+    -- Without this lock, two batches with the same custom ids or keys in a different order would
+    -- deadlock at every try.
     perform pg_advisory_xact_lock(id) from (
       select distinct _lock_id('keys', u->>'queue') id from jsonb_array_elements(units) u
       where u ?| '{custom_id,terms}' order by 1) locks;
@@ -291,7 +300,8 @@ begin
       if added > 0 then
         perform _count_added(queue_name, added);
       end if;
-      -- Python has created it for an application, whose snapshot may be too old to show that
+      -- For an application's transaction, Python has created the queue already. The snapshot of
+      -- that transaction may be too old to show the queue.
       queue_name := case when joined then unit->>'queue' else (_need_queue(unit->>'queue')).name end;
       added := 0;
     end if;
@@ -300,7 +310,7 @@ begin
       group_sizes[g] := (select count(*) from _pending_in_group(queue_name, unit#>>'{extras,group}'));
     end if;
     if flow is not null or group_sizes[g] < (unit->'group_limit')::int then
-      -- there is room, so `_refusal` need not count the group again for each job
+      -- The group is below its limit, so `_refusal` need not count the group again for this job.
       unit := unit - 'group_limit';
     end if;
     if flow is null and aliases <> '{}' and unit ? 'edges' then
@@ -332,8 +342,9 @@ begin
   return jsonb_build_array(_now(), answers);
 end $$;
 
--- `finish(add_jobs(...))` for one job that is ready at once and goes to the end of its priority.
--- That is the most frequent call, and takes half the time like this. Its answer is the time.
+-- Does the same as `finish(add_jobs(...))` for one job that is ready at once and goes to the end of
+-- its priority. That is the most frequent call, and this function needs half the time. The reply is
+-- the current time.
 create or replace function add_ready_job(
   sent bigint, call_id text, queue_name text, job_id text, job_name text, payload bytea, level int, settings jsonb,
   steps int
@@ -361,7 +372,7 @@ begin
     insert into new_event (type, queue, job, at_ms, details)
     values ('pushed', queue_name, job_id, now, jsonb_build_object('state', _pending_state(level, false)));
   end if;
-  -- a queue's name has nothing that JSON would escape
+  -- A queue's name has no character that JSON would escape, so `concat` is safe.
   return concat('[', now, ',[["ready","', queue_name, '"]',
     case when heard then ',["events",""]' end, current_setting('bunqueue.notes', true), ']]');
 end $$;
@@ -381,7 +392,8 @@ begin
   return answer;
 end $$;
 
--- `add_jobs` in a transaction of the application, which a refusal must not abort.
+-- Runs `add_jobs` in a transaction of the application. A refusal is returned instead of raised,
+-- because an exception would abort that transaction.
 create or replace function add_jobs_joined(units jsonb, payloads bytea, flow jsonb, channel text, virtual_now text)
 returns text language plpgsql as $$
 declare

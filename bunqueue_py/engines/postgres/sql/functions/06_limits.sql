@@ -1,6 +1,8 @@
--- Groups and limits. Claims on a queue that has either run one at a time; all other claims run
--- concurrently.
+-- Groups and limits. A lane is a limit scope: one group, or the whole queue if its name is ''.
+-- Claims on a queue with groups or limits run one at a time, and all other claims run concurrently.
 
+-- Notes that the jobs of these groups have changed. The next `_lock_lanes` updates the groups'
+-- turns.
 create or replace function _touch_lanes(queue_name text, names text[]) returns void language plpgsql as $$
 begin
   insert into lane_change (queue, lane) select queue_name, unnest(names);
@@ -33,7 +35,7 @@ create or replace function _has_settings(l lane) returns boolean language sql st
   select (l.paused or l.concurrency is not null or _has_rate(l) or l.cool_until_ms > _now()) is true
 $$;
 
--- The number of starts in the window that ends now.
+-- The number of starts in the rate limit's window that ends now.
 create or replace function _used(l lane) returns int language plpgsql stable as $$
 begin
   return coalesce((
@@ -41,8 +43,8 @@ begin
     where queue = l.queue and lane = l.name and at_ms > _now() - l.per_ms order by at_ms, first limit 1), 0);
 end $$;
 
--- How many jobs may start now. `usual` is the concurrency of a limit scope that has none of its
--- own.
+-- How many jobs the lane may start now. `usual` is the concurrency limit for a lane that has none
+-- of its own.
 create or replace function _room(l lane, usual int default null) returns int language plpgsql stable as $$
 begin
   if l.paused or l.cool_until_ms > _now() then
@@ -67,7 +69,8 @@ begin
   return greatest(window_opens, case when l.cool_until_ms > _now() then l.cool_until_ms end);
 end $$;
 
--- `names` has the name of a limit scope once for each start.
+-- Records starts for the rate limits. `names` has a lane's name once for each job that has started
+-- in it.
 create or replace function _count_starts(queue_name text, names text[]) returns void language plpgsql as $$
 declare
   counts jsonb := (select jsonb_object_agg(name, n) from (select name, count(*) n from unnest(names) name group by 1) c);
@@ -78,8 +81,9 @@ begin
   insert into lane_start select queue, name, _now(), starts - (counts->name)::int + 1, starts from counted;
 end $$;
 
--- Puts each of these groups into the round-robin if it may start a job, or takes it out. Groups
--- that are new to it, or that were just `served`, come last in the given order.
+-- Puts each of these groups into the round-robin if the group may start a job, and takes it out
+-- otherwise. Groups that join the round-robin, or that were just `served`, go to its end in the
+-- given order.
 create or replace function _update_turns(q queue, names text[], served boolean default false)
 returns void language plpgsql as $$
 declare
@@ -99,13 +103,13 @@ begin
   where queue = q.name and name = any(names);
 end $$;
 
--- Locks the queue's limit scopes until the commit, and updates their round-robin positions.
+-- Locks the queue's lanes until the commit, and updates their positions in the round-robin.
 create or replace function _lock_lanes(q queue) returns void language plpgsql as $$
 declare
   names text[];
 begin
   perform pg_advisory_xact_lock(_lock_id('lanes', q.name));
-  -- a window is exact only if the clock is read under the lock
+  -- A rate limit's window is exact only if the clock is read under the lock.
   perform _read_clock();
   with changes as (delete from lane_change where queue = q.name returning *)
   select array(select lane from changes group by 1 order by min(number)) into names;
@@ -123,7 +127,8 @@ begin
   return _need_queue(queue_name);
 end $$;
 
--- `changes` has columns of `lane`, with `rate_ends_ms` and `cool_until_ms` counted from now.
+-- Changes the settings of a lane. `changes` has columns of `lane`, with `rate_ends_ms` and
+-- `cool_until_ms` relative to now.
 create or replace function change_lane(queue_name text, lane_name text, changes jsonb) returns void language plpgsql as $$
 declare
   q queue := _lock_settings(queue_name);
@@ -132,7 +137,8 @@ begin
   perform _lock_lanes(q);
   insert into lane (queue, name) values (queue_name, lane_name) on conflict do nothing;
   select * into l from lane where queue = queue_name and name = lane_name;
-  -- starts that count now also count against a new limit, and no others do
+  -- The starts that count against the old rate limit also count against the new one. Forget all
+  -- earlier starts.
   delete from lane_start where queue = queue_name and lane = lane_name
     and (not _has_rate(l) or at_ms <= _now() - l.per_ms or last <= l.starts - l.max_starts);
   update lane_start set first = l.starts - l.max_starts + 1

@@ -4,8 +4,9 @@ create or replace function _retired_run(j job, run_token text) returns jsonb lan
   select run from jsonb_array_elements(j.retired) run where run->>0 = run_token
 $$;
 
--- Why a report with this token is refused, as the reason of an `Outcome`; null if it is accepted.
--- `late`: a run that was declared lost may still end its job while that is pending.
+-- Returns why a report with this token is refused, as the reason of an `Outcome`, or null if the
+-- report is accepted. With `late`, a run that was declared lost may still end its job, as long as
+-- the job has not started again.
 create or replace function _judge(j job, run_token text, late boolean default false) returns text language plpgsql as $$
 declare
   run jsonb;
@@ -38,7 +39,8 @@ begin
   return refused;
 end $$;
 
--- The job, locked; null if there is none.
+-- Locks and returns the job that a report is about, or null if there is none. The commit is lazy
+-- unless the job is durable.
 create or replace function _reported(job_id text) returns job language plpgsql as $$
 declare
   j job;
@@ -50,7 +52,8 @@ begin
   return j;
 end $$;
 
--- The start of a prefetched job becomes known with the first report of its run.
+-- Marks a prefetched job as begun. The database learns that its handler has started only with the
+-- first report of the run.
 create or replace function _begin(j job) returns job language plpgsql as $$
 begin
   if not j.begun then
@@ -60,8 +63,9 @@ begin
   return j;
 end $$;
 
--- `runs` is {id: [token, position, start and length of its result, next run of a job that repeats]}.
--- Returns {id: reason} of those that were refused; 'repeats' asks for the next run.
+-- Completes jobs. `runs` is {id: [token, position in the batch, start of the result in `results`,
+-- length of the result, next run of a repeating job]}. Returns {id: reason} for the refused jobs.
+-- The reason 'repeats' asks Python to call again with the next run.
 create or replace function complete(runs jsonb, results bytea) returns jsonb language plpgsql as $$
 declare
   now bigint := _now();
@@ -157,7 +161,7 @@ begin
     if j.retention = 'true' then
       unwanted := unwanted || j.id::text;
     elsif j.retention->>0 is not null then
-      -- the same as trimming after each job
+      -- One trim to this number has the same effect as a trim after each job.
       kept := least(kept + 1, _kept_count(j.retention));
     end if;
   end loop;
@@ -197,8 +201,8 @@ begin
   return not final;
 end $$;
 
--- Returns [reason of a refusal, whether the job runs again]. `redo`: the steps that a retry of the
--- dead letter deletes.
+-- Fails a run. Returns [reason of a refusal, whether the job runs again]. `redo` lists the steps
+-- that are deleted if the job becomes a dead letter and is retried.
 create or replace function fail(
   job_id text, run_token text, failure jsonb, wait bigint, error_type text, work_done boolean, redo jsonb default '[]'
 ) returns jsonb language plpgsql as $$
@@ -218,7 +222,7 @@ begin
   return jsonb_build_array(refused, runs_again);
 end $$;
 
--- Makes an active job pending without using an attempt.
+-- Requeues an active job. The run does not count as an attempt.
 create or replace function _give_back(j job, delay bigint, started boolean, lost boolean default false)
 returns void language plpgsql as $$
 begin
@@ -241,7 +245,7 @@ begin
   return true;
 end $$;
 
--- Locks the jobs of those runs, {id: token}, that are still active.
+-- Locks and returns the jobs whose runs are still active. `runs` is {id: token}.
 create or replace function _lasting(runs jsonb) returns setof job language plpgsql as $$
 declare
   ids text[] := array(select jsonb_object_keys(runs));
@@ -285,7 +289,8 @@ create or replace function renew_runs(runs jsonb) returns text[] language sql as
   select array(select _renew(j, null) from _lasting(runs) j)
 $$;
 
--- For each [id, token] why that run has ended, or 'not_issued'; null if it is still active.
+-- For each [id, token], returns why that run has ended, or 'not_issued' for an unknown token, or
+-- null if the run is still active.
 create or replace function why_ended(runs jsonb) returns text[] language sql stable as $$
   select array(
     select case when refused is null or refused = 'not_issued' then refused
@@ -295,7 +300,8 @@ create or replace function why_ended(runs jsonb) returns text[] language sql sta
       _judge(j, run->>1) refused)
 $$;
 
--- The job of a run that stores `what`. Raises if the run has ended.
+-- Locks and returns the job of an active run. Raises if the run has ended; `what` names the thing
+-- that could not be stored.
 create or replace function _running(job_id text, run_token text, what text) returns job language plpgsql as $$
 declare
   j job := _reported(job_id);
@@ -340,7 +346,8 @@ create or replace function cancel(job_id text, queue_name text, error text) retu
 declare
   j job := _find(job_id, queue_name);
 begin
-  -- a caller cannot know whether a job with steps is running or waiting just now
+  -- A job with steps can also be cancelled while it waits, because the caller cannot know whether
+  -- the job is running at this instant.
   if j.state < 'active' and j.extras ? 'step_totals' then
     perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
     perform _fail_for_good(j, _failure('cancelled', error));

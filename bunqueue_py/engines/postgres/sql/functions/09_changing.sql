@@ -1,6 +1,6 @@
 -- What users do to jobs and queues.
 
--- The job, locked. Raises if its state comes after `latest`.
+-- Locks and returns the job. Raises if its state comes after `latest` in the order of `job_state`.
 create or replace function _find_waiting(job_id text, queue_name text, latest job_state, what text)
 returns job language plpgsql as $$
 declare
@@ -41,8 +41,8 @@ begin
   perform _delete(array[job_id], true), _emit(j.queue, 'removed', job_id);
 end $$;
 
--- Deletes those of the jobs that still are in one of the states, and returns their ids. An
--- unfinished job that has begun its steps goes only if active jobs do.
+-- Deletes the listed jobs that are still in one of the states, and returns their ids. An unfinished
+-- job that has begun its steps is deleted only if the states include 'active'.
 create or replace function delete_jobs(listed_ids jsonb, states jsonb, remember boolean)
 returns text[] language plpgsql as $$
 declare
@@ -123,7 +123,8 @@ begin
     perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
   end if;
   if j.has_edges then
-    -- other calls cannot see yet that it waits again for the children of its steps
+    -- A retried job with steps may wait for its children again. Other calls cannot see those edges
+    -- yet, so the review must lock the children.
     failure := _review(j.id, locking => j.extras ? 'steps');
     if _must_wait(j.id) then
       j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
@@ -157,7 +158,8 @@ begin
   perform _revive(j, fresh => fresh);
 end $$;
 
--- Retries those of the jobs that still are in that state, one for each of the delays. Returns how many.
+-- Retries the listed jobs that are still in the state `wanted`. Each retry uses one of the delays,
+-- so their number is the limit. Returns how many jobs were retried.
 create or replace function retry_jobs(listed_ids jsonb, wanted job_state, delays jsonb, announce_skips boolean)
 returns int language plpgsql as $$
 declare
@@ -296,7 +298,8 @@ end $$;
 
 create or replace function configure_dead_letters(queue_name text, settings jsonb) returns void language plpgsql as $$
 begin
-  perform pg_advisory_xact_lock_shared(_lock_id('settings', queue_name));  -- against `tidy_queue`
+  -- This lock keeps `tidy_queue` from deleting the queue meanwhile.
+  perform pg_advisory_xact_lock_shared(_lock_id('settings', queue_name));
   perform _need_queue(queue_name), _note('dead', queue_name);
   update queue set dlq = settings where name = queue_name and dlq is distinct from settings;
   if found then

@@ -1,7 +1,8 @@
 -- Schedulers. Python computes their times from a version of the row, and a change is made only if
 -- the row still has that version. So one scheduled time gives one job, however many processes try.
 
--- `seen` is null for a new one. Returns whether it was stored.
+-- Stores a scheduler. `seen` is the version that Python has read, or null for a new scheduler.
+-- Returns false if another call was faster.
 create or replace function put_schedule(queue_name text, schedule_id text, seen bigint, defined text, reached jsonb)
 returns boolean language plpgsql as $$
 declare
@@ -28,7 +29,7 @@ begin
   return true;
 end $$;
 
--- `add_jobs` for the job of a scheduler; null if that is gone.
+-- Calls `add_jobs` for the job of a scheduler. Returns null if the scheduler no longer exists.
 create or replace function run_schedule(schedule_id text, units jsonb, payload bytea) returns jsonb language plpgsql as $$
 declare
   queue_name text := units#>>'{0,queue}';
@@ -55,7 +56,8 @@ begin
   if (firing->'needs_worker')::boolean and not exists (select from worker where queue = s.queue and not stale) then
     return 'no_worker';
   end if;
-  -- the last scheduled job, and those that were added by hand since
+  -- The new job would overlap if the last scheduled job is unfinished, or a job that a user has
+  -- triggered since then.
   if (firing->'prevent_overlap')::boolean and ((_standing(last_id)).kind = 'live' or exists (
       select from scheduled_job where queue = s.queue and schedule = s.id and (_standing(job)).kind = 'live'
         and number > coalesce((select number from scheduled_job where job = last_id), 0))) then
@@ -69,7 +71,8 @@ begin
     when 'GroupFullError' then 'group_full' when 'DuplicateJobError' then 'duplicate' end;
 end $$;
 
--- `firing` has the fields of a `Firing`, and what the definition says about it.
+-- Handles one scheduled time. `firing` has the fields of a `Firing`, and the scheduler's options
+-- `needs_worker`, `prevent_overlap` and `limit`.
 create or replace function fire_schedule(schedule_id text, seen bigint, firing jsonb, units jsonb, payload bytea)
 returns boolean language plpgsql as $$
 declare
@@ -108,8 +111,8 @@ begin
   end if;
   return put_schedule(s.queue, s.id, seen, s.definition, reached);
 exception when lock_not_available then
-  -- an application may keep the key or group locked. The scheduler stays due, and other maintenance
-  -- continues
+  -- An application's transaction may hold the lock of the job's key or group. The scheduler stays
+  -- due for a later try, so that other maintenance can continue.
   return false;
 end $$;
 

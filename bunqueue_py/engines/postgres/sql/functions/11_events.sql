@@ -1,12 +1,14 @@
--- Events and webhooks. A call writes its events without numbers, so that it waits for no counter.
--- Whoever listens then numbers those that are committed, in the order in which they were written.
+-- Events and webhooks. A call writes its events without numbers, so that it need not wait for a
+-- counter. A listening process later numbers the committed events, in the order in which they were
+-- written.
 
 create or replace function _set_interests(listener_id text, wanted jsonb) returns void language sql as $$
   delete from interest where listener = listener_id;
   insert into interest select pair->>0, pair->>1, listener_id from jsonb_array_elements(wanted) pair;
 $$;
 
--- Also makes the deliveries for webhooks. Returns whether there may be more.
+-- Numbers new events, and creates their webhook deliveries. Returns whether more events may be
+-- waiting.
 create or replace function number_events() returns boolean language plpgsql as $$
 declare
   base bigint;
@@ -17,7 +19,8 @@ begin
   if not exists (select from new_event) then
     return false;
   end if;
-  -- durably, or a crash of the server could give a number that was read to another event
+  -- Commit durably. Otherwise, after a crash of the server, another event could get a number that a
+  -- listener has already read.
   perform pg_advisory_xact_lock(_lock_id('counters', '')), _commit_durably();
   base := nextval('positions');
   with moved as (
@@ -48,7 +51,8 @@ begin
   return numbered = 5000;
 end $$;
 
--- The tag is the event's id, the data its result. Events that the session does not want have only that id.
+-- Returns the events after the id `past`. The tag is the event's id, and the data is the job's
+-- result. An event that the session does not want is returned without its fields and data.
 create or replace function read_events(wanted jsonb, past bigint, most int) returns setof sent_job language plpgsql as $$
 begin
   return query
@@ -62,12 +66,14 @@ create or replace function add_webhook(hook_id text, new_spec json, wanted jsonb
   select _set_interests(hook_id, wanted);
 $$;
 
--- Returns whether that changed it; null if there is no such webhook.
+-- Enables or disables a webhook. Returns whether its state has changed, or null if there is no such
+-- webhook.
 create or replace function enable_webhook(hook_id text, enable boolean) returns boolean language plpgsql as $$
 declare
   w webhook;
 begin
-  -- or deliveries could be made for it after these are deleted
+  -- Without this lock, `number_events` could create new deliveries after the old ones are deleted
+  -- here.
   perform pg_advisory_xact_lock(_lock_id('counters', ''));
   delete from delivery where webhook = hook_id and not enable;
   select * into w from webhook where id = hook_id for update;
@@ -83,7 +89,8 @@ begin
   return found;
 end $$;
 
--- Takes the next delivery that is due, except for those webhooks. No other sender gets it for `lease`.
+-- Claims the next delivery that is due, except for the webhooks in `busy`. No other sender gets
+-- that delivery for `lease` ms.
 create or replace function claim_delivery(busy jsonb, lease bigint) returns jsonb language plpgsql as $$
 declare
   d delivery;
@@ -102,7 +109,8 @@ create or replace function next_delivery(busy jsonb) returns bigint language sql
   select min((select min(due_ms) from delivery where webhook = w.id)) from webhook w where not busy ? w.id
 $$;
 
--- Ends a try; `wait` is null after the last one. Returns the text of the event if that disables the webhook.
+-- Records the outcome of one try of a delivery. `wait` is the time until the next try, or null if
+-- none follows. If the failure disables the webhook, returns the text of the health event.
 create or replace function end_delivery(delivery_key uuid, try int, error text, wait bigint, max_failures int)
 returns text language plpgsql as $$
 declare
@@ -113,7 +121,7 @@ begin
     update delivery set due_ms = _now() + wait, is_claimed = false where key = delivery_key and tries = try;
     return null;
   elsif error is not null then
-    -- before the rows, as `enable_webhook` takes it
+    -- Take this lock before any row lock, as `enable_webhook` does, to avoid a deadlock.
     perform pg_advisory_xact_lock(_lock_id('counters', ''));
   end if;
   delete from delivery where key = delivery_key and tries = try returning webhook into w.id;

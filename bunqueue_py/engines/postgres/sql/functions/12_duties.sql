@@ -1,5 +1,8 @@
--- Maintenance. The election only saves effort: each function here may run in two processes at once.
+-- Maintenance. Electing a leader only avoids duplicate work: each function here is safe to run in
+-- two processes at once.
 
+-- Stores the events that a session listens for, and its workers' `group_concurrency` by queue
+-- (`bounds`).
 create or replace function _set_wishes(s session, new_interests jsonb, bounds jsonb) returns void language plpgsql as $$
 begin
   if (s.interests, s.group_concurrency) <> (new_interests, bounds) then
@@ -65,8 +68,9 @@ begin
   update leader set until_ms = 0 where session = session_id;
 end $$;
 
--- What a manager asks every second. With a `term`, it also becomes or stays the leader if it can.
--- `status` has the other arguments of `report`, if the manager has something to report.
+-- Each manager calls this every second. With a `term` in ms, the manager also becomes or stays the
+-- leader if no other session leads. `status` has the other arguments of `report`, if the manager
+-- has something to report.
 create or replace function pulse(session_id text, term bigint, status jsonb default null)
 returns jsonb language plpgsql as $$
 begin
@@ -87,7 +91,8 @@ begin
     'has_webhooks', exists (select from webhook where enabled));
 end $$;
 
--- When a delay or limit will next let a job of that queue start; of any queue for null.
+-- The next time at which the end of a delay or of a limit lets a job of that queue start. A null
+-- `queue_name` means any queue.
 create or replace function next_start(queue_name text) returns bigint language plpgsql as $$
 declare
   q queue;
@@ -111,7 +116,8 @@ $$;
 -- The failure of a run whose deadline has passed.
 create or replace function _overdue(j job) returns jsonb language sql stable as $$
   select case
-    -- an earlier deadline that only makes it a suspect does not end the run
+    -- The timeout is the reason if it came before the run was lost. For a run without a lease, the
+    -- first missed heartbeat does not count: it only marks the run as suspected.
     when j.started_ms + (j.options->'timeout_ms')::bigint
         <= case when coalesce(j.lease_ms, j.suspected_until_ms) is null then _now() else j.due_ms end then
       _failure('timeout', format('ran longer than its timeout of %s s', (j.options->'timeout_ms')::float8 / 1000))
@@ -121,8 +127,9 @@ create or replace function _overdue(j job) returns jsonb language sql stable as 
       'the lock%s expired: no heartbeat for %s s', ' of ' || j.owner, j.lease_ms::float8 / 1000)) end
 $$;
 
--- The jobs whose deadlines have passed. For a run, Python must compute the back-off, so each is
--- [id, token, attempts that count, options, error]. `sparing` leaves out runs that only lack heartbeats.
+-- Returns [id, token, attempts that count, options, error] for the jobs whose deadlines have
+-- passed. Python needs these values to compute the back-off of a run. `sparing` leaves out runs
+-- that only lack heartbeats.
 create or replace function due_jobs(most int, sparing boolean) returns jsonb[] language sql stable as $$
   select array(
     select jsonb_build_array(
@@ -148,7 +155,8 @@ begin
   end if;
 end $$;
 
--- Returns the obstacle if the key stays locked, as by an application: all deadlines would wait for it.
+-- Retries a job that has a deduplication key. If another transaction holds that key, gives up after
+-- 100 ms and returns the obstacle, because all other deadlines would have to wait too.
 create or replace function _revive_with_key(j job) returns text language plpgsql set lock_timeout = 100 as $$
 begin
   perform _revive(j, automatic => true);
@@ -173,7 +181,8 @@ begin
   end if;
 end $$;
 
--- `plans` is [[id, token, back-off], ...]. Returns how many of them were still due.
+-- Applies the deadlines that `due_jobs` has found. `plans` is [[id, token, back-off], ...]. Returns
+-- how many of the jobs were still due.
 create or replace function apply_deadlines(plans jsonb, confirm_after bigint) returns int language plpgsql as $$
 declare
   plan jsonb;
@@ -187,7 +196,8 @@ begin
     continue when (j.due_ms <= _now()) is not true or j.token is distinct from plan->>1;
     done := done + 1;
     if j.state <= 'active' then
-      -- if it fails, these must not count among the jobs to keep
+      -- This job may fail now, which trims the finished jobs to a count. Delete the jobs that are
+      -- too old first, so that they are not counted.
       perform _delete_finished(too_old);
       too_old := '{}';
     end if;
@@ -203,7 +213,7 @@ begin
       if (j.extras#>>'{letter,2}')::bigint = j.due_ms and ((j.extras#>>'{letter,1}')::bigint > _now()) is not false then
         perform _retry_automatically(j);
       end if;
-      -- `_delete_finished` leaves it out if it was just retried
+      -- If the job was just retried, `_delete_finished` skips it.
       if _deletion_time(j) <= _now() then
         too_old := too_old || j.id::text;
       end if;

@@ -1,7 +1,8 @@
--- Deleting what is no longer needed. A function that returns a boolean does a part, and says whether
--- there may be more.
+-- Deleting what is no longer needed. A function that returns a boolean deletes one batch, and
+-- returns whether more may be left.
 
--- The newest completed job beyond those to keep, as [entered_ms, arrival]; null if there is none.
+-- Returns [entered_ms, arrival] of the newest completed job that exceeds the number or the bytes to
+-- keep, or null if there is none.
 create or replace function completed_bound(kept bigint, kept_bytes bigint)
 returns text language sql stable as $$
   select array[entered_ms, arrival]::text from (
@@ -37,8 +38,9 @@ begin
   end loop;
 end $$;
 
--- Receipts outlast the longest `timeout` of a call. Outcomes stay for a minute at least, so that a
--- waiting caller finds them.
+-- Deletes old outcomes, receipts, keys and events. A receipt is kept for longer than any call's
+-- `timeout`, so that a repeated call finds it. An outcome is kept for at least a minute, so that a
+-- waiting caller finds it.
 create or replace function delete_expired(kept_outcomes bigint) returns boolean language plpgsql as $$
 declare
   now bigint := _now();
@@ -69,7 +71,8 @@ create or replace function delete_old_logs(kept bigint) returns void language sq
     select job from log_line group by job order by max(at_ms) desc, job desc offset kept))
 $$;
 
--- The last 30 s stay as they are, since the throughput is computed from them.
+-- Adds the rows of `tally` to the totals, and deletes them. The rows of the last 30 s stay, because
+-- the throughput is computed from them.
 create or replace function sum_tallies(kept_days int) returns void language plpgsql as $$
 begin
   perform _commit_lazily(), pg_advisory_xact_lock(_lock_id('counters', ''));
@@ -78,7 +81,7 @@ begin
     select queue, at_ms - at_ms % 60000, sum(completed), sum(failed) from old
     where completed + failed > 0 and kept_days > 0 group by 1, 2
     on conflict (queue, at_ms) do update set completed = m.completed + excluded.completed, failed = m.failed + excluded.failed)
-  -- this also brings back a queue that was deleted while a job was being added to it
+  -- This insert also recreates a queue that was deleted while a job was being added to it.
   insert into queue as q (name, unused_since_ms, added, completed, failed)
   select queue, max(at_ms), sum(added), sum(completed), sum(failed) from old group by 1 order by 1
   on conflict (name) do update set
@@ -121,8 +124,8 @@ begin
   update lane set max_starts = null, per_ms = null, rate_ends_ms = null where queue = queue_name and rate_ends_ms <= _now();
   delete from lane_start s where queue = queue_name
     and at_ms <= _now() - coalesce((select per_ms from lane where queue = queue_name and name = s.lane), 0);
-  -- OFFSET keeps this from becoming a join, which may read the jobs of all groups for each limit
-  -- scope
+  -- OFFSET keeps the subquery from becoming a join, which could read the jobs of all groups for
+  -- each lane.
   delete from lane where queue = queue_name and turn is null and not _has_settings(lane)
     and not exists (select from job where queue = queue_name and grp = lane.name and state <= 'prioritized' offset 0);
   update queue set limited = false

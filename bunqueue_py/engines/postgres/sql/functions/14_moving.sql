@@ -1,7 +1,8 @@
--- Taking over the queues of a file. `move.py` calls all of these in one transaction. Rows come as
--- arrays of objects by column; as json, since jsonb has no room for the longest payloads.
+-- Moving the queues of a file into the database. `move.py` calls all these functions in one
+-- transaction. Rows arrive as arrays of objects with one key for each column. Their type is json,
+-- because the longest payloads exceed the size limit of jsonb.
 
--- Returns what the move would collide with; null if it may go on.
+-- Returns a text that names what the move would collide with, or null if the move may go on.
 create or replace function begin_move(queues jsonb, webhooks jsonb) returns text language plpgsql as $$
 declare
   names text[] := _texts(queues);
@@ -39,7 +40,8 @@ create or replace function move_edges(given json) returns void language sql as $
   select _add_edges(job, edges) from json_to_recordset(given) as (job text, edges jsonb)
 $$;
 
--- For tables in which no column has to be computed. The first row says which columns are given.
+-- Inserts rows into a table in which no column has to be computed. The keys of the first row decide
+-- which columns are set.
 create or replace function move_rows(given json, target text) returns void language plpgsql as $$
 begin
   execute format(
@@ -60,14 +62,16 @@ begin
   for q in select * from json_populate_recordset(null::queue, given) loop
     insert into queue (name) values (q.name) on conflict do nothing;
     if not found then
-      -- a worker that is there already must not see the jobs without their pause and limits
+      -- A worker may be serving this queue already, and must not see the jobs before the queue's
+      -- pause and limits.
       perform _lock_settings(q.name);
     end if;
     update queue set paused_ms = q.paused_ms, limited = q.limited, stalls = q.stalls, dlq = q.dlq where name = q.name;
   end loop;
 end $$;
 
--- [[queue, state, jobs], ...], by the stored states, which time does not change.
+-- Returns [[queue, state, number of jobs], ...]. It counts the stored states, so a delayed job that
+-- becomes due during the move does not change the counts.
 create or replace function count_moved(queues jsonb) returns jsonb[] language sql as $$
   select array(
     select jsonb_build_array(name, state, n) from unnest(_texts(queues)) wanted (name),

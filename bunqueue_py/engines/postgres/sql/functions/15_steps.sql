@@ -1,8 +1,8 @@
--- Steps and signals. A job's extras have two keys for them, so that other jobs never cost a look at
--- the table. `steps` is the `StepState`: [forgiven, awaits, redo]. `step_totals` is [rows, bytes of
--- their values], and exists while the job has rows.
+-- Steps and signals. A job with steps has two keys in its `extras`, so that calls for other jobs
+-- never have to read the table `step`. `steps` is the `StepState`: [forgiven, awaits, redo].
+-- `step_totals` is [rows, bytes of their values], and exists while the job has rows.
 
--- No row if there is no such job, and one row of nulls if the job has no steps.
+-- Returns no row if there is no such job, and one row of nulls if the job has no steps.
 create or replace function read_steps(job_id text) returns table (fields text, value bytea) language sql stable as $$
   select s.fields, s.value from job j left join lateral (
     select json_build_array(kind, name, status, at_ms)::text fields, value, number from step where job = job_id offset 0
@@ -39,7 +39,8 @@ begin
   return j;
 end $$;
 
--- A run stores a row: the job has begun, and its failed attempts and stalls so far do not count.
+-- Called when a run stores a step. The job has made progress, so its failed attempts and stalls so
+-- far no longer count.
 create or replace function _forgive(j job) returns job language plpgsql as $$
 begin
   if (j.extras#>>'{steps,0}')::int is distinct from j.attempts_made then
@@ -48,7 +49,8 @@ begin
   return j;
 end $$;
 
--- Returns null if it has written the row, and otherwise [status, time, value] of the one that stands.
+-- Stores a step, and returns null. If the existing row is finished, or is a wait that is not due
+-- yet, keeps that row and returns its [status, time, value].
 create or replace function save_step(
   job_id text, run_token text, step_kind text, step_name text, new_status text, payload bytea, max_bytes bigint
 ) returns jsonb language plpgsql as $$
@@ -94,9 +96,11 @@ begin
   answer := save_step(call->>0, call->>1, 'run', call->>2, 'done', payload, max_bytes);
   perform pg_notify(call->>4, jsonb_build_array('', note)::text)
   from jsonb_array_elements(_notes()) note where note->>0 = 'events';
-  -- the application may wait for its replicas, and `save_step` has overwritten that setting
+  -- Restore the application's commit mode, which `save_step` has overwritten. The application may
+  -- want to wait for its replicas.
   perform set_config('synchronous_commit', commit_mode, true) where commit_mode <> 'off';
-  -- so that a process which freezes before its commit cannot keep the job's row locked
+  -- This timeout keeps a process that freezes before its commit from holding the job's row for
+  -- ever.
   perform set_config('idle_in_transaction_session_timeout', '10s', true);
   return coalesce(answer, 'null');
 exception
@@ -107,7 +111,8 @@ exception
     return details;
 end $$;
 
--- `read_steps`, once a transaction of `save_step_joined` that is still committing has ended.
+-- Like `read_steps`, but first waits for a transaction of `save_step_joined` that is still
+-- committing.
 create or replace function read_settled_steps(job_id text) returns table (fields text, value bytea) language plpgsql as $$
 begin
   perform from job where id = job_id for share;
@@ -128,7 +133,7 @@ begin
     delay := case when old.status = 'open' then greatest(0, old.at_ms - _now()) else 0 end;
   end if;
   perform _give_back(_begin(j), delay, true), _commit_durably();
-  -- last, since the end of a run clears it
+  -- Store the awaited step last, because `_give_back` clears it.
   update job set extras = jsonb_set('{"steps": [0, null, []]}' || extras, '{steps,1}', jsonb_build_array(step_kind, step_name))
   where id = job_id;
   return true;
@@ -147,7 +152,8 @@ begin
   end if;
   j := _put_step(j, old, 'signal', step_name, 'done', _now(), payload, max_bytes);
   if is_awaited and j.state = 'waiting-children' then
-    -- it was given a child while it waited
+    -- The job was given a child while it waited for this signal. It must run as soon as that child
+    -- ends.
     j.run_at_ms := least(j.run_at_ms, _now());
   end if;
   perform _save(j);
@@ -157,8 +163,8 @@ begin
   return true;
 end $$;
 
--- The cursor of a failed loop; see `failure_value`. It is found by a pattern, because the reason may
--- contain a NUL character, which jsonb refuses.
+-- Extracts the cursor from the value of a failed loop; see `failure_value`. A regular expression
+-- finds the cursor, because the value may contain a NUL character, which jsonb refuses.
 create or replace function _kept_cursor(kind text, status text, value bytea) returns bytea language sql immutable as $$
   select case when kind = 'loop' and status = 'failed' then decode(substring(encode(value, 'escape') from '\], "([^"]*)"\]$'), 'base64') end
 $$;
@@ -178,11 +184,13 @@ begin
     j.extras := j.extras - '{steps,step_totals}'::text[];
     return j;
   end if;
-  -- closes the gaps in the numbers. An UPDATE would need a join, whose plan may be quadratic
+  -- Renumber the remaining steps without gaps. An UPDATE would need a join, whose plan may be
+  -- quadratic.
   insert into step select job, kind, name, n, status, at_ms
   from (select *, row_number() over (order by number) n from step where job = j.id) kept where n <> number
   on conflict (job, kind, name) do update set number = excluded.number;
-  -- the child may have been retried too
+  -- Wait again for each failed child whose result is no longer stored, because that child may have
+  -- been retried too.
   update edge set status = 'unmet' where job = j.id and status = 'ignored' and other = any(array(
     select convert_from(value, 'UTF8') from step
     where job = j.id and kind = 'start' and (_find_step(j.id, 'result', name)).job is null));
