@@ -16,11 +16,23 @@ from typing_extensions import Unpack
 from bunqueue_py._util.durations import ms_to_datetime, timeout_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.client.arguments import (
+    MAX_COUNT,
+    MAX_PAGE,
+    States,
+    check_page,
+    checked_limit,
+    checked_states,
+    id_of_job,
+    identify,
+    name_of_queue,
+)
 from bunqueue_py.client.async_transaction import AsyncTransaction
-from bunqueue_py.client.queue_operations import QueueOperations, identify, name_of_queue
+from bunqueue_py.client.mirrors import QueueMirrors
+from bunqueue_py.client.queue import Queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
 from bunqueue_py.client.step_values import StepWait, has_equal_signal
-from bunqueue_py.engines.values import ALL_STATES, CLEANABLE, NOT_ISSUED, FlowParent
+from bunqueue_py.engines.values import NOT_ISSUED, FlowParent
 from bunqueue_py.errors import (
     DuplicateJobError,
     JobStateError,
@@ -30,10 +42,10 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
-from bunqueue_py.model.checks import checked_iterable, checked_log_line, read_past
+from bunqueue_py.model.checks import checked_log_line, read_past
 from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded, describe, type_of_error
-from bunqueue_py.model.figures import ManagerStats, MinuteCount, QueueOverview, ending_index
+from bunqueue_py.model.figures import ManagerStats, QueueOverview
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.options import (
@@ -44,9 +56,10 @@ from bunqueue_py.model.options import (
     checked_bool,
     checked_int,
     checked_name,
-    checked_queue_name,
 )
+from bunqueue_py.model.schedule import Scheduler
 from bunqueue_py.model.search import SearchTerms, job_filter
+from bunqueue_py.model.settings import dead_letter_filter
 from bunqueue_py.model.steps import (
     Step,
     StepDatabase,
@@ -60,6 +73,7 @@ from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.types import (
     ANY,
     Deduplication,
+    DlqCause,
     Duration,
     GroupChoice,
     JobCounts,
@@ -67,7 +81,6 @@ from bunqueue_py.types import (
     LogEntry,
     LogPage,
     Outcome,
-    StateName,
 )
 
 if TYPE_CHECKING:
@@ -78,7 +91,6 @@ _T = TypeVar("_T")
 
 DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
-_STATE_NAMES = ", ".join(ALL_STATES)
 
 _TRANSACTIONS: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextVar(
     "bunqueue_py transactions", default=()
@@ -138,7 +150,7 @@ def is_joining() -> bool:
     return any(_TRANSACTIONS.get())
 
 
-class BaseManager(QueueOperations):
+class BaseManager(QueueMirrors):
     """The methods that all managers have, regardless of their storage."""
 
     decode: Callable[[bytes], Any]
@@ -207,7 +219,7 @@ class BaseManager(QueueOperations):
 
     def push(
         self,
-        queue: Any,
+        queue: Queue | str,
         data: Any = None,
         *,
         name: str = "default",
@@ -235,7 +247,9 @@ class BaseManager(QueueOperations):
             options,  # type: ignore[arg-type]
         )
 
-    def push_batch(self, queue: Any, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+    def push_batch(
+        self, queue: Queue | str, specs: Iterable[JobSpec | tuple[str, Any]]
+    ) -> list[Job]:
         """Adds up to 100,000 jobs at once and returns them in order. If one is invalid, none is
         added; the error names it as `jobs[i]`."""
         if transaction := self._transaction():
@@ -244,7 +258,7 @@ class BaseManager(QueueOperations):
 
     def pull(
         self,
-        queue: Any,
+        queue: Queue | str,
         timeout: Duration | None = _AT_ONCE,
         *,
         lock_duration: Duration | None = DEFAULT_LOCK,
@@ -271,7 +285,7 @@ class BaseManager(QueueOperations):
 
     def pull_batch(
         self,
-        queue: Any,
+        queue: Queue | str,
         max_jobs: int,
         timeout: Duration | None = 0,
         *,
@@ -461,48 +475,48 @@ class BaseManager(QueueOperations):
         self,
         job_id: Job | str | None = None,
         *,
-        queue: Any = None,
+        queue: Queue | str | None = None,
         custom_id: str | None = None,
     ) -> Job | None:
         """Returns the job with that id, or with that custom id in that queue; `None` if there is
         none."""
-        if (job_id is None) == (custom_id is None) or (job_id is None) == (queue is None):
-            raise ValidationError("give job_id alone, or queue and custom_id")
-        if job_id is not None:
-            job = self._engine.get_job(identify(job_id, None)[0])
-        else:
+        if job_id is not None and queue is None and custom_id is None:
+            job = self._engine.get_job(id_of_job(job_id))
+        elif job_id is None and queue is not None and custom_id is not None:
             name, checked_id = name_of_queue(queue), checked_name(custom_id, "custom_id")
             job = self._engine.get_by_custom_id(name, checked_id)
+        else:
+            raise ValidationError("give job_id alone, or queue and custom_id")
         if job is None:
             self._engine.check_open()
         return job
 
     def get_state(self, job_id: Job | str) -> JobState:
         """Returns the job's state; `JobState.UNKNOWN` if there is no such job."""
-        return self._engine.get_state(identify(job_id, None)[0])
+        return self._engine.get_state(id_of_job(job_id))
 
     def get_result(self, job_id: Job | str) -> Any:
         """Returns the result of a completed job; `None` in any other state. Raises
         `ResultExpiredError` if the result was deleted."""
-        return self._engine.get_result(identify(job_id, None)[0])
+        return self._engine.get_result(id_of_job(job_id))
 
     def why_waiting(self, job_id: Job | str) -> str | None:
         """See `Job.why_waiting`."""
-        return self._engine.why_waiting(identify(job_id, None)[0])
+        return self._engine.why_waiting(id_of_job(job_id))
 
     def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """Waits until the job has completed, and returns its result. Raises `JobFailedError`,
         `JobNotFoundError`, `ResultExpiredError`, `WaitTimeoutError`, `ManagerClosedError`."""
-        return self._engine.wait_for_result(identify(job_id, None)[0], timeout_to_ms(timeout))
+        return self._engine.wait_for_result(id_of_job(job_id), timeout_to_ms(timeout))
 
     async def wait_for_async(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
         """`wait_for` as a coroutine. `await job` calls it."""
         timeout_ms = timeout_to_ms(timeout)
-        return await self._engine.wait_for_result_async(identify(job_id, None)[0], timeout_ms)
+        return await self._engine.wait_for_result_async(id_of_job(job_id), timeout_ms)
 
     async def _pull_async(
         self,
-        queue: Any,
+        queue: Queue | str,
         max_jobs: int,
         timeout: Duration | None,
         *,
@@ -523,9 +537,8 @@ class BaseManager(QueueOperations):
 
     def job_logs(self, job_id: Job | str, offset: int = 0, limit: int = 100) -> LogPage:
         """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
-        checked_int(offset, "offset", 0, 1 << 40)
-        checked_int(limit, "limit", 0, 1_000_000)
-        lines, total = self._engine.log_page(identify(job_id, None)[0], offset, limit)
+        check_page(offset, limit)
+        lines, total = self._engine.log_page(id_of_job(job_id), offset, limit)
         return LogPage([LogEntry(x.level, ms_to_datetime(x.at_ms), x.text) for x in lines], total)
 
     def stats(self) -> ManagerStats:
@@ -542,39 +555,10 @@ class BaseManager(QueueOperations):
         """
         return self._engine.manager_stats()
 
-    def minute_counts(self, queue: Any, kind: str) -> list[MinuteCount]:
-        """Returns how many jobs of the queue "completed" or "failed" in each minute; see
-        `Queue.metrics`."""
-        index = ending_index(kind)
-        return self._engine.minute_counts(name_of_queue(queue), index)
-
-    def get_jobs(
-        self,
-        queue: Any,
-        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
-        *,
-        offset: int = 0,
-        limit: int = 100,
-        newest_first: bool = False,
-        with_data: bool = True,
-    ) -> list[Job]:
-        """Returns a page of the queue's jobs in those states (`None`: all); see
-        `Queue.get_jobs`."""
-        checked_int(offset, "offset", 0, 1 << 40)
-        checked_int(limit, "limit", 0, 1_000_000)
-        return self._engine.get_jobs(
-            name_of_queue(queue),
-            _checked_states(states),
-            offset,
-            limit,
-            newest_first=checked_bool(newest_first, "newest_first"),
-            with_data=checked_bool(with_data, "with_data"),
-        )
-
     def find_jobs(
         self,
-        queue: Any,
-        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        queue: Queue | str | None,
+        states: States = None,
         *,
         offset: int = 0,
         limit: int = 100,
@@ -585,33 +569,54 @@ class BaseManager(QueueOperations):
         newest `look_at` jobs of all queues together."""
         page = self._engine.find_jobs(
             None if queue is None else name_of_queue(queue),
-            _checked_states(states),
+            checked_states(states),
             job_filter(terms),
-            checked_int(offset, "offset", 0, 1 << 40),
-            checked_int(limit, "limit", 0, 1_000_000),
-            checked_int(look_at, "look_at", 1, 1_000_000),
+            checked_int(offset, "offset", 0, MAX_COUNT),
+            checked_int(limit, "limit", 0, MAX_PAGE),
+            checked_int(look_at, "look_at", 1, MAX_PAGE),
         )
         return SearchResult(*page)
-
-    def iter_jobs(
-        self,
-        queue: Any,
-        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
-    ) -> Iterator[Job]:
-        """Iterates over all jobs of the queue in those states (`None`: all); see
-        `Queue.iter_jobs`."""
-        name, wanted = name_of_queue(queue), _checked_states(states)
-        return self._engine.iter_jobs(name, wanted)
-
-    def counts_per_priority(self, queue: Any) -> dict[int, int]:
-        """Returns the number of pending jobs by priority; see `Queue.counts_per_priority`."""
-        return self._engine.counts_per_priority(name_of_queue(queue))
 
     def queues(self) -> list[str]:
         """Returns the names of all queues, sorted."""
         return self._engine.queue_names()
 
-    def counts(self, queue: Any = None) -> JobCounts:
+    def dlq_causes(
+        self,
+        queue: Queue | str | None,
+        reason: str | None = None,
+        older_than: Duration | datetime | None = None,
+        newer_than: Duration | datetime | None = None,
+        retriable: bool | None = None,
+        **terms: Unpack[SearchTerms],
+    ) -> list[DlqCause]:
+        """See `DeadLetterQueue.causes`. With `None` for the queue, returns those of all queues."""
+        name = None if queue is None else name_of_queue(queue)
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return [
+            DlqCause(
+                name=group.name,
+                cause=group.cause,
+                count=group.count,
+                oldest=ms_to_datetime(group.oldest_ms),
+                newest=ms_to_datetime(group.newest_ms),
+                newest_id=group.newest_id,
+                error=group.error,
+                queue=group.queue,
+            )
+            for group in self._engine.dead_letter_causes(name, wanted)
+        ]
+
+    def scheduler_list(
+        self, queue: Queue | str | None = None, *, with_data: bool = True
+    ) -> list[Scheduler]:
+        """See `ManagerSchedulers.list`. Without data, nothing has to be decoded."""
+        return self._engine.list_schedules(
+            None if queue is None else name_of_queue(queue), with_data
+        )
+
+    def counts(self, queue: Queue | str | None = None) -> JobCounts:
         """Returns how many jobs are in each state, in one queue or in all. `completed` counts those
         in memory; with `keep_completed=None` the file may have more."""
         if queue is None:
@@ -630,85 +635,33 @@ class BaseManager(QueueOperations):
         """
         return self._engine.overview()
 
-    def known_queue(self, name: str) -> str:
-        """Creates the queue if it does not exist, and returns its name."""
-        checked_queue_name(name)
-        # not in a worker process, which may import modules that create queues
-        if not self._engine.is_inert:
-            self._engine.make_queue(name)
-        return name
-
-    # -- control: called by `Queue` ------------------------------------------------------------
+    # -- changing one job: called by `Job` and `Queue` -----------------------------------------
     # With both a job and a queue, a job of another queue is not found.
-
-    def pause(self, queue: Any) -> None:
-        """See `Queue.pause`."""
-        self._engine.set_paused(name_of_queue(queue), True)
-
-    def resume(self, queue: Any) -> None:
-        """See `Queue.resume`."""
-        self._engine.set_paused(name_of_queue(queue), False)
-
-    def is_paused(self, queue: Any) -> bool:
-        """See `Queue.is_paused`."""
-        return self._engine.is_paused(name_of_queue(queue))
-
-    def drain(self, queue: Any, delayed: bool = True) -> int:
-        """See `Queue.drain`."""
-        checked_bool(delayed, "delayed")
-        return self._engine.drain(name_of_queue(queue), delayed=delayed)
-
-    def obliterate(self, queue: Any, force: bool = False) -> int:
-        """See `Queue.obliterate`."""
-        checked_bool(force, "force")
-        return self._engine.obliterate(name_of_queue(queue), force=force)
 
     def remove(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.remove`."""
-        self._engine.remove_job(identify(job, None)[0], queue)
+        self._engine.remove_job(id_of_job(job), queue)
         return True
 
     def retry(self, job: Job | str, queue: str | None = None, *, fresh: bool = False) -> bool:
         """See `Queue.retry`."""
-        self._engine.retry_job(identify(job, None)[0], queue, checked_bool(fresh, "fresh"))
+        self._engine.retry_job(id_of_job(job), queue, checked_bool(fresh, "fresh"))
         return True
-
-    def clean(
-        self, queue: Any, older_than: Duration, *, state: JobState | StateName, limit: int = 1000
-    ) -> list[str]:
-        """See `Queue.clean`."""
-        return self._engine.clean(
-            name_of_queue(queue),
-            to_ms(older_than, "older_than"),
-            _checked_state(state, CLEANABLE),
-            checked_int(limit, "limit", 0, MAX_BATCH),
-        )
-
-    def retry_all(
-        self, queue: Any, state: JobState | StateName = JobState.FAILED, limit: int | None = None
-    ) -> int:
-        """See `Queue.retry_all`."""
-        finished = _checked_state(state, (JobState.COMPLETED, JobState.FAILED))
-        return self._engine.retry_all(name_of_queue(queue), finished, _checked_limit(limit))
 
     def promote(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.promote`."""
-        return self._engine.promote(identify(job, None)[0], queue)
-
-    def promote_all(self, queue: Any, limit: int | None = None) -> int:
-        """See `Queue.promote_all`."""
-        return self._engine.promote_all(name_of_queue(queue), _checked_limit(limit))
+        return self._engine.promote(id_of_job(job), queue)
 
     def discard(self, job: Job | str, queue: str | None = None) -> bool:
         """See `Queue.discard`."""
-        return self._engine.discard(identify(job, None)[0], queue)
+        return self._engine.discard(id_of_job(job), queue)
 
     def cancel(self, job: Job | str, reason: str | None = None, queue: str | None = None) -> bool:
         """Permanently fails an active job, whichever worker or process runs it; see
         `Worker.cancel`."""
         if reason is not None and not isinstance(reason, str):
             raise ValidationError(f"reason must be text, not {shown(reason)}")
-        return self._engine.cancel(identify(job, None)[0], queue, reason)
+        return self._engine.cancel(id_of_job(job), queue, reason)
 
     def update_data(
         self, job: Job | str, data: Any, queue: str | None = None, *, token: str | None = None
@@ -730,17 +683,11 @@ class BaseManager(QueueOperations):
         priority = checked_int(priority, "priority", -MAX_PRIORITY, MAX_PRIORITY)
         if lifo is not None:
             checked_bool(lifo, "lifo")
-        job_id, _ = identify(job, None)
-        return self._engine.change_priority(job_id, queue, priority, lifo)
+        return self._engine.change_priority(id_of_job(job), queue, priority, lifo)
 
     def change_delay(self, job: Job | str, delay: Duration, queue: str | None = None) -> bool:
         """See `Queue.change_delay`."""
-        job_id, _ = identify(job, None)
-        return self._engine.change_delay(job_id, queue, to_ms(delay, "delay"))
-
-    def wait_until_empty(self, queue: Any, timeout: Duration | None = None) -> None:
-        """See `Queue.wait_until_empty`."""
-        self._engine.wait_until_empty(name_of_queue(queue), timeout_to_ms(timeout))
+        return self._engine.change_delay(id_of_job(job), queue, to_ms(delay, "delay"))
 
     @property
     def schedulers(self) -> ManagerSchedulers:
@@ -763,8 +710,8 @@ class BaseManager(QueueOperations):
 
     def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
         """See `FlowProducer.recent`."""
-        checked_int(limit, "limit", 0, 1_000_000)
-        checked_int(look_at, "look_at", 1, 1_000_000)
+        checked_int(limit, "limit", 0, MAX_PAGE)
+        checked_int(look_at, "look_at", 1, MAX_PAGE)
         return SearchResult(*self._engine.recent_flows(limit, look_at))
 
     def add_child(self, job: Job | str, node: FlowNode, *, _step: str | None = None) -> Job:
@@ -784,30 +731,28 @@ class BaseManager(QueueOperations):
         self, job: Job | str, offset: int = 0, limit: int | None = None
     ) -> dict[str, Any]:
         """See `Job.children_values`."""
-        checked_int(offset, "offset", 0, 1 << 40)
-        if limit is not None:
-            checked_int(limit, "limit", 0, 1 << 40)
-        return self._engine.dependency_results(identify(job, None)[0], offset, limit)
+        checked_int(offset, "offset", 0, MAX_COUNT)
+        return self._engine.dependency_results(id_of_job(job), offset, checked_limit(limit))
 
     def failed_children(self, job: Job | str) -> dict[str, str]:
         """See `Job.failed_children`."""
-        return self._engine.failed_dependencies(identify(job, None)[0])
+        return self._engine.failed_dependencies(id_of_job(job))
 
     def ignored_failures(self, job: Job | str) -> dict[str, str]:
         """See `Job.ignored_failures`."""
-        return self._engine.ignored_failures(identify(job, None)[0])
+        return self._engine.ignored_failures(id_of_job(job))
 
     def unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.unprocessed_children`."""
-        return self._engine.unprocessed_children(identify(job, None)[0])
+        return self._engine.unprocessed_children(id_of_job(job))
 
     def remove_dependency(self, job: Job | str, other: Job | str) -> bool:
         """See `Job.remove_dependency`."""
-        return self._engine.remove_dependency(identify(job, None)[0], identify(other, None)[0])
+        return self._engine.remove_dependency(id_of_job(job), id_of_job(other))
 
     def remove_unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.remove_unprocessed_children`."""
-        return self._engine.remove_unprocessed_children(identify(job, None)[0])
+        return self._engine.remove_unprocessed_children(id_of_job(job))
 
     # -- steps: called by `Job` and `bunqueue_py.steps` ----------------------------------------
 
@@ -815,7 +760,7 @@ class BaseManager(QueueOperations):
         self, job: Job | str, name: str, value: Any = None, queue: str | None = None
     ) -> bool:
         """See `Job.signal`."""
-        job_id, name = identify(job, None)[0], checked_name(name, "name")
+        job_id, name = id_of_job(job), checked_name(name, "name")
         self._engine.check_open()
         if self._transaction():
             raise ValidationError(
@@ -836,11 +781,11 @@ class BaseManager(QueueOperations):
 
     def _step_wait(self, job: Job | str, name: str, timeout: Duration | None) -> StepWait:
         name, timeout_ms = checked_name(name, "name"), timeout_to_ms(timeout)
-        return StepWait(self, identify(job, None)[0], name, timeout_ms)
+        return StepWait(self, id_of_job(job), name, timeout_ms)
 
     def job_steps(self, job: Job | str) -> list[Step]:
         """See `Job.steps`."""
-        rows = self._engine.read_steps(identify(job, None)[0])
+        rows = self._engine.read_steps(id_of_job(job))
         return [step_view(row, self.decode) for row in rows]
 
     def _begin_steps(self, job: Job) -> list[StepRow]:
@@ -905,27 +850,3 @@ def _checked_items(items: Iterable[Any]) -> list[Any]:
     if len(checked) > MAX_BATCH:
         raise ValidationError(f"a batch takes at most {MAX_BATCH:,} items")
     return checked
-
-
-def _checked_states(states: Any) -> tuple[JobState, ...]:
-    if states is None:
-        return ALL_STATES
-    if isinstance(states, str):
-        states = (states,)
-    wanted: list[JobState] = []
-    for state in checked_iterable(states, "states"):
-        if state not in ALL_STATES:
-            raise ValidationError(f"states must be among {_STATE_NAMES}, not {shown(state)}")
-        if JobState(state) not in wanted:
-            wanted.append(JobState(state))
-    return tuple(wanted)
-
-
-def _checked_state(state: Any, allowed: tuple[JobState, ...]) -> JobState:
-    if not isinstance(state, str) or state not in allowed:
-        raise ValidationError(f"state must be among {', '.join(allowed)}, not {shown(state)}")
-    return JobState(state)
-
-
-def _checked_limit(limit: int | None) -> int | None:
-    return None if limit is None else checked_int(limit, "limit", 0, 1 << 40)

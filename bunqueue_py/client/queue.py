@@ -1,22 +1,36 @@
-"""`Queue`, and its parts for dead letters, deduplication keys, groups, limits and stalled jobs."""
+"""`Queue`, and its parts for dead letters, deduplication keys, groups, limits and stalled jobs.
+
+A method checks its arguments and calls the engine. It calls the manager instead if the manager has
+the same operation without a queue: adding jobs, changing one job, and searching all queues.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 from itertools import islice
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import MAX_DURATION_MS
+from bunqueue_py._util.durations import MAX_DURATION_MS, optional_datetime, timeout_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.arguments import (
+    States,
+    check_page,
+    checked_concurrency,
+    checked_limit,
+    checked_rate_limit,
+    checked_state,
+    checked_states,
+    id_of_job,
+)
 from bunqueue_py.client.schedulers import QueueSchedulers
+from bunqueue_py.engines.values import CLEANABLE
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.job import DlqEntry, Job, SearchResult
-from bunqueue_py.model.checks import checked_iterable
-from bunqueue_py.model.figures import MinuteCount
+from bunqueue_py.job import DlqEntry, Job, SearchResult, dlq_entry
+from bunqueue_py.model.checks import checked_bool, checked_int, checked_iterable
+from bunqueue_py.model.figures import MinuteCount, ending_index
 from bunqueue_py.model.options import (
     MAX_BATCH,
     JobOptions,
@@ -28,6 +42,13 @@ from bunqueue_py.model.options import (
     checked_queue_name,
 )
 from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.settings import (
+    dead_letter_filter,
+    dlq_config,
+    dlq_settings,
+    stall_config,
+    stall_settings,
+)
 from bunqueue_py.types import (
     Deduplication,
     DlqCause,
@@ -42,6 +63,10 @@ from bunqueue_py.types import (
     StateName,
 )
 
+if TYPE_CHECKING:
+    from bunqueue_py.client.base_manager import BaseManager
+    from bunqueue_py.engines.interface import Engine
+
 
 class QueuePart:
     """Base class of `queue.dlq`, `queue.limits` and so on."""
@@ -49,6 +74,10 @@ class QueuePart:
     def __init__(self, manager: BaseManager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
+
+    @property
+    def _engine(self) -> Engine:
+        return self._manager._engine
 
 
 class StallCheck(QueuePart):
@@ -70,12 +99,13 @@ class StallCheck(QueuePart):
         check. A job pulled with a lock has stalled when its lock expires. The `max_stalls`-th stall
         of a job fails it permanently, with the reason `stalled`; 0 means no limit.
         """
-        self._manager.stalls_configure(self._queue, enabled, interval, max_stalls, grace)
+        settings = stall_settings(enabled, interval, max_stalls, grace)
+        self._engine.configure_stalls(self._queue, settings)
 
     @property
     def config(self) -> StallConfig:
         """The current settings."""
-        return self._manager.stalls_config(self._queue)
+        return stall_config(self._engine.get_stall_settings(self._queue))
 
 
 class QueueLimits(QueuePart):
@@ -92,33 +122,32 @@ class QueueLimits(QueuePart):
     def set_concurrency(self, bound: int | None) -> None:
         """Allows at most `bound` (1 to 100,000) active jobs in the queue; `None` removes the
         limit."""
-        self._manager.set_concurrency(self._queue, bound)
+        self._engine.set_concurrency(self._queue, None, checked_concurrency(bound))
 
     def set_rate_limit(self, max: int, per: Duration = 1, ttl: Duration | None = None) -> None:
         """Allows at most `max` jobs (1 to 100,000) to start in any period of length `per`. With
         `ttl`, the limit expires after that duration."""
-        self._manager.set_rate_limit(self._queue, max, per, ttl)
+        self._engine.set_rate(self._queue, None, *checked_rate_limit(max, per, ttl))
 
     def clear_rate_limit(self) -> None:
         """Removes the rate limit."""
-        self._manager.clear_rate_limit(self._queue)
+        self._engine.clear_rate(self._queue, None)
 
     def cool_down(self, duration: Duration) -> None:
         """Starts no jobs for the given duration; 0 ends an earlier cool-down."""
-        self._manager.cool_down(self._queue, duration)
+        self._engine.cool_down(self._queue, None, to_ms(duration, "duration"))
 
     def status(self) -> LimitStatus:
         """Returns the limits, and their current usage."""
-        return self._manager.limit_status(self._queue)
+        return self._engine.limits_of(self._queue).status()
 
 
-class QueueGroup:
+class QueueGroup(QueuePart):
     """`queue.groups[name]`: one group of a queue. Its settings are kept even when the group has no
     jobs."""
 
     def __init__(self, manager: BaseManager, queue: str, name: str) -> None:
-        self._manager = manager
-        self._queue = queue
+        super().__init__(manager, queue)
         self._name = name
 
     def __repr__(self) -> str:
@@ -131,46 +160,46 @@ class QueueGroup:
 
     def pause(self) -> None:
         """Pauses the group: none of its jobs start. Active jobs continue."""
-        self._manager.pause_group(self._queue, self._name, True)
+        self._engine.set_group_paused(self._queue, self._name, True)
 
     def resume(self) -> None:
         """Resumes the group."""
-        self._manager.pause_group(self._queue, self._name, False)
+        self._engine.set_group_paused(self._queue, self._name, False)
 
     @property
     def is_paused(self) -> bool:
         """Whether the group is paused."""
-        return self._manager.group_view(self._queue, self._name)[2]
+        return self._engine.group_of(self._queue, self._name).paused
 
     def set_concurrency(self, bound: int | None) -> None:
         """Allows at most `bound` (1 to 100,000) active jobs in the group; `None` removes the
         limit."""
-        self._manager.set_concurrency(self._queue, bound, self._name)
+        self._engine.set_concurrency(self._queue, self._name, checked_concurrency(bound))
 
     def set_rate_limit(self, max: int, per: Duration) -> None:
         """Allows at most `max` of the group's jobs (1 to 100,000) to start in any period of length
         `per`."""
-        self._manager.set_rate_limit(self._queue, max, per, group=self._name)
+        self._engine.set_rate(self._queue, self._name, *checked_rate_limit(max, per, None))
 
     def clear_rate_limit(self) -> None:
         """Removes the rate limit."""
-        self._manager.clear_rate_limit(self._queue, self._name)
+        self._engine.clear_rate(self._queue, self._name)
 
     def cool_down(self, duration: Duration) -> None:
         """Starts none of the group's jobs for the given duration; 0 ends an earlier cool-down."""
-        self._manager.cool_down(self._queue, duration, self._name)
+        self._engine.cool_down(self._queue, self._name, to_ms(duration, "duration"))
 
     def pending(self) -> int:
         """Returns the number of the group's pending jobs, ready or delayed."""
-        return sum(self._manager.group_view(self._queue, self._name)[0].values())
+        return sum(self._engine.group_of(self._queue, self._name).pending.values())
 
     def active(self) -> int:
         """Returns the number of the group's active jobs."""
-        return self._manager.group_view(self._queue, self._name)[1]
+        return self._engine.group_of(self._queue, self._name).active
 
     def counts_per_priority(self) -> dict[int, int]:
         """Returns the number of the group's pending jobs by priority, highest first."""
-        pending = self._manager.group_view(self._queue, self._name)[0]
+        pending = self._engine.group_of(self._queue, self._name).pending
         return dict(sorted(pending.items(), reverse=True))
 
 
@@ -182,13 +211,13 @@ class QueueGroups(QueuePart):
         return QueueGroup(self._manager, self._queue, checked_name(name, "group"))
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._manager.group_names(self._queue))
+        return iter(self._engine.group_names(self._queue))
 
     def __len__(self) -> int:
-        return len(self._manager.group_names(self._queue))
+        return len(self._engine.group_names(self._queue))
 
     def __contains__(self, name: object) -> bool:
-        return name in self._manager.group_names(self._queue)
+        return name in self._engine.group_names(self._queue)
 
 
 WEEK = 7 * 86_400
@@ -198,7 +227,7 @@ class DeadLetterQueue(QueuePart):
     """`queue.dlq`: the jobs of one queue that have failed permanently, oldest first."""
 
     def __len__(self) -> int:
-        return self._manager.dlq_len(self._queue)
+        return self._engine.count_dead_letters(self._queue)
 
     def __bool__(self) -> bool:
         return True
@@ -219,14 +248,13 @@ class DeadLetterQueue(QueuePart):
         1000). `max_age`: each dead letter is removed that long after it first failed permanently
         (`None`: never). `max_entries` (1 to 1,000,000): if there are more, the oldest are removed.
         """
-        self._manager.dlq_configure(
-            self._queue, auto_retry, retry_interval, max_retries, max_age, max_entries
-        )
+        settings = dlq_settings(auto_retry, retry_interval, max_retries, max_age, max_entries)
+        self._engine.configure_dead_letters(self._queue, settings)
 
     @property
     def config(self) -> DlqConfig:
         """The current settings."""
-        return self._manager.dlq_config(self._queue)
+        return dlq_config(self._engine.get_dlq_settings(self._queue))
 
     def entries(
         self,
@@ -245,9 +273,11 @@ class DeadLetterQueue(QueuePart):
         `name`, `error`, `cause` and `text`: see `Queue.find`. With a filter, the call reads all
         dead letters of the queue.
         """
-        return self._manager.dlq_entries(
-            self._queue, reason, older_than, newer_than, retriable, offset, limit, **terms
-        )
+        check_page(offset, limit)
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        jobs = self._engine.list_dead_letters(self._queue, wanted, offset, limit)
+        return [dlq_entry(job) for job in jobs]
 
     def causes(
         self,
@@ -265,13 +295,22 @@ class DeadLetterQueue(QueuePart):
 
     def stats(self) -> DlqStats:
         """Returns how many dead letters there are, by reason, and how old they are."""
-        return self._manager.dlq_stats(self._queue)
+        stats = self._engine.dead_letter_stats(self._queue)
+        return DlqStats(
+            stats.by_reason.total(),
+            dict(stats.by_reason.most_common()),
+            stats.retriable,
+            stats.retried,
+            optional_datetime(stats.oldest_ms),
+            optional_datetime(stats.newest_ms),
+        )
 
     def retry(self, job: Job | str) -> bool:
         """Runs the job again with a fresh set of attempts. Raises `JobNotFoundError`,
         `JobStateError` if the job is not a dead letter or an unfinished job has its custom id, and
         `DuplicateJobError` if an unfinished job owns its deduplication key."""
-        return self._manager.dlq_retry(self._queue, job)
+        self._engine.retry_dead_letter(id_of_job(job), self._queue)
+        return True
 
     def retry_all(
         self,
@@ -287,9 +326,9 @@ class DeadLetterQueue(QueuePart):
         `retry()` would refuse. Returns the number of retried jobs. With `spread`, the jobs become
         ready one by one over that duration, which avoids overloading a service that has just
         recovered."""
-        return self._manager.dlq_retry_all(
-            self._queue, reason, older_than, newer_than, retriable, spread=spread, **terms
-        )
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return self._engine.retry_dead_letters(self._queue, wanted, to_ms(spread, "spread"))
 
     def purge(
         self,
@@ -301,13 +340,14 @@ class DeadLetterQueue(QueuePart):
     ) -> int:
         """Removes all dead letters that match the filters of `entries()`. Returns the number of
         removed jobs."""
-        return self._manager.dlq_purge(
-            self._queue, reason, older_than, newer_than, retriable, **terms
-        )
+        now = self._engine.clock.timeline_ms()
+        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
+        return self._engine.purge_dead_letters(self._queue, wanted)
 
     def remove(self, job: Job | str) -> bool:
         """Removes one dead letter. Raises `JobNotFoundError`, `JobStateError`."""
-        return self._manager.dlq_remove(self._queue, job)
+        self._engine.remove_dead_letter(id_of_job(job), self._queue)
+        return True
 
 
 class DeduplicationKeys(QueuePart):
@@ -316,12 +356,12 @@ class DeduplicationKeys(QueuePart):
     def owner(self, key: str) -> str | None:
         """Returns the id of the job that owns the key, `None` if the key is free. With
         `hold="ttl"`, that job may be finished."""
-        return self._manager.deduplication_owner(self._queue, key)
+        return self._engine.key_owner(self._queue, checked_name(key, "key"))
 
     def release(self, key: str) -> bool:
         """Frees the key, so that another job can be added with it. The job that owned the key is
         not changed. Returns whether the key was taken."""
-        return self._manager.deduplication_release(self._queue, key)
+        return self._engine.release_key(self._queue, checked_name(key, "key"))
 
 
 class _NotGiven:
@@ -385,8 +425,21 @@ class Queue:
             raise ValidationError(f"manager must be a QueueManager, not {shown(manager)}")
         if self._defaults:
             check_defaults(self._defaults)
-        self._manager = manager
-        self._name = manager.known_queue(name)
+        self._manager, self._name = manager, name
+        # A worker process may import modules that create queues, before it can reach a storage.
+        if not self._engine.is_inert:
+            self._engine.make_queue(name)
+
+    @classmethod
+    def _without_creating(cls, name: str, manager: BaseManager) -> Queue:
+        """Returns the object for a queue that may not exist, since reading must not create one."""
+        queue = cls.__new__(cls)
+        queue._manager, queue._name, queue._defaults = manager, name, {}
+        return queue
+
+    @property
+    def _engine(self) -> Engine:
+        return self._manager._engine
 
     def __repr__(self) -> str:
         return f"<Queue {self._name!r}>"
@@ -396,7 +449,7 @@ class Queue:
 
     def __len__(self) -> int:
         """The number of pending jobs: waiting, prioritized, delayed and paused."""
-        counts = self._manager.counts(self._name)
+        counts = self.counts()
         return counts.waiting + counts.prioritized + counts.delayed + counts.paused
 
     @property
@@ -543,7 +596,7 @@ class Queue:
 
     def get_jobs(
         self,
-        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        states: States = None,
         *,
         offset: int = 0,
         limit: int = 100,
@@ -553,18 +606,19 @@ class Queue:
         """Returns a page of the jobs in those states (`None`: all), in the order in which they
         entered their state. With `with_data=False` their data is read on first access to
         `job.data`. Takes O(offset + limit) time, and O(groups) more if waiting jobs have groups."""
-        return self._manager.get_jobs(
+        check_page(offset, limit)
+        return self._engine.get_jobs(
             self._name,
-            states,
-            offset=offset,
-            limit=limit,
-            newest_first=newest_first,
-            with_data=with_data,
+            checked_states(states),
+            offset,
+            limit,
+            newest_first=checked_bool(newest_first, "newest_first"),
+            with_data=checked_bool(with_data, "with_data"),
         )
 
     def find(
         self,
-        states: JobState | StateName | Iterable[JobState | StateName] | None = None,
+        states: States = None,
         *,
         offset: int = 0,
         limit: int = 100,
@@ -590,24 +644,22 @@ class Queue:
             self._name, states, offset=offset, limit=limit, look_at=look_at, **terms
         )
 
-    def iter_jobs(
-        self, states: JobState | StateName | Iterable[JobState | StateName] | None = None
-    ) -> Iterator[Job]:
+    def iter_jobs(self, states: States = None) -> Iterator[Job]:
         """Iterates over all jobs in those states (`None`: all), in no particular order. Reads one
         page at a time, so memory does not grow with the queue.
 
         Jobs may change during the iteration. Each job is returned at most once. Jobs that are
         added, or that change their state or position, during the iteration may be missing.
         """
-        return self._manager.iter_jobs(self._name, states)
+        return self._engine.iter_jobs(self._name, checked_states(states))
 
     def counts_per_priority(self) -> dict[int, int]:
         """Returns the number of pending jobs, ready or delayed, by priority, highest first."""
-        return self._manager.counts_per_priority(self._name)
+        return self._engine.counts_per_priority(self._name)
 
     def counts(self) -> JobCounts:
         """Returns how many jobs are in each state. Takes O(log n) time."""
-        return self._manager.counts(self._name)
+        return self._engine.counts(self._name)
 
     def logs(self, job_id: Job | str, offset: int = 0, limit: int = 100) -> LogPage:
         """Returns a page of the job's log: `entries`, oldest first, and `total`, the number of
@@ -618,33 +670,33 @@ class Queue:
         """Returns how many jobs completed, or failed permanently, in each minute of the last 14
         days (`completed_metrics_days`), oldest first, omitting minutes without any. The counts are
         kept in the file, if there is one; a crash may lose the counts of the last seconds."""
-        return self._manager.minute_counts(self._name, kind)
+        return self._engine.minute_counts(self._name, ending_index(kind))
 
     # -- control -------------------------------------------------------------------------------
 
     def pause(self) -> None:
         """Pauses the queue: no more jobs start. Active jobs continue."""
-        self._manager.pause(self._name)
+        self._engine.set_paused(self._name, True)
 
     def resume(self) -> None:
         """Resumes the queue."""
-        self._manager.resume(self._name)
+        self._engine.set_paused(self._name, False)
 
     @property
     def is_paused(self) -> bool:
         """Whether the queue is paused."""
-        return self._manager.is_paused(self._name)
+        return self._engine.is_paused(self._name)
 
     def drain(self, delayed: bool = True) -> int:
         """Removes all waiting jobs. With `delayed=False`, delayed jobs are kept. Returns the number
         of removed jobs."""
-        return self._manager.drain(self._name, delayed)
+        return self._engine.drain(self._name, delayed=checked_bool(delayed, "delayed"))
 
     def obliterate(self, force: bool = False) -> int:
         """Removes all jobs, including finished jobs and dead letters. Returns the number of removed
         jobs. Raises `JobStateError` while jobs are active, unless `force` is set: their handlers
         then keep running, but their results are ignored."""
-        return self._manager.obliterate(self._name, force)
+        return self._engine.obliterate(self._name, force=checked_bool(force, "force"))
 
     def remove(self, job: Job | str) -> bool:
         """Removes a job. Raises `JobNotFoundError`, and `JobStateError` if it is active."""
@@ -668,7 +720,8 @@ class Queue:
         """Runs all failed (or completed) jobs again, or the oldest `limit` of them, except those
         that `retry()` would refuse. Returns the number of retried jobs. Works in small steps, so an
         interrupted call may have retried some of them."""
-        return self._manager.retry_all(self._name, state, limit)
+        finished = checked_state(state, (JobState.COMPLETED, JobState.FAILED))
+        return self._engine.retry_all(self._name, finished, checked_limit(limit))
 
     def clean(
         self, older_than: Duration, *, state: JobState | StateName, limit: int = 1000
@@ -676,7 +729,12 @@ class Queue:
         """Removes jobs that entered `state` at least `older_than` ago, the oldest first, up to
         `limit` (0 to 100,000). Returns their ids. `state`: waiting, prioritized, delayed, completed
         or failed."""
-        return self._manager.clean(self._name, older_than, state=state, limit=limit)
+        return self._engine.clean(
+            self._name,
+            to_ms(older_than, "older_than"),
+            checked_state(state, CLEANABLE),
+            checked_int(limit, "limit", 0, MAX_BATCH),
+        )
 
     def promote(self, job: Job | str) -> bool:
         """Makes a delayed job ready now, behind the jobs that are already ready. Returns False if
@@ -687,7 +745,7 @@ class Queue:
     def promote_all(self, limit: int | None = None) -> int:
         """Makes all delayed jobs ready, or the first `limit` that are due. Returns the number of
         promoted jobs."""
-        return self._manager.promote_all(self._name, limit)
+        return self._engine.promote_all(self._name, checked_limit(limit))
 
     def discard(self, job: Job | str) -> bool:
         """Permanently fails a waiting job, with the reason `discarded`; it becomes a dead letter.
@@ -717,7 +775,7 @@ class Queue:
 
     def wait_until_empty(self, timeout: Duration | None = None) -> None:
         """Waits until no job of the queue is pending or active. Raises `WaitTimeoutError`."""
-        self._manager.wait_until_empty(self._name, timeout)
+        self._engine.wait_until_empty(self._name, timeout_to_ms(timeout))
 
 
 def merged_options(defaults: dict[str, Any], options: dict[str, Any]) -> dict[str, Any]:

@@ -4,17 +4,27 @@ times."""
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py.model.options import JobSpec
+from bunqueue_py.client.arguments import name_of_queue
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_bool, checked_int
+from bunqueue_py.model.options import JobSpec, checked_name
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+from bunqueue_py.model.timing import MAX_RUNS, checked_timing
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
+    from bunqueue_py.client.queue import Queue
+    from bunqueue_py.engines.interface import Engine
     from bunqueue_py.job import Job
 
-# defined here, since `list` is a method in the classes below
+MAX_PREVIEW = 1_000
+
+_T = TypeVar("_T")
+
+# The classes below have a method `list`, which hides the built-in type in their annotations.
 Datetimes = list[datetime]
 Schedulers = list[Scheduler]
 ScheduledJobs = list[ScheduledJob]
@@ -37,6 +47,16 @@ class QueueSchedulers:
     def __init__(self, manager: BaseManager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
+
+    @property
+    def _engine(self) -> Engine:
+        return self._manager._engine
+
+    def _found(self, id: str, result: _T | None) -> _T:
+        """Checks the result of an operation that returns `None` if there is no such scheduler."""
+        if result is None:
+            raise ValidationError(f"queue {self._queue!r} has no scheduler {id!r}")
+        return result
 
     def __len__(self) -> int:
         return len(self.list())
@@ -79,57 +99,62 @@ class QueueSchedulers:
         Raises `CronError`, `ValidationError` or `SerializationError`; in these cases, nothing is
         changed.
         """
-        return self._manager.scheduler_upsert(
-            self._queue,
-            id,
-            cron=cron,
-            every=every,
-            tz=tz,
-            limit=limit,
-            immediately=immediately,
-            catch_up=catch_up,
-            skip_if_no_worker=skip_if_no_worker,
-            prevent_overlap=prevent_overlap,
-            job=job,
+        checked_name(id, "id")
+        flags = (
+            checked_bool(immediately, "immediately"),
+            checked_bool(catch_up, "catch_up"),
+            checked_bool(skip_if_no_worker, "skip_if_no_worker"),
+            checked_bool(prevent_overlap, "prevent_overlap"),
         )
+        if limit is not None:
+            limit = checked_int(limit, "limit", 1, MAX_RUNS)
+        timing = checked_timing(every, cron, tz)
+        spec = JobSpec(id) if job is None else job
+        return self._engine.upsert_schedule(self._queue, id, timing, limit, flags, spec)
 
     def get(self, id: str) -> Scheduler | None:
         """Returns the scheduler with that id; `None` if there is none."""
-        return self._manager.scheduler_get(self._queue, id)
+        return self._engine.get_schedule(self._queue, checked_name(id, "id"))
 
     def remove(self, id: str) -> bool:
         """Removes the scheduler; jobs that it has added are kept. Returns whether the scheduler
         existed."""
-        return self._manager.scheduler_remove(self._queue, id)
+        return self._engine.remove_schedule(self._queue, checked_name(id, "id"))
 
     def list(self) -> Schedulers:
         """Returns all schedulers of the queue, sorted by id."""
-        return self._manager.scheduler_list(self._queue)
+        return self._engine.list_schedules(self._queue, True)
 
     def preview(self, id: str, n: int) -> Datetimes:
         """Returns the next `n` (0 to 1,000) scheduled times, or fewer if the scheduler ends
         earlier. Raises `ValidationError` if there is no such scheduler."""
-        return self._manager.scheduler_preview(self._queue, id, n)
+        checked_int(n, "n", 0, MAX_PREVIEW)
+        return self._found(
+            id, self._engine.preview_schedule(self._queue, checked_name(id, "id"), n)
+        )
 
     def run_now(self, id: str) -> Job:
         """Adds the scheduler's job at once, even during a pause or while the previous job is
         running. The schedule and the run count do not change. Raises like `preview` and
         `Queue.add`."""
-        return self._manager.scheduler_run_now(self._queue, id)
+        return self._found(id, self._engine.run_schedule_now(self._queue, checked_name(id, "id")))
 
     def pause(self, id: str) -> None:
         """Pauses the scheduler: it adds no jobs until `resume`. The pause survives restarts and
         `upsert`. Raises like `preview`."""
-        self._manager.scheduler_pause(self._queue, id, True)
+        self._found(id, self._engine.set_schedule_paused(self._queue, checked_name(id, "id"), True))
 
     def resume(self, id: str) -> None:
         """Resumes the scheduler. Runs that were skipped during the pause are not caught up."""
-        self._manager.scheduler_pause(self._queue, id, False)
+        self._found(
+            id, self._engine.set_schedule_paused(self._queue, checked_name(id, "id"), False)
+        )
 
     def history(self, id: str) -> ScheduledJobs:
         """Returns the scheduler's last ten jobs with their states, newest first. Raises like
         `preview`."""
-        return self._manager.scheduler_history(self._queue, id)
+        [history] = self._engine.schedule_histories([(self._queue, checked_name(id, "id"))])
+        return self._found(id, history)
 
 
 class ManagerSchedulers:
@@ -145,38 +170,41 @@ class ManagerSchedulers:
     def __bool__(self) -> bool:
         return True
 
-    def upsert(self, queue: Any, id: str, **options: Any) -> Scheduler:
+    def _of(self, queue: Queue | str) -> QueueSchedulers:
+        return QueueSchedulers(self._manager, name_of_queue(queue))
+
+    def upsert(self, queue: Queue | str, id: str, **options: Any) -> Scheduler:
         """See `QueueSchedulers.upsert`."""
-        return self._manager.scheduler_upsert(queue, id, **options)
+        return self._of(queue).upsert(id, **options)
 
-    def get(self, queue: Any, id: str) -> Scheduler | None:
+    def get(self, queue: Queue | str, id: str) -> Scheduler | None:
         """See `QueueSchedulers.get`."""
-        return self._manager.scheduler_get(queue, id)
+        return self._of(queue).get(id)
 
-    def remove(self, queue: Any, id: str) -> bool:
+    def remove(self, queue: Queue | str, id: str) -> bool:
         """See `QueueSchedulers.remove`."""
-        return self._manager.scheduler_remove(queue, id)
+        return self._of(queue).remove(id)
 
-    def list(self, queue: Any = None) -> Schedulers:
+    def list(self, queue: Queue | str | None = None) -> Schedulers:
         """Returns the schedulers of that queue, or of all queues, sorted by queue and id."""
         return self._manager.scheduler_list(queue)
 
-    def preview(self, queue: Any, id: str, n: int) -> Datetimes:
+    def preview(self, queue: Queue | str, id: str, n: int) -> Datetimes:
         """See `QueueSchedulers.preview`."""
-        return self._manager.scheduler_preview(queue, id, n)
+        return self._of(queue).preview(id, n)
 
-    def run_now(self, queue: Any, id: str) -> Job:
+    def run_now(self, queue: Queue | str, id: str) -> Job:
         """See `QueueSchedulers.run_now`."""
-        return self._manager.scheduler_run_now(queue, id)
+        return self._of(queue).run_now(id)
 
-    def pause(self, queue: Any, id: str) -> None:
+    def pause(self, queue: Queue | str, id: str) -> None:
         """See `QueueSchedulers.pause`."""
-        self._manager.scheduler_pause(queue, id, True)
+        self._of(queue).pause(id)
 
-    def resume(self, queue: Any, id: str) -> None:
+    def resume(self, queue: Queue | str, id: str) -> None:
         """See `QueueSchedulers.resume`."""
-        self._manager.scheduler_pause(queue, id, False)
+        self._of(queue).resume(id)
 
-    def history(self, queue: Any, id: str) -> ScheduledJobs:
+    def history(self, queue: Queue | str, id: str) -> ScheduledJobs:
         """See `QueueSchedulers.history`."""
-        return self._manager.scheduler_history(queue, id)
+        return self._of(queue).history(id)

@@ -1,0 +1,94 @@
+"""Checks of the arguments that many calls have: a queue, a job, job states, pages and limits."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, cast
+
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py._util.reprs import shown
+from bunqueue_py.engines.values import ALL_STATES
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import Job, UncommittedJob
+from bunqueue_py.model.checks import checked_int, checked_iterable
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.options import checked_queue_name
+from bunqueue_py.types import Duration, JobState, StateName
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.queue import Queue
+
+MAX_COUNT = 1 << 40
+MAX_PAGE = 1_000_000
+
+States = JobState | StateName | Iterable[JobState | StateName] | None
+"""One job state or several; `None` stands for all."""
+
+
+def name_of_queue(queue: Queue | str) -> str:
+    """Checks a queue given by name or as a `Queue`, and returns its name."""
+    # A `Job` has a name too, but no `add_bulk`.
+    return checked_queue_name(cast("Queue", queue).name if hasattr(queue, "add_bulk") else queue)
+
+
+def identify(job: Job | str, token: str | None) -> tuple[str, str | None]:
+    """Returns the id and token of a job given as a `Job` or by id. `token` overrides the job's
+    token."""
+    if job.__class__ is Job:
+        return job._id, job.token if token is None else token
+    if isinstance(job, UncommittedJob):
+        job._find_in_queue()
+    if isinstance(job, Job):
+        return job.id, job.token if token is None else token
+    if not isinstance(job, str):
+        raise ValidationError(f"job must be a Job or a job id, not {shown(job)}")
+    return job, token
+
+
+def id_of_job(job: Job | str) -> str:
+    return identify(job, None)[0]
+
+
+def checked_states(states: States) -> tuple[JobState, ...]:
+    if states is None:
+        return ALL_STATES
+    if isinstance(states, str):
+        states = (states,)
+    wanted: list[JobState] = []
+    for state in checked_iterable(states, "states"):
+        if state not in ALL_STATES:
+            names = ", ".join(ALL_STATES)
+            raise ValidationError(f"states must be among {names}, not {shown(state)}")
+        if JobState(state) not in wanted:
+            wanted.append(JobState(state))
+    return tuple(wanted)
+
+
+def checked_state(state: JobState | StateName, allowed: tuple[JobState, ...]) -> JobState:
+    if not isinstance(state, str) or state not in allowed:
+        raise ValidationError(f"state must be among {', '.join(allowed)}, not {shown(state)}")
+    return JobState(state)
+
+
+def checked_limit(limit: int | None) -> int | None:
+    return None if limit is None else checked_int(limit, "limit", 0, MAX_COUNT)
+
+
+def check_page(offset: int, limit: int) -> None:
+    checked_int(offset, "offset", 0, MAX_COUNT)
+    checked_int(limit, "limit", 0, MAX_PAGE)
+
+
+def checked_concurrency(bound: int | None) -> int | None:
+    return None if bound is None else checked_int(bound, "concurrency", 1, MAX_PER_WINDOW)
+
+
+def checked_rate_limit(
+    max: int, per: Duration, ttl: Duration | None
+) -> tuple[int, int, int | None]:
+    """Returns `max`, and both durations in milliseconds."""
+    return (
+        checked_int(max, "max", 1, MAX_PER_WINDOW),
+        to_ms(per, "per", zero=False),
+        None if ttl is None else to_ms(ttl, "ttl", zero=False),
+    )
