@@ -11,6 +11,7 @@ from bunqueue_py import QueueManager
 from bunqueue_py.model.limits import Limits, RateWindow
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.invariants import check_structure
 
 STEPS = st.lists(st.integers(0, 40), min_size=1, max_size=120)
 
@@ -37,7 +38,7 @@ def test_a_rate_limit_allows_at_most_its_maximum_and_no_start_waits_too_long(
         else:
             # the moment that it names is the first at which there is room
             assert window.next_ms() == recent[0] + per > now
-        window.check()
+        check_structure(window)
     assert most_in_a_window(starts, per) <= most
 
 
@@ -88,7 +89,7 @@ def test_no_time_window_exceeds_the_limit_when_settings_change(acts: list[tuple]
         if setting is not None:
             assert most_in_a_window(starts, setting[1]) <= setting[0]
         limits.live_window(now)
-        limits.check()
+        check_structure(limits)
 
 
 @given(

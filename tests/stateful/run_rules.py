@@ -25,6 +25,7 @@ from tests.stateful.choices import (
     options_of,
 )
 from tests.stateful.model.times import to_ms
+from tests.support.invariants import check_structure
 
 
 def has_room(self: Base) -> bool:
@@ -401,7 +402,7 @@ class LogRules(Base):
         if not hasattr(self, "manager"):
             return
         logs = self.manager._state.logs
-        logs.check()
+        check_structure(logs)
         assert len(logs) == self.model.logged(), "logs of jobs that are gone"
         for job_id in list(logs.jobs):
             page = self.manager.job_logs(job_id, limit=1000)

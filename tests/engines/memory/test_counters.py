@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from bunqueue_py import Totals
 from bunqueue_py.engines.memory.shard.counters import COMPLETED, FAILED, TICK_MS, MinuteCounters
 from bunqueue_py.model.minutes import MINUTE_MS, packed, unpacked
+from tests.support.invariants import check_structure
 
 HOUR_MS = 60 * MINUTE_MS
 STEPS = st.lists(
@@ -38,7 +39,7 @@ def test_every_finished_job_is_counted_once_in_its_minute(
                     tally.update(Totals(0, *ended), now)
             ended[kind] += 1
             expected[kind][now // MINUTE_MS * MINUTE_MS] += 1
-        tally.check()
+        check_structure(tally)
     for kind in (COMPLETED, FAILED):
         found = tally.open_points(kind, Totals(0, *ended))
         for hour, text in tally.closed.items():
@@ -77,4 +78,4 @@ def test_counters_of_old_hours_are_deleted() -> None:
     tally.update(Totals(2, 2, 0), 2 * HOUR_MS)
     assert tally.delete_before(1) == [0]
     assert list(tally.closed) == [1]
-    tally.check()
+    check_structure(tally)

@@ -13,6 +13,7 @@ from bunqueue_py.engines.memory.shard.delayed import AdmissionOrder, DelayedInde
 from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import Options
+from tests.support.invariants import check_structure
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 
@@ -79,7 +80,7 @@ class DelayedMachine(RuleBasedStateMachine):
         if not hasattr(self, "index"):
             return
         index, now = self.index, self.now
-        index.check()
+        check_structure(index)
         records = [record for _, record in self.model]
         assert len(index) == len(records)
         assert index.next_ms() == min((r.run_at_ms for r in records), default=None)
@@ -119,7 +120,7 @@ def test_ten_thousand_removals_leave_no_memory_behind() -> None:
         record = record_of(seq, seq % 2, seq + 10, seq)
         index.push(record, seq)
         index.remove(record)
-    index.check()
+    check_structure(index)
     assert (len(index), len(index.plain), len(index.prioritized)) == (1, 1, 0)
     assert index.next_ms() == 5
 
@@ -145,7 +146,7 @@ def bound_of(moment: int) -> int:
 
 
 def agree(entries: AdmissionOrder, model: list[int], moment: int) -> None:
-    entries.check()
+    check_structure(entries)
     expected = [key for key in model if key >> SEQ_BITS > moment]
     assert list(entries.above(bound_of(moment))) == expected
     assert list(entries.above(bound_of(moment), newest_first=True)) == expected[::-1]

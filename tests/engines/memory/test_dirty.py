@@ -21,6 +21,7 @@ from bunqueue_py.model.rows import (
     row_of,
     without_data,
 )
+from tests.support.invariants import check_structure
 
 BIG = b"x" * (INLINE_BYTES + 1)
 OPTIONS = Options()
@@ -60,10 +61,10 @@ def dirty(began: list[None]) -> Dirty:
 
 
 def taken(dirty: Dirty) -> Marks:
-    dirty.check()
+    check_structure(dirty)
     into: list[Marks] = []
     dirty.move_to(into)
-    dirty.check()
+    check_structure(dirty)
     return into[0] if into else no_marks()
 
 

@@ -10,6 +10,7 @@ from bunqueue_py.engines.memory.registries.results import Tombstone, TombstoneSt
 from bunqueue_py.engines.memory.shard.finished import CHUNK, Finished
 from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
+from tests.support.invariants import check_structure
 
 PLAIN = Options()
 
@@ -67,7 +68,7 @@ class FinishedMachine(RuleBasedStateMachine):
 
     @invariant()
     def agrees(self) -> None:
-        self.finished.check()
+        check_structure(self.finished)
         assert len(self.finished) == len(self.model)
         assert list(self.finished.values()) == self.model
         assert list(self.finished.values(newest_first=True)) == self.model[::-1]
@@ -88,7 +89,7 @@ def test_a_completed_job_is_found_among_many_of_the_same_millisecond() -> None:
         assert not finished.discard(record)
     assert not finished.discard(ended(-1, 5))
     assert len(finished) == 4 * CHUNK - 3
-    finished.check()
+    check_structure(finished)
 
 
 def test_the_newest_tombstones_are_kept() -> None:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from bunqueue_py.engines.memory.registries import schedules
 from bunqueue_py.engines.memory.registries.schedules import Schedule, Schedules
 from bunqueue_py.model.timing import Timing
+from tests.support.invariants import check_structure
 
 OFFSET = 1_000
 STEPS = st.lists(
@@ -78,7 +79,7 @@ def test_each_schedule_is_found_once_at_its_latest_time(steps: list[Any], limit:
                 stands[which] = (by_wall, at)
                 if moment == 6:
                     del stands[which]
-            index.check()
+            check_structure(index)
             by_time = [at - OFFSET * by_wall for by_wall, at in stands.values()]
             assert index.next_ms(0, OFFSET) == min(by_time, default=None)
             assert {s.id for s in index.by_wall()} == {
