@@ -9,7 +9,7 @@ from importlib.util import module_from_spec
 from types import ModuleType
 
 _MODULES = {
-    "aio": "client.manager",
+    "aio": "client.aio",
     "client.job": "job",
     "client.job_log_filter": "job",
     "client.worker": "workers.worker",

@@ -3,10 +3,8 @@ engine, and converts the result."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
-from contextvars import ContextVar
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakSet
@@ -28,6 +26,7 @@ from bunqueue_py.client.arguments import (
     name_of_queue,
 )
 from bunqueue_py.client.async_transaction import AsyncTransaction
+from bunqueue_py.client.joining import BLOCKS, in_block
 from bunqueue_py.client.mirrors import QueueMirrors
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
@@ -43,7 +42,6 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
 from bunqueue_py.model.checks import checked_log_line, read_past
-from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded, describe, type_of_error
 from bunqueue_py.model.figures import ManagerStats, QueueOverview
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
@@ -92,63 +90,6 @@ _T = TypeVar("_T")
 DEFAULT_LOCK = 30
 _AT_ONCE: int = 0
 
-_TRANSACTIONS: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextVar(
-    "bunqueue_py transactions", default=()
-)
-"""The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
-asyncio task that was created inside keeps a copy of this tuple."""
-
-_ENDED_ELSEWHERE = (
-    "a joining() block ended in another context than it began in, as in a FastAPI dependency that "
-    "is a plain def. Jobs that were added in other contexts, such as the route, were not part of "
-    "the transaction. Enter joining() in the function that adds the jobs"
-)
-
-_log = logging.getLogger("bunqueue_py")
-
-
-@contextmanager
-def _in_block(block: dict[BaseManager, Transaction]) -> Iterator[None]:
-    _TRANSACTIONS.set((block, *_TRANSACTIONS.get()))
-    try:
-        yield
-    finally:
-        block.clear()
-        if not any(each is block for each in _TRANSACTIONS.get()):
-            log(_log, logging.WARNING, _ENDED_ELSEWHERE)
-        # not `reset`: a framework may end the block in another context
-        _TRANSACTIONS.set(tuple(filter(None, _TRANSACTIONS.get())))
-
-
-class _ForAllManagers(dict["BaseManager", "Transaction"]):
-    """A block that makes the `Transaction` of a manager when that manager first asks for one."""
-
-    def __init__(self, make: Callable[[BaseManager], Any]) -> None:
-        self._make: Callable[[BaseManager], Any] | None = make
-
-    def __bool__(self) -> bool:
-        return self._make is not None
-
-    def get(self, manager: BaseManager) -> Transaction | None:  # type: ignore[override]
-        if self._make is not None and manager not in self:
-            self[manager] = self._make(manager)
-        return super().get(manager)
-
-    def clear(self) -> None:
-        self._make = None
-        super().clear()
-
-
-def adding_with_all_managers(make: Callable[[BaseManager], Any]) -> AbstractContextManager[None]:
-    """Like `joining` for every manager, since a handler may add jobs through another manager than
-    its own. In a worker process it always does, and that manager may not be open yet."""
-    return _in_block(_ForAllManagers(make))
-
-
-def is_joining() -> bool:
-    """Whether the caller is inside a `joining` block of any manager."""
-    return any(_TRANSACTIONS.get())
-
 
 class BaseManager(QueueMirrors):
     """The methods that all managers have, regardless of their storage."""
@@ -196,11 +137,11 @@ class BaseManager(QueueMirrors):
 
     @contextmanager
     def _adding_to(self, transaction: Transaction) -> Iterator[None]:
-        with _in_block({self: transaction}):
+        with in_block({self: transaction}):
             yield
 
     def _transaction(self) -> Transaction | None:
-        return next(filter(None, (block.get(self) for block in _TRANSACTIONS.get())), None)
+        return next(filter(None, (block.get(self) for block in BLOCKS.get())), None)
 
     async def _call_async(self, call: Callable[[], _T]) -> _T:
         """Makes a call of this manager. If that may wait for a disk, it runs on another thread."""
@@ -238,7 +179,7 @@ class BaseManager(QueueMirrors):
             options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
         if deduplication is not None:
             options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
-        target = (_TRANSACTIONS.get() and self._transaction()) or self._in_memory or self._engine
+        target = (BLOCKS.get() and self._transaction()) or self._in_memory or self._engine
         add = target.push
         return add(
             queue if queue.__class__ is str else name_of_queue(queue),

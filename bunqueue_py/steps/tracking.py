@@ -22,7 +22,7 @@ from types import TracebackType
 from typing import Any, NoReturn, TypeVar
 from weakref import WeakSet
 
-from bunqueue_py.client.base_manager import is_joining
+from bunqueue_py.client.joining import is_joining
 from bunqueue_py.errors import (
     BunqueueError,
     DelayJob,

@@ -11,7 +11,8 @@ from functools import partial
 from typing import Any
 
 from bunqueue_py.client.async_transaction import AsyncTransaction
-from bunqueue_py.client.base_manager import BaseManager, adding_with_all_managers
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.joining import adding_with_all_managers
 from bunqueue_py.engines.interface import Transaction
 from bunqueue_py.errors import JobInterrupted, LockError, StorageError, ValidationError
 from bunqueue_py.model.cancel import LOCK_LOST

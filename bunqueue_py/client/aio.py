@@ -1,0 +1,138 @@
+"""`manager.aio`: the blocking calls of a manager as coroutines."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Coroutine
+from functools import partial, wraps
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py.client.async_transaction import AsyncTransaction
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.queue import Queue
+from bunqueue_py.job import Job
+from bunqueue_py.storage.outbox import beginning_before_savepoints
+from bunqueue_py.types import ANY, Duration, GroupChoice
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+def _off_loop(
+    call: Callable[Concatenate[BaseManager, _P], _T],
+) -> Callable[Concatenate[AsyncCalls, _P], Coroutine[Any, Any, _T]]:
+    """Turns a call into a coroutine method. If the call may wait for a disk, it runs on another
+    thread."""
+
+    @wraps(call)
+    async def method(self: AsyncCalls, /, *args: _P.args, **options: _P.kwargs) -> _T:
+        manager = self._manager
+        # by name, since a subclass of the manager may override the method
+        bound: Callable[[], _T] = partial(getattr(manager, call.__name__), *args, **options)
+        adds = call.__name__.startswith("push")
+        return await (manager._add_async(bound) if adds else manager._call_async(bound))
+
+    method.__doc__ = f"See `QueueManager.{call.__name__}`."
+    return method
+
+
+class AsyncCalls:
+    """`manager.aio`: the manager's blocking calls as coroutines. They wait for jobs, or for a disk,
+    without blocking the event loop.
+
+    Each method takes and returns the same as the manager's method of that name. If the caller of a
+    `push` or `ack` is cancelled while it waits, the call still takes effect. A `pull` that is
+    cancelled requeues its jobs without using an attempt.
+
+    >>> import asyncio
+    >>> from bunqueue_py import QueueManager
+    >>> async def main():
+    ...     with QueueManager() as manager:
+    ...         added = await manager.aio.push("sums", [1, 2, 3])
+    ...         job = await manager.aio.pull("sums", timeout=5)
+    ...         await manager.aio.ack(job, sum(job.data))
+    ...         return await manager.aio.wait_for(added)
+    >>> asyncio.run(main())
+    6
+    """
+
+    def __init__(self, manager: BaseManager) -> None:
+        self._manager = manager
+
+    push = _off_loop(BaseManager.push)
+    push_batch = _off_loop(BaseManager.push_batch)
+    ack = _off_loop(BaseManager.ack)
+    ack_batch = _off_loop(BaseManager.ack_batch)
+    fail = _off_loop(BaseManager.fail)
+    release = _off_loop(BaseManager.release)
+    release_owner = _off_loop(BaseManager.release_owner)
+    get_job = _off_loop(BaseManager.get_job)
+    get_state = _off_loop(BaseManager.get_state)
+    get_result = _off_loop(BaseManager.get_result)
+    flush = _off_loop(BaseManager.flush)
+    signal = _off_loop(BaseManager.signal)
+
+    @contextlib.asynccontextmanager
+    async def joining(self, connection: Any) -> AsyncIterator[None]:
+        """`QueueManager.joining` for an SQLAlchemy `AsyncSession` or `AsyncConnection` (on psycopg,
+        asyncpg or aiosqlite), a `psycopg.AsyncConnection` or an `asyncpg.Connection`.
+
+        Inside the block, add jobs with `task.aio`, `queue.aio` or `manager.aio`. Concurrent adds
+        run one at a time. A synchronous add raises `ValidationError`, and so does a connection in
+        autocommit mode outside a transaction.
+        """
+        manager = self._manager
+        manager.backend.check_open()
+        transaction = AsyncTransaction(manager, connection)
+        await transaction.begin()
+        with manager._adding_to(transaction), beginning_before_savepoints(connection):
+            try:
+                yield
+            finally:
+                await transaction.end()
+
+    async def pull(
+        self,
+        queue: Queue | str,
+        timeout: Duration | None = 0,
+        *,
+        lock_duration: Duration | None = 30,
+        owner: str | None = None,
+        group: GroupChoice = ANY,
+    ) -> Job | None:
+        """See `QueueManager.pull`. Waits without a thread."""
+        jobs = await self.pull_batch(
+            queue, 1, timeout, lock_duration=lock_duration, owner=owner, group=group
+        )
+        return jobs[0] if jobs else None
+
+    async def pull_batch(
+        self,
+        queue: Queue | str,
+        max_jobs: int,
+        timeout: Duration | None = 0,
+        *,
+        lock_duration: Duration | None = 30,
+        owner: str | None = None,
+        group: GroupChoice = ANY,
+    ) -> list[Job]:
+        """See `QueueManager.pull_batch`."""
+        manager = self._manager
+        at_once = timeout_to_ms(timeout) == 0 and not manager.backend.is_remote
+        if at_once or not manager.backend.runs_threads:
+            # without background threads, nothing would ever end the wait
+            return manager.pull_batch(
+                queue, max_jobs, timeout, lock_duration=lock_duration, owner=owner, group=group
+            )
+        return await manager._pull_async(
+            queue, max_jobs, timeout, lock_duration=lock_duration, owner=owner, group=group
+        )
+
+    async def wait_for(self, job_id: Job | str, timeout: Duration | None = None) -> Any:
+        """See `QueueManager.wait_for`; `await job` is the same without a timeout."""
+        return await self._manager.wait_for_async(job_id, timeout)
+
+    async def step_result(self, job: Job | str, name: str, timeout: Duration | None = None) -> Any:
+        """See `Job.step_result`."""
+        return await self._manager._step_result_async(job, name, timeout)

@@ -1,0 +1,151 @@
+"""Closes the managers that are still open when the program ends."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import logging
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Sequence
+from functools import cache
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from bunqueue_py._util.sync import (
+    LibraryThread,
+    in_multiprocessing_child,
+)
+from bunqueue_py.engines.base import HOST
+from bunqueue_py.errors import ForkedManagerError, StorageError
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.manager import QueueManager
+
+_log = logging.getLogger("bunqueue_py.manager")
+
+EXIT_TIMEOUT = 5.0
+"""Timeout, in seconds, of the close at the end of the program."""
+_POLL_SECONDS = 0.01
+_POOL_MODULES = ("concurrent.futures.thread", "concurrent.futures.process")
+
+_opened: weakref.WeakSet[QueueManager] = weakref.WeakSet()
+
+
+class AtExit:
+    """Closes a manager that is still open when the program ends, unless it was
+    garbage-collected."""
+
+    def __init__(self, manager: QueueManager) -> None:
+        self._manager = weakref.ref(manager)
+        atexit.register(self)
+        _opened.add(manager)
+        _call_before_pools_end()
+
+    def __call__(self) -> None:
+        manager = self._manager()
+        if manager is not None:
+            with contextlib.suppress(ForkedManagerError):
+                manager.close(EXIT_TIMEOUT)
+
+
+@cache
+def _call_before_pools_end() -> None:
+    # `_register_atexit` is private, but `concurrent.futures` itself uses it. If a version of Python
+    # lacks it, `atexit` closes the managers.
+    with contextlib.suppress(AttributeError, RuntimeError):
+        # The pools must register first, because Python calls these functions in reverse order.
+        import_module("concurrent.futures.thread")
+        threading._register_atexit(_before_pools_end)  # type: ignore[attr-defined]
+
+
+def _before_pools_end() -> None:
+    """Closes the managers that have workers, when the main thread has ended.
+
+    Python then shuts down the pools of `concurrent.futures`, before it calls `atexit`. Handlers
+    that use them, as `asyncio.to_thread()` does, would fail from then on. If threads of the
+    application still run, they may need the managers, so these are left for `atexit` to close.
+    """
+    managers = [
+        manager
+        for manager in list(_opened)
+        if not manager.backend.is_forked and manager._engine.attached()
+    ]
+    if managers and not _application_runs(managers):
+        for manager in managers:
+            # `atexit` tries the write again, and reports the error then.
+            with contextlib.suppress(StorageError):
+                manager.close(EXIT_TIMEOUT)
+    if in_multiprocessing_child():
+        # A child of `multiprocessing` may never call `atexit`, but it waits for this thread.
+        LibraryThread(target=_close_after_threads, name="bunqueue-exit", daemon=False).start()
+
+
+def _close_after_threads() -> None:
+    """Closes all managers when the other non-daemon threads have ended, as `atexit` would."""
+    me = threading.current_thread()
+    while others := [
+        t for t in threading.enumerate() if not t.daemon and t is not me and t.is_alive()
+    ]:
+        others[0].join()
+    for manager in list(_opened):
+        try:
+            manager._at_exit()
+        except StorageError as error:
+            _log.error("%s", error)
+
+
+def _application_runs(managers: Sequence[QueueManager]) -> bool:
+    """Whether the application itself still has threads, or tasks in a pool."""
+    has_threads, has_tasks = _find_activity()
+    if has_threads or not has_tasks:
+        return has_threads
+    return _pool_tasks_outlast_handlers(managers)
+
+
+def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
+    """Whether a pool still has tasks when no handler runs. Such tasks are the application's own.
+    Pauses the workers to find that out, and resumes them if the answer is yes."""
+    workers = [worker for manager in managers for worker in manager._engine.attached()]
+    workers = [worker for worker in workers if not worker.is_paused]
+    for worker in workers:
+        worker.pause()
+    idle_polls, timer = 0, threading.Event()
+    for _ in range(round(EXIT_TIMEOUT / 2 / _POLL_SECONDS)):
+        timer.wait(_POLL_SECONDS)
+        if not any(_find_activity()):
+            return False
+        idle_polls = 0 if _count_running_handlers(managers) else idle_polls + 1
+        if idle_polls == 10:
+            for worker in workers:
+                worker.resume()
+            return True
+    return False
+
+
+def _count_running_handlers(managers: Sequence[QueueManager]) -> int:
+    infos = [info for manager in managers for info in manager.workers.list()]
+    return sum(info.active for info in infos if (info.host, info.pid) == (HOST, os.getpid()))
+
+
+def _find_activity() -> tuple[bool, bool]:
+    """Whether the program has non-daemon threads outside of pools, and whether a pool has tasks.
+    Reads the threads' stacks, since `concurrent.futures` has no other way to tell."""
+    frames = sys._current_frames()
+    has_threads = has_tasks = False
+    for thread in threading.enumerate():
+        if thread.daemon or thread is threading.current_thread():
+            continue
+        frame = top = frames.get(thread.ident or 0)
+        while frame is not None and frame.f_globals.get("__name__") not in _POOL_MODULES:
+            frame = frame.f_back
+        if frame is None:
+            has_threads = True
+        elif hasattr(thread, "pending_work_items"):  # The thread manages a pool of processes.
+            has_tasks = has_tasks or bool(thread.pending_work_items)
+        else:
+            # An idle thread of a pool waits in the function `_worker`.
+            has_tasks = has_tasks or frame is not top or frame.f_code.co_name != "_worker"
+    return has_threads, has_tasks

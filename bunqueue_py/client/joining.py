@@ -1,0 +1,72 @@
+"""The `joining` blocks around the caller, which make an add part of the caller's transaction."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.model.events import log
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.base_manager import BaseManager
+    from bunqueue_py.engines.interface import Transaction
+
+BLOCKS: ContextVar[tuple[dict[BaseManager, Transaction], ...]] = ContextVar(
+    "bunqueue_py transactions", default=()
+)
+"""The `joining` blocks around the caller, innermost first. Each is emptied when it ends, since an
+asyncio task that was created inside keeps a copy of this tuple."""
+
+_ENDED_ELSEWHERE = (
+    "a joining() block ended in another context than it began in, as in a FastAPI dependency that "
+    "is a plain def. Jobs that were added in other contexts, such as the route, were not part of "
+    "the transaction. Enter joining() in the function that adds the jobs"
+)
+
+_log = logging.getLogger("bunqueue_py")
+
+
+@contextmanager
+def in_block(block: dict[BaseManager, Transaction]) -> Iterator[None]:
+    BLOCKS.set((block, *BLOCKS.get()))
+    try:
+        yield
+    finally:
+        block.clear()
+        if not any(each is block for each in BLOCKS.get()):
+            log(_log, logging.WARNING, _ENDED_ELSEWHERE)
+        # `reset` would raise if a framework ends the block in another context.
+        BLOCKS.set(tuple(filter(None, BLOCKS.get())))
+
+
+class _ForAllManagers(dict["BaseManager", "Transaction"]):
+    """A block that makes the `Transaction` of a manager when that manager first asks for one."""
+
+    def __init__(self, make: Callable[[BaseManager], Any]) -> None:
+        self._make: Callable[[BaseManager], Any] | None = make
+
+    def __bool__(self) -> bool:
+        return self._make is not None
+
+    def get(self, manager: BaseManager) -> Transaction | None:  # type: ignore[override]
+        if self._make is not None and manager not in self:
+            self[manager] = self._make(manager)
+        return super().get(manager)
+
+    def clear(self) -> None:
+        self._make = None
+        super().clear()
+
+
+def adding_with_all_managers(make: Callable[[BaseManager], Any]) -> AbstractContextManager[None]:
+    """Like `joining` for every manager, since a handler may add jobs through another manager than
+    its own. In a worker process it always does, and that manager may not be open yet."""
+    return in_block(_ForAllManagers(make))
+
+
+def is_joining() -> bool:
+    """Whether the caller is inside a `joining` block of any manager."""
+    return any(BLOCKS.get())
