@@ -3,14 +3,10 @@
 Start with `Tasks` to run decorated functions in the background, or with `Queue` and `Worker`.
 """
 
-from bunqueue_py import steps
-from bunqueue_py._moved import add_former_names as _add_former_names
-from bunqueue_py.client.completion import as_completed
+import typing as _typing
+
+from bunqueue_py import _lazy
 from bunqueue_py.client.default_manager import configure, get_default_manager
-from bunqueue_py.client.flow_producer import FlowProducer, FlowResult
-from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.client.queue import Queue
-from bunqueue_py.client.queue_events import QueueEvents
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import (
     BacklogFullError,
@@ -45,33 +41,12 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult, current_job
 from bunqueue_py.model.events import JobEvent
-from bunqueue_py.model.figures import (
-    HealthReport,
-    Latency,
-    ListenerBuffer,
-    ListenerStats,
-    ManagerStats,
-    MinuteCount,
-    OverdueHandler,
-    QueueOverview,
-    QueueStats,
-    StorageStats,
-    StorageStatus,
-    TaskHealth,
-    Throughput,
-    Totals,
-    WorkerInfo,
-)
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.options import JobOptions, JobSpec
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
 from bunqueue_py.model.steps import Step
 from bunqueue_py.model.timing import Backoff
-from bunqueue_py.model.webhooks import Webhook, WebhookTest
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
-from bunqueue_py.storage.base import MemoryStorage
-from bunqueue_py.storage.postgres import PostgresStorage
-from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.tasks import Task, Tasks, TaskWorkers
 from bunqueue_py.types import (
     ANY,
@@ -97,7 +72,39 @@ from bunqueue_py.types import (
     StallConfig,
     TimelineEntry,
 )
-from bunqueue_py.workers.worker import Worker
+
+# Type checkers and PyInstaller read these imports. At run time, each is made at its first use.
+if _typing.TYPE_CHECKING:
+    from bunqueue_py import steps
+    from bunqueue_py.client.completion import as_completed
+    from bunqueue_py.client.flow_producer import FlowProducer, FlowResult
+    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.client.queue import Queue
+    from bunqueue_py.client.queue_events import QueueEvents
+    from bunqueue_py.model.figures import (
+        HealthReport,
+        Latency,
+        ListenerBuffer,
+        ListenerStats,
+        ManagerStats,
+        MinuteCount,
+        OverdueHandler,
+        QueueOverview,
+        QueueStats,
+        StorageStats,
+        StorageStatus,
+        TaskHealth,
+        Throughput,
+        Totals,
+        WorkerInfo,
+    )
+    from bunqueue_py.model.webhooks import Webhook, WebhookTest
+    from bunqueue_py.storage.base import MemoryStorage
+    from bunqueue_py.storage.postgres import PostgresStorage
+    from bunqueue_py.storage.sqlite.storage import SqliteStorage
+    from bunqueue_py.workers.worker import Worker
+else:
+    __getattr__, __dir__ = _lazy.load_name, _lazy.list_names
 
 __all__ = [
     "ANY",
@@ -203,5 +210,3 @@ __all__ = [
     "get_default_manager",
     "steps",
 ]
-
-_add_former_names()

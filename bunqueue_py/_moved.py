@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from importlib.util import module_from_spec
 from types import ModuleType
 
-_MODULES = {
+FORMER_MODULES = {
     "aio": "client.aio",
     "client.job": "job",
     "client.job_log_filter": "job",
@@ -26,29 +26,34 @@ _MODULES = {
 }
 """The former name of each module with public classes or functions, and its present name."""
 
-_STORED_CLASSES = {
-    "client.job": ("Ack", "DlqEntry", "SearchResult"),
-    "model.backoff": ("Backoff",),
-    "model.health": ("HealthReport", "OverdueHandler", "StorageStatus", "TaskHealth", "WorkerInfo"),
-    "model.job_logs": ("LogEntry", "LogPage"),
-    "storage.memory": ("MemoryStorage",),
-}
-"""Value classes that keep their former `__module__`, because `JsonSerializer` stores that name and
-finds a registered class by it."""
+
+class FormerNames:
+    """An import finder and loader that gives the present module for a former name."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if name == "bunqueue_py.postgres":
+            return ModuleSpec(name, None, is_package=True)
+        package, _, former = name.partition(".")
+        if package == "bunqueue_py" and former in FORMER_MODULES:
+            return ModuleSpec(name, self)  # type: ignore[arg-type]
+        return None
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Lets Python create an empty module, which `exec_module` replaces."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        present = FORMER_MODULES[module.__name__.partition(".")[2]]
+        sys.modules[module.__name__] = import_module(f"bunqueue_py.{present}")
 
 
-def add_former_names() -> None:
-    """Makes each former name work in imports and as an attribute of its package."""
-    for former, present in _MODULES.items():
-        module = import_module(f"bunqueue_py.{present}")
-        _add_module(f"bunqueue_py.{former}", module)
-        for name in _STORED_CLASSES.get(former, ()):
-            getattr(module, name).__module__ = f"bunqueue_py.{former}"
-
-
-def _add_module(name: str, module: ModuleType) -> None:
+def keep_former_module(former: str, *classes: type) -> None:
+    """Gives value classes their former `__module__`, because `JsonSerializer` stores that name and
+    finds a registered class by it. The name also goes into `sys.modules`, for `typing`."""
+    name = f"bunqueue_py.{former}"
     package, _, attribute = name.rpartition(".")
-    if package not in sys.modules:
-        _add_module(package, module_from_spec(ModuleSpec(package, None, is_package=True)))
-    sys.modules[name] = module
-    setattr(sys.modules[package], attribute, module)
+    sys.modules[name] = module = sys.modules[f"bunqueue_py.{FORMER_MODULES[former]}"]
+    setattr(import_module(package), attribute, module)
+    for cls in classes:
+        cls.__module__ = name

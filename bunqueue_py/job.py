@@ -10,6 +10,7 @@ from typing import Any, Generic, Literal, NamedTuple, Protocol, overload
 
 from typing_extensions import Self, TypeVar
 
+from bunqueue_py._moved import keep_former_module
 from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
 from bunqueue_py.errors import BunqueueError, JobNotFoundError, JobStateError, SerializationError
 from bunqueue_py.model.cancel import Cancellation
@@ -730,3 +731,6 @@ class _AfterCommit:
             raise AttributeError(name)
         self._job._find_in_queue()
         return getattr(self.manager, name)
+
+
+keep_former_module("client.job", Ack, DlqEntry, SearchResult)

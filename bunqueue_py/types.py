@@ -9,6 +9,8 @@ from enum import Enum
 from os import PathLike
 from typing import Literal, NamedTuple
 
+from bunqueue_py._moved import keep_former_module
+
 Duration = int | float | timedelta
 """Seconds (`int` or `float`) or a `timedelta`; rounded up to a millisecond."""
 
@@ -425,3 +427,6 @@ class LogPage(NamedTuple):
 
     entries: Sequence[LogEntry]
     total: int
+
+
+keep_former_module("model.job_logs", LogEntry, LogPage)

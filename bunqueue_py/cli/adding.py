@@ -16,10 +16,9 @@ from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, print_json, print_lines, say
 from bunqueue_py.cli.task_arguments import build_arguments
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.client.queue import merged_options
 from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
 from bunqueue_py.job import Job
-from bunqueue_py.model.options import MAX_BATCH, JobSpec
+from bunqueue_py.model.options import MAX_BATCH, JobSpec, merged_options
 from bunqueue_py.tasks import Task
 
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from importlib import import_module
 from typing import NoReturn
 
+from bunqueue_py._util.locations import absolute, is_postgres_address
 from bunqueue_py.cli.app import App, import_from_here, load_app
 from bunqueue_py.cli.output import say
 from bunqueue_py.client.base_manager import BaseManager
@@ -17,11 +18,10 @@ from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import SerializationError, StorageError, ValidationError
-from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
+from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.database import read_meta
 from bunqueue_py.storage.sqlite.journal import has_unapplied_records
 from bunqueue_py.storage.sqlite.ownership import read_owner
-from bunqueue_py.storage.sqlite.paths import absolute
 from bunqueue_py.storage.sqlite.reader import Reader
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 

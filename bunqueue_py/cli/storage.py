@@ -6,6 +6,7 @@ import os
 from argparse import Namespace
 
 from bunqueue_py._util.display import counted
+from bunqueue_py._util.locations import absolute, is_postgres_address
 from bunqueue_py.cli.app import load_app
 from bunqueue_py.cli.location import (
     FileLocation,
@@ -18,9 +19,9 @@ from bunqueue_py.cli.location import (
 from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, confirm, print_json, say
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.storage.postgres import PostgresStorage, is_postgres_address
+from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite import database, maintenance
-from bunqueue_py.storage.sqlite.paths import absolute, usable_path
+from bunqueue_py.storage.sqlite.paths import usable_path
 from bunqueue_py.storage.sqlite.restore import restore
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths

@@ -24,12 +24,11 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_iterable
 from bunqueue_py.model.events import DirectMailbox, RawEvent
-from bunqueue_py.model.options import MAX_BATCH, checked_int
+from bunqueue_py.model.options import MAX_BATCH, WINDOW, checked_int
 from bunqueue_py.types import Duration, JobState
 
 _J = TypeVar("_J", bound=Job)
 
-WINDOW = 1_000
 RECHECK_MS = 1_000
 """After this long without an event, all states are read again. Some ends have no event of their
 own, such as `obliterate`, and a takeover or an outage can lose events."""

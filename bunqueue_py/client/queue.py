@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Unpack
 
-from bunqueue_py._util.durations import MAX_DURATION_MS, optional_datetime, timeout_to_ms, to_ms
+from bunqueue_py._util.durations import optional_datetime, timeout_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.arguments import (
     States,
@@ -35,11 +35,12 @@ from bunqueue_py.model.options import (
     MAX_BATCH,
     JobOptions,
     JobSpec,
-    OptionsCache,
     OtherOptions,
+    check_defaults,
     check_known,
     checked_name,
     checked_queue_name,
+    merged_options,
 )
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.settings import (
@@ -776,19 +777,3 @@ class Queue:
     def wait_until_empty(self, timeout: Duration | None = None) -> None:
         """Waits until no job of the queue is pending or active. Raises `WaitTimeoutError`."""
         self._engine.wait_until_empty(self._name, timeout_to_ms(timeout))
-
-
-def merged_options(defaults: dict[str, Any], options: dict[str, Any]) -> dict[str, Any]:
-    """Returns the defaults, overridden by the options."""
-    merged = {**defaults, **options}
-    # `run_at` of the call overrides a default `delay`, and the other way round
-    if "run_at" in options and "delay" not in options:
-        merged.pop("delay", None)
-    elif "delay" in options and "run_at" not in options:
-        merged.pop("run_at", None)
-    return merged
-
-
-def check_defaults(defaults: dict[str, Any]) -> None:
-    """Raises the error that adding a job with these options would raise."""
-    OptionsCache().resolve(dict(defaults), lambda: MAX_DURATION_MS)

@@ -19,7 +19,7 @@ from django.utils.module_loading import import_string
 
 from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.client.queue import Queue, check_defaults, merged_options
+from bunqueue_py.client.queue import Queue
 from bunqueue_py.django.misconfiguration import check_overlap, warn_if_testing
 from bunqueue_py.django.packages import (
     MAIN,
@@ -45,7 +45,13 @@ from bunqueue_py.django.schedules import read_schedules, store_schedules
 from bunqueue_py.errors import ResultExpiredError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import RemoteError, describe, remote_of
-from bunqueue_py.model.options import RESERVED_ID, checked_bool, checked_queue_name
+from bunqueue_py.model.options import (
+    RESERVED_ID,
+    check_defaults,
+    checked_bool,
+    checked_queue_name,
+    merged_options,
+)
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.tasks import TaskWorkers
 from bunqueue_py.workers.django_support import close_connections

@@ -13,8 +13,8 @@ from django.conf import settings
 from django.core import checks
 
 from bunqueue_py._util.callers import in_django_test
-from bunqueue_py.client.manager import checked_storage
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.storage.choice import checked_storage
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 

@@ -11,11 +11,16 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.client.queue import check_defaults, merged_options
 from bunqueue_py.django.packages import invalid_task_errors
 from bunqueue_py.django.results import import_task, through_json
 from bunqueue_py.errors import BunqueueError, ValidationError
-from bunqueue_py.model.options import JobSpec, checked_bool, checked_name
+from bunqueue_py.model.options import (
+    JobSpec,
+    check_defaults,
+    checked_bool,
+    checked_name,
+    merged_options,
+)
 from bunqueue_py.model.schedule import option_parts
 from bunqueue_py.model.timing import checked_timing
 

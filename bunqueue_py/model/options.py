@@ -28,6 +28,8 @@ from bunqueue_py.types import DEFAULT_HOLD, DEFAULT_MODE, Deduplication, Duratio
 
 MAX_PRIORITY = 1_000_000
 MAX_BATCH = 100_000
+WINDOW = 1_000
+"""How many jobs `Task.map` and `as_completed` wait for at once, by default."""
 MAX_TAGS = 10_000
 _CACHE_SIZE = 1024
 
@@ -577,3 +579,19 @@ def _make_options(given: dict[str, Any], max_timeline: int) -> Options:
         field, check = _SHARED[option]
         checked[field] = check(value)
     return Options(**checked, max_timeline=max_timeline)
+
+
+def merged_options(defaults: dict[str, Any], options: dict[str, Any]) -> dict[str, Any]:
+    """Returns the defaults, overridden by the options."""
+    merged = {**defaults, **options}
+    # A `run_at` of the call overrides a default `delay`, and the other way round.
+    if "run_at" in options and "delay" not in options:
+        merged.pop("delay", None)
+    elif "delay" in options and "run_at" not in options:
+        merged.pop("run_at", None)
+    return merged
+
+
+def check_defaults(defaults: dict[str, Any]) -> None:
+    """Raises the error that adding a job with these options would raise."""
+    OptionsCache().resolve(dict(defaults), lambda: MAX_DURATION_MS)

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from bunqueue_py._moved import keep_former_module
 from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import on_main_thread
@@ -275,3 +276,6 @@ def plan_from(parts: Any) -> Plan:
         with suppress(CronError, ValidationError):
             rule.expression  # noqa: B018
     return Plan(rule, limit, start, end, run, planned)
+
+
+keep_former_module("model.backoff", Backoff)

@@ -9,8 +9,6 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import timeout_to_ms
-from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import (
     BacklogFullError,
     BunqueueError,
@@ -28,6 +26,8 @@ from bunqueue_py.types import Duration
 if TYPE_CHECKING:
     import asyncio
 
+    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.engines.interface import Engine
     from bunqueue_py.tasks.task import Task
 
 _Input = tuple[Any, ...] | Exception | None

@@ -14,13 +14,11 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, ov
 from typing_extensions import Self, TypeVar, Unpack
 
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.client.completion import WINDOW
-from bunqueue_py.client.queue import merged_options
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
-from bunqueue_py.model.options import JobOptions, JobSpec, check_known
+from bunqueue_py.model.options import WINDOW, JobOptions, JobSpec, check_known, merged_options
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.tasks.functions import Definition, Parameters
 from bunqueue_py.tasks.mapping import Window

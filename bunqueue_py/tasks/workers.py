@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from typing_extensions import Self, TypedDict
 
 from bunqueue_py.model.handler_options import ErrorClasses, Hook
 from bunqueue_py.types import Duration, RateLimit, Recycle
-from bunqueue_py.workers.worker import Worker, close_together, run_until_closed
+
+if TYPE_CHECKING:
+    from bunqueue_py.workers.worker import Worker
 
 
 class TaskWorkerOptions(TypedDict, total=False):
@@ -63,11 +65,15 @@ class TaskWorkers:
 
     def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
         """Closes all workers; see `Worker.close`."""
+        from bunqueue_py.workers.worker import close_together
+
         return close_together(self._workers, timeout, force)
 
     def run(self) -> None:
         """Starts the workers, and blocks until SIGINT or SIGTERM, or until one of them has ended;
         see `Worker.run`."""
+        from bunqueue_py.workers.worker import run_until_closed
+
         self._sync_schedules()
         run_until_closed(self._workers)
 

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
+from bunqueue_py._util.locations import is_postgres_address
 from bunqueue_py._util.sync import LibraryThread
 from bunqueue_py.errors import BunqueueError
-from bunqueue_py.storage.postgres import is_postgres_address
 from bunqueue_py.testing.harness import Harness
 
 _GRACE = 1.0

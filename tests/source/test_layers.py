@@ -32,7 +32,7 @@ LAYERS = [
     "cli",
     "web",
     "__init__",
-    "tasks  steps  _moved",
+    "tasks  steps  _lazy",
     "workers",
     "client",
     "observe",
@@ -50,6 +50,7 @@ LAYERS = [
     "clock",
     "_util+errors",  # they import each other: errors check their arguments
     "types",
+    "_moved",
 ]
 DEPTH = {entry: depth for depth, line in enumerate(LAYERS) for entry in line.split()}
 ENTRIES = {name: entry for entry in DEPTH for name in entry.split("+")}

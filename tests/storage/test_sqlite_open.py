@@ -23,6 +23,7 @@ from bunqueue_py import (
     StorageFullError,
     ValidationError,
 )
+from bunqueue_py._util.locations import MAX_PATH_BYTES, absolute
 from bunqueue_py.storage.sqlite import connection as module
 from bunqueue_py.storage.sqlite import database
 from bunqueue_py.storage.sqlite.connection import (
@@ -41,7 +42,7 @@ from bunqueue_py.storage.sqlite.database import (
     close_database,
     open_database,
 )
-from bunqueue_py.storage.sqlite.paths import MAX_PATH_BYTES, absolute, usable_path
+from bunqueue_py.storage.sqlite.paths import usable_path
 from tests.support.sqlite_files import (
     add_job,
     as_root,

@@ -6,6 +6,7 @@ import textwrap
 
 import pytest
 
+from bunqueue_py import QueueManager
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
@@ -60,6 +61,120 @@ def test_a_script_that_adds_a_task_loads_only_what_it_needs(tmp_path):
         assert not loaded, loaded
     """
     run(tmp_path, program)
+
+
+@pytest.mark.parametrize("where", ["None", '"jobs.db"', '"postgresql://db/shop?schema=jobs"'])
+def test_defining_tasks_loads_no_engine_storage_or_worker(tmp_path, where):
+    program = f"""
+        import sys
+        from bunqueue_py import Backoff, RateLimit, Tasks, configure, current_job, steps
+
+        configure({where})
+        tasks = Tasks({where}, attempts=5)
+        tasks.limits("mail", rate_limit=RateLimit(10, 1))
+
+        @tasks.around
+        def hook(job):
+            yield
+
+        @tasks.task(queue="mail", retry_on=OSError, backoff=Backoff.fixed(1), executor="process")
+        def send(number: int):
+            return number
+
+        @tasks.periodic(every=60)
+        def sweep(): ...
+
+        assert send(1) == 1 and send.spec(1).data == dict(number=1) and tasks.close()
+        heavy = ("bunqueue_py.engines", "bunqueue_py.storage", "bunqueue_py.workers", "sqlite3")
+        loaded = [name for name in sys.modules if name.startswith(heavy)]
+        assert not loaded, loaded
+    """
+    run(tmp_path, program)
+
+
+@pytest.mark.parametrize("where", ["None", '"jobs.db"'])
+def test_an_open_manager_and_a_new_worker_import_nothing_more(tmp_path, where):
+    program = f"""
+        import sys
+        from bunqueue_py import JobFailedError, Tasks
+
+        tasks = Tasks({where}, attempts=1)
+
+        @tasks.task
+        def divide(number):
+            return 1 / number
+
+        def import_nothing(calls):
+            before = set(sys.modules)
+            calls()
+            assert set(sys.modules) == before, set(sys.modules) - before
+
+        def add_and_read():
+            job = divide.after(60, 1)
+            manager.promote(job), job.refresh(), job.to_dict(), job.steps()
+            manager.stats(), manager.health(), manager.overview(), manager.dlq_entries("default")
+            manager.ack(manager.pull("default"), 1)
+
+        def work_and_close():
+            with workers:
+                first, second = divide.map([1, 0], return_exceptions=True)
+            assert first == 1 and isinstance(second, JobFailedError) and manager.close()
+
+        manager = tasks.manager
+        import_nothing(add_and_read)
+        workers = tasks.workers()
+        import_nothing(work_and_close)
+    """
+    run(tmp_path, program)
+
+
+def test_the_first_use_may_come_from_many_threads_or_at_exit(tmp_path):
+    program = """
+        import threading
+        import bunqueue_py
+
+        names, found = bunqueue_py.__all__, []
+        threads = [
+            threading.Thread(target=lambda name=name: found.append(getattr(bunqueue_py, name)))
+            for name in names
+        ]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        assert len(found) == len(names)
+    """
+    run(tmp_path, program)
+    program = """
+        import threading
+        from bunqueue_py import Tasks
+
+        @Tasks("jobs.db").task
+        def send(): ...
+
+        threading.Thread(target=lambda: (threading.main_thread().join(), send.delay())).start()
+    """
+    run(tmp_path, program)
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        assert manager.counts().waiting == 1
+
+
+@pytest.mark.parametrize(
+    "first_use",
+    [
+        'assert {"QueueManager", "Worker", "steps", "errors"} <= set(dir(bunqueue_py))',
+        "assert bunqueue_py.manager.QueueManager is bunqueue_py.QueueManager",
+        "import bunqueue_py.client.worker; assert bunqueue_py.client.worker.Worker",
+        "from bunqueue_py.postgres.storage import PostgresStorage",
+        r"assert pickle.loads(b'cbunqueue_py.model.health\nWorkerInfo\n.')",
+        "assert b'storage.memory' in pickle.dumps(bunqueue_py.MemoryStorage())",
+        "assert type(bunqueue_py.Tasks().manager.health()).__module__.endswith('model.health')",
+        "assert typing.get_type_hints(bunqueue_py.HealthReport)",
+        "assert not hasattr(bunqueue_py, 'Wroker') and 'bunqueue_py.engines' not in sys.modules",
+    ],
+)
+def test_names_and_former_modules_are_there_before_anything_has_loaded_them(tmp_path, first_use):
+    run(tmp_path, f"import pickle, sys, typing, bunqueue_py\n{first_use}")
 
 
 def test_adds_work_while_asyncio_is_half_imported(tmp_path):

@@ -16,6 +16,7 @@ from functools import lru_cache, partial
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
+from bunqueue_py._util.locations import absolute
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, SystemClock, SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
@@ -48,7 +49,6 @@ from bunqueue_py.storage.sqlite import journal
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.storage.sqlite.database import open_database, read_meta
 from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
-from bunqueue_py.storage.sqlite.paths import absolute
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
 from bunqueue_py.types import JobState, PathInput

@@ -7,6 +7,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
 
+from bunqueue_py._util.locations import absolute
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
@@ -26,7 +27,7 @@ from bunqueue_py.storage.sqlite.connection import (
     sqlite3,
 )
 from bunqueue_py.storage.sqlite.ownership import Ownership
-from bunqueue_py.storage.sqlite.paths import absolute, log_files, remove_file, usable_path
+from bunqueue_py.storage.sqlite.paths import log_files, remove_file, usable_path
 from bunqueue_py.storage.sqlite.reader import StoredRow, check_database, count_jobs, iterate_rows
 from bunqueue_py.types import JobCounts, PathInput, Report
 

@@ -1,0 +1,49 @@
+"""Imports the public names that need an engine, a storage or a worker when a program first uses
+them. A program that only defines tasks does not pay for these imports."""
+
+import sys
+from importlib import import_module
+
+from bunqueue_py._moved import FORMER_MODULES, FormerNames
+
+NAMES_BY_MODULE = {
+    "client.completion": "as_completed",
+    "client.flow_producer": "FlowProducer FlowResult",
+    "client.manager": "QueueManager",
+    "client.queue": "Queue",
+    "client.queue_events": "QueueEvents",
+    "model.figures": """HealthReport Latency ListenerBuffer ListenerStats ManagerStats MinuteCount
+        OverdueHandler QueueOverview QueueStats StorageStats StorageStatus TaskHealth Throughput
+        Totals WorkerInfo""",
+    "model.webhooks": "Webhook WebhookTest",
+    "storage.base": "MemoryStorage",
+    "storage.postgres": "PostgresStorage",
+    "storage.sqlite.storage": "SqliteStorage",
+    "workers.worker": "Worker",
+}
+_MODULE_OF = {name: module for module, names in NAMES_BY_MODULE.items() for name in names.split()}
+_SUBMODULES = {name.partition(".")[0] for name in (*NAMES_BY_MODULE, *FORMER_MODULES, "engines")}
+
+_package = vars(sys.modules["bunqueue_py"])
+sys.meta_path.append(FormerNames())
+
+
+def load_name(name: str) -> object:
+    """The package's `__getattr__`."""
+    if name in _MODULE_OF:
+        _package[name] = getattr(import_module(f"bunqueue_py.{_MODULE_OF[name]}"), name)
+    elif name == "steps":
+        import_module("bunqueue_py.steps")
+    elif name in _SUBMODULES:
+        # The program may go on to any module inside, as in `bunqueue_py.storage.memory`.
+        list_names()
+    if name not in _package:
+        raise AttributeError(f"module 'bunqueue_py' has no attribute {name!r}")
+    return _package[name]
+
+
+def list_names() -> list[str]:
+    """The package's `__dir__`. Imports everything."""
+    for module in ("steps", *NAMES_BY_MODULE, *FORMER_MODULES):
+        import_module(f"bunqueue_py.{module}")
+    return sorted({*_package, *_MODULE_OF})

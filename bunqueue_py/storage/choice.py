@@ -1,0 +1,34 @@
+"""Turns the argument `storage` into a storage object, without importing an engine."""
+
+from __future__ import annotations
+
+import os
+
+from bunqueue_py._util.locations import (
+    absolute,
+    check_no_url_object,
+    is_postgres_address,
+    without_address,
+)
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.storage.base import MemoryStorage
+from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+
+
+def checked_storage(storage: object) -> SqliteStorage | PostgresStorage | None:
+    """Returns the storage for that argument of `QueueManager`; `None` for memory."""
+    if storage is None or isinstance(storage, MemoryStorage):
+        return None
+    if isinstance(storage, (SqliteStorage, PostgresStorage)):
+        return storage
+    if is_postgres_address(storage):
+        return PostgresStorage(str(storage))
+    if isinstance(storage, (str, bytes, os.PathLike)):
+        absolute(storage, "storage")  # so that an error names this argument
+        return SqliteStorage(storage)
+    check_no_url_object(storage, "storage")
+    raise ValidationError(
+        "storage must be None or MemoryStorage() for memory, a path or SqliteStorage(path), "
+        f"a postgresql:// address or PostgresStorage(address), not {without_address(storage)}"
+    )
