@@ -33,7 +33,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.flow_node import FlowNode
-from bunqueue_py.steps import aio, transactions
+from bunqueue_py.steps import aio
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.steps.waiting import Child, pass_time, start_child
 from bunqueue_py.types import Duration
@@ -82,6 +82,8 @@ def transaction(
     `connection`: as for `QueueManager.joining`, and not in a transaction. An exception rolls the
     transaction back. `fn` must not commit, and must not call other steps.
     """
+    from bunqueue_py.steps import transactions  # It imports the storage; see `_lazy`.
+
     with StepCall("run", name) as call:
         _prepare_function(call, fn)
         call.load()

@@ -11,7 +11,6 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.flow_node import FlowNode
-from bunqueue_py.steps import transactions
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.steps.waiting import Child, pass_time, start_child
 from bunqueue_py.types import Duration
@@ -71,6 +70,8 @@ async def transaction(
     **kwargs: _P.kwargs,
 ) -> _R:
     """See `steps.transaction`. `connection`: as for `manager.aio.joining`."""
+    from bunqueue_py.steps import transactions  # It imports the storage; see `_lazy`.
+
     with StepCall("run", name) as call:
         call.allow_classes_of(fn)
         await _load(call)
