@@ -50,6 +50,7 @@ class Listeners:
         name: str,
         clock: Clock,
         lock: AnyLock,
+        *,
         events: Collection[str],
         log: str,
         on_change: Callable[[frozenset[str]], None],

@@ -84,10 +84,10 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
             f"events of {name or 'all queues'}",
             self._engine.clock,
             self._lock,
-            [ALL, *sorted(EVENT_TYPES)],
-            "bunqueue_py.events",
-            self._update_subscription,
-            self._engine.decode,
+            events=[ALL, *sorted(EVENT_TYPES)],
+            log="bunqueue_py.events",
+            on_change=self._update_subscription,
+            loads=self._engine.decode,
         )
         self._listeners.start(threaded=self._engine.runs_threads)
         manager._add_engine_user(self, self._engine)

@@ -188,9 +188,9 @@ class Worker(Emitter[WorkerEvent]):
             self.name,
             self._engine.clock,
             self._lock,
-            EVENTS,
-            "bunqueue_py.worker",
-            lambda names: self._executor.set_wanted_events(names),
+            events=EVENTS,
+            log="bunqueue_py.worker",
+            on_change=lambda names: self._executor.set_wanted_events(names),
         )
         #: ends the subscription to the queue's `empty` events
         self._unsubscribe: Callable[[], None] | None = None
