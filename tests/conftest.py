@@ -44,7 +44,7 @@ settings.register_profile(
 settings.load_profile("fixed")
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.fixtures"]
+pytest_plugins = ["tests.support.fixtures", "tests.support.time_limit"]
 
 from tests.support.engines import ENGINES  # noqa: E402 - the settings come first
 from tests.support.postgres_server import has_driver  # noqa: E402 - the same

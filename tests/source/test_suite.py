@@ -2,6 +2,10 @@
 
 import ast
 import re
+import subprocess
+import sys
+
+import pytest
 
 from tests.support import ROOT
 from tests.support.engines import ENGINES
@@ -49,3 +53,24 @@ def test_the_workflow_runs_every_step_of_the_script():
     assert re.search(r"step: \[(.*)\]", workflow)[1].split(", ") == steps
     listed = re.findall(r"^(?:default|optional)=\((.*)\)", script, flags=re.M)
     assert " ".join(listed).split() == steps
+
+
+@pytest.mark.slow
+def test_a_plain_test_that_is_always_over_the_time_limit_is_named(tmp_path, monkeypatch):
+    tests = """if True:
+        import pytest, time
+        runs = []
+        def test_always(): time.sleep(0.3)
+        def test_only_at_first(): runs.append(time.sleep(0 if runs else 0.3))
+        @pytest.mark.slow
+        def test_marked(): time.sleep(0.3)
+    """
+    (tmp_path / "test_some.py").write_text(tests)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.setenv("PYTEST_PLUGINS", "tests.support.time_limit")
+    subprocess.run([sys.executable, "-m", "pytest"], check=True, capture_output=True)
+    done = subprocess.run(
+        [sys.executable, "-m", "tests.support.time_limit"], capture_output=True, text=True
+    )
+    assert (done.returncode, re.findall(r"::(\w+)", done.stderr)) == (1, ["test_always"])
