@@ -180,7 +180,7 @@ class Job(JobSnapshot, Generic[R]):
     @property
     def entered_at(self) -> datetime:
         """When the job entered its current state."""
-        # no timestamp is recorded when a delayed job becomes due
+        # The engine records no timestamp when a delayed job becomes due.
         ready = self._state in (JobState.WAITING, JobState.PRIORITIZED)
         return ms_to_datetime(max(self._entered_ms, self._run_at_ms if ready else 0))
 

@@ -28,7 +28,7 @@ def _off_loop(
     @wraps(call)
     async def method(self: AsyncCalls, /, *args: _P.args, **options: _P.kwargs) -> _T:
         manager = self._manager
-        # by name, since a subclass of the manager may override the method
+        # The method is looked up by name, since a subclass of the manager may override it.
         bound: Callable[[], _T] = partial(getattr(manager, call.__name__), *args, **options)
         adds = call.__name__.startswith("push")
         return await (manager._add_async(bound) if adds else manager._call_async(bound))

@@ -153,7 +153,7 @@ class BaseManager(QueueMirrors):
         transaction = self._transaction()
         if isinstance(transaction, AsyncTransaction):
             return await transaction.add(call)
-        # a synchronous connection belongs to this thread
+        # A synchronous connection belongs to this thread, so the add cannot run on another one.
         return await self._call_async(call) if transaction is None else call()
 
     # -- adding, pulling and finishing jobs ----------------------------------------------------
@@ -288,7 +288,7 @@ class BaseManager(QueueMirrors):
             if result is not None:
                 try:
                     data = engine.encode(result)
-                except Exception as raised:  # as in ack
+                except Exception as raised:  # the application's serializer may raise anything
                     unserializable.append((len(encoded), job_id, token, raised))
                     continue
             encoded.append((job_id, token, data))
@@ -748,7 +748,7 @@ class BaseManager(QueueMirrors):
         """Returns the id of the step's child, which an earlier call may have added."""
         try:
             with suppress(DuplicateJobError):
-                # after a takeover, a child that has been deleted already comes back as `None`
+                # A call that is resent after a takeover returns `None` if the child is deleted.
                 if child := self.add_child(job, node, _step=name):
                     job._forgive_attempts()
                     return child._id

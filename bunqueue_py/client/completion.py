@@ -78,7 +78,7 @@ def _as_completed(
 def _manager_of(job: Any) -> QueueManager:
     if not isinstance(job, Job):
         raise ValidationError(f"jobs must be Job objects, not {shown(job)}")
-    # a job that was added in a transaction has a proxy
+    # A job that was added in a transaction has a proxy in place of its manager.
     manager = vars(job._manager).get("manager", job._manager)
     if not isinstance(manager, QueueManager):
         raise ValidationError(f"{job!r} cannot be waited for: it is not from a QueueManager")
@@ -129,7 +129,7 @@ class _Watch:
                 job = self.pending.get(self._to_read.popleft())
                 if job is not None and _has_ended(job):
                     return self.pending.pop(job.id)
-            # reading many states takes at most a tenth of the time
+            # The pause grows with the last read, so that reading takes a tenth of the time at most.
             pause_ms = max(pause_ms, 10 * (self._now() - began))
             self._wait(pause_ms)
 

@@ -144,7 +144,7 @@ class Listeners:
         for key in (event, ALL):
             for entry in self.by_event.get(key, ()):
                 fn, once = entry
-                # by identity: the same function may also be registered by `on`
+                # The entry is found by identity, since `on` may have registered the same function.
                 if once and not self._remove_where(key, partial(is_, entry)):
                     continue
                 try:
@@ -265,7 +265,7 @@ class EventHub:
                 self._listeners.discard(listener)
                 listener.subscription()
                 self._ending.add(mailbox)
-            # does not wait for the thread, since `fn` may call this
+            # This must not wait for the listener's thread, since the listener may be the caller.
             mailbox.end()
 
         if self._engine.runs_threads:

@@ -389,7 +389,7 @@ class AsyncQueue:
     async def add_bulk(self, jobs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         """See `Queue.add_bulk`."""
         queue = self._queue
-        # read here, since a generator may use objects that belong to this thread
+        # The jobs are read here, since a generator may use objects of the caller's thread.
         specs = list(islice(checked_iterable(jobs, "jobs"), MAX_BATCH + 1))
         return await queue.manager._add_async(lambda: queue.add_bulk(specs))
 
@@ -557,7 +557,7 @@ class Queue:
             if self._defaults:
                 job_options = merged_options(self._defaults, job_options)
             return self._manager.push(self._name, data, name=name, **job_options)
-        # faster than `**options`, which would create dictionaries
+        # Naming the two options is faster than `**options`, which would create dictionaries.
         return self._manager.push(
             self._name,
             data,

@@ -204,7 +204,7 @@ class _IteratorInbox:
         self._lock = make_lock("event inbox", LEAF)
         self._items: deque[RawEvent] = deque()
         self._closed = False
-        #: the iterator was garbage-collected
+        #: whether the iterator was garbage-collected
         self.is_abandoned = False
         self.lost = 0
         #: wakes the iterator; `None` unless the iterator is waiting

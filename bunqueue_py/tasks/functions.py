@@ -133,7 +133,7 @@ class Definition(NamedTuple):
         """Whether the module was reloaded since `old`, or the cell has run again."""
         if self.code is None or old.code is None:
             return False
-        # two cells may call one factory for different purposes
+        # Two notebook cells may call the same factory to make two different tasks.
         if "<locals>" in str(self.name) and self.code.co_filename != old.code.co_filename:
             return False
         return (

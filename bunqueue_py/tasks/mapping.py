@@ -43,7 +43,7 @@ class _KeptResults:
         self.results: dict[str, bytes | None] = {}
         #: the size of the largest result so far
         self.largest = 1
-        #: during an add, the results of all jobs, because the ids of ours are not known yet
+        #: The results that arrive during an add, when the ids of the new jobs are not known yet.
         self._early: dict[str, bytes] | None = None
         self._engine: Engine | None = None
         self.unsubscribe: Callable[[], None] = lambda: None
@@ -51,7 +51,7 @@ class _KeptResults:
     @contextmanager
     def adding(self, engine: Engine, queue: str) -> Iterator[list[Job]]:
         """The block appends the jobs that it adds to the list."""
-        # a database keeps results whatever their size
+        # PostgreSQL evicts no results for their size, so only the other engines need a listener.
         if engine is not self._engine and not engine.is_remote:
             self.unsubscribe()
             self._engine = engine
@@ -120,7 +120,7 @@ class Window:
         import asyncio
 
         manager = self._begin(await self._task._tasks._manager_off_loop())
-        # a task of its own, so that a slow source delays no result
+        # A separate asyncio task reads the inputs, so that a slow source delays no result.
         inputs: asyncio.Queue[_Input] = asyncio.Queue(max(1, self._size // 2))
         reading = asyncio.ensure_future(_read_inputs(iterables, inputs))
         adding: asyncio.Future[None] | None = None
@@ -151,7 +151,7 @@ class Window:
         while len(taken) < self._room() and not (inputs.empty() and (taken or self._jobs)):
             item = await inputs.get()
             if item is None:
-                inputs.put_nowait(None)  # for the next call
+                inputs.put_nowait(None)  # The next call must see the end too.
                 break
             if isinstance(item, Exception):
                 raise item
@@ -165,7 +165,7 @@ class Window:
                 "joining()"
             )
         self._manager = manager
-        # leaves half of the retained results to other jobs, so that ours do not expire unread
+        # Half of `keep_results` is left to other jobs, so that the map's results do not expire.
         self._size = min(self._size, max(1, manager._config.keep_results // 2))
         self._deadline = manager.backend.clock.timeline_ms() + (self._timeout_ms or 0)
         return manager
