@@ -19,6 +19,7 @@ import select
 import signal
 import sys
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from contextvars import Context
 from datetime import datetime
 from inspect import iscoroutine
@@ -214,35 +215,39 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any],
     classes = [
         _class_path(cls) for cls in type(error).__mro__ if cls not in (BaseException, object)
     ]
-    attribute: Any = None
-    if issubclass(type(error), (DelayJob, RateLimited)):
-        delay_ms = plain_attribute(error, "delay_ms")
-        attribute = None if delay_ms is None else delay_ms / 1000
-    elif issubclass(type(error), JobInterrupted):
-        attribute = plain_attribute(error, "reason")
-    elif type(error) is Suspension:
-        attribute = error.args
-    arguments = None
-    if type(error) is getattr(builtins, type(error).__name__, None):
-        plain = all(isinstance(a, (str, int, float, type(None))) for a in error.args)
-        arguments = [a if not isinstance(a, str) else a[:8_000] for a in error.args]
-        arguments = arguments if plain and len(arguments) < 10 else None
     blob = NO_BLOB
     if not isinstance(serializer, JsonSerializer):
-        try:
+        with suppress(BaseException):  # The class names, text and traceback must suffice then.
             blob = serializer.dumps(error)
-        except BaseException:  # fall back to the class names, text and traceback
-            blob = NO_BLOB
     return [
         _valid_unicode(text),
         [_valid_unicode(line) for line in stack],
         classes,
-        attribute,
-        arguments,
+        _library_attribute(error),
+        _builtin_arguments(error),
         undecodable_of(error),
         steps_to_redo(error),
         [pack_error(member, serializer)[0] for member in members_of(error)],
     ], blob
+
+
+def _library_attribute(error: BaseException) -> Any:
+    """The value from which `_library_error` can create the error again."""
+    if issubclass(type(error), (DelayJob, RateLimited)):
+        delay_ms = plain_attribute(error, "delay_ms")
+        return None if delay_ms is None else delay_ms / 1000
+    if issubclass(type(error), JobInterrupted):
+        return plain_attribute(error, "reason")
+    return error.args if type(error) is Suspension else None
+
+
+def _builtin_arguments(error: BaseException) -> list[Any] | None:
+    """The arguments of a builtin exception, if they are a few values that JSON can hold."""
+    if type(error) is not getattr(builtins, type(error).__name__, None) or len(error.args) >= 10:
+        return None
+    if not all(isinstance(a, (str, int, float, type(None))) for a in error.args):
+        return None
+    return [a[:8_000] if isinstance(a, str) else a for a in error.args]
 
 
 def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> BaseException:
@@ -255,10 +260,8 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
     if error is None and arguments is not None:
         cls = getattr(builtins, classes[0].rpartition(":")[2], None)
         if isinstance(cls, type) and issubclass(cls, BaseException):
-            try:
+            with suppress(Exception):
                 error = cls(*arguments)
-            except Exception:
-                error = None
     if error is None:
         error = HandlerError(text)
     remote_of(error, RemoteError(text, tuple(stack), tuple(classes)))
@@ -430,22 +433,7 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     try:
         set_up_django()
         serializer = unpack_serializer(settings.serializer)
-        paths = settings.handler
-        handler = (
-            import_object(paths)
-            if isinstance(paths, str)
-            else {name: import_object(path) for name, path in paths}
-        )
-        checked_handler(handler)
-        check_no_generator(handler, serializer)
-        for fn in handler.values() if isinstance(handler, dict) else [handler]:
-            # a task adds the classes in its type hints to the serializer
-            if prepare := getattr(getattr(fn, "__self__", None), "_prepare_process", None):
-                prepare(serializer)
-        hooks = checked_hooks([import_object(path) for path in settings.hooks])
-        call = checked_handler(closing_connections(with_hooks(handler, hooks))).call
-        if settings.instrument is not None:
-            call = import_object(settings.instrument)(call)
+        call = _import_handler(settings, serializer)
     except BaseException as error:  # the imported modules may raise anything
         text, stack = describe(error)
         send(pipe, "unusable", [text, list(stack)])
@@ -453,6 +441,25 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     logs.show_as_in_parent()
     child_is_ready.set()
     HandlerProcess(pipe, call, serializer, settings).serve()
+
+
+def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callable[[Any], Any]:
+    """Imports and checks the handler, and wraps it in its hooks and in tracing."""
+    paths = settings.handler
+    handler = (
+        import_object(paths)
+        if isinstance(paths, str)
+        else {name: import_object(path) for name, path in paths}
+    )
+    checked_handler(handler)
+    check_no_generator(handler, serializer)
+    for fn in handler.values() if isinstance(handler, dict) else [handler]:
+        # a task adds the classes in its type hints to the serializer
+        if prepare := getattr(getattr(fn, "__self__", None), "_prepare_process", None):
+            prepare(serializer)
+    hooks = checked_hooks([import_object(path) for path in settings.hooks])
+    call = checked_handler(closing_connections(with_hooks(handler, hooks))).call
+    return call if settings.instrument is None else import_object(settings.instrument)(call)
 
 
 class ChildRun:

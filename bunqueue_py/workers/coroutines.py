@@ -32,6 +32,7 @@ from bunqueue_py.workers.executor import (
     Executor,
     ExecutorSetup,
     Finished,
+    Shutdown,
     next_pause,
 )
 from bunqueue_py.workers.options import BatchSettings
@@ -90,8 +91,6 @@ class AsyncExecutor(Executor):
         self._changed: asyncio.Event
         #: calls by token, a batch under each of its tokens; changed on the loop only
         self._calls: dict[str, HandlerCall] = {}
-        #: how many calls of the handler are running
-        self._running = 0
         self._running_calls: set[HandlerCall] = set()
         #: completed jobs, to be acked together at the end of this iteration of the loop
         self._unacked: list[Finished] = []
@@ -105,9 +104,9 @@ class AsyncExecutor(Executor):
             options.concurrency,
             options.lease_ms,
             options.beat_ms,
-            self._count_jobs,
-            self._running_jobs,
-            self._is_alive,
+            count_active=lambda: len(self._calls),
+            running_jobs=lambda: [call.jobs for call in self._running_calls.copy()],
+            is_alive=self._is_alive,
         )
         self.status.window = self._window
         #: when the heartbeat pinged the loop; `None` once the loop has answered
@@ -202,30 +201,31 @@ class AsyncExecutor(Executor):
         if first:
             self._announce_closing(self._open_jobs())
 
-    def shut_down(self, deadline: int | None) -> tuple[list[str], bool]:
+    def shut_down(self, deadline: int | None) -> Shutdown:
         """Called after `stop`. Waits for the handlers until the deadline (timeline ms), then
-        cancels them and requeues their jobs. Returns the ids of these jobs, and whether all
-        handlers have returned in time.
+        cancels them and requeues their jobs.
 
         If this is called on the event loop, it cannot wait. It returns at once, and the shutdown
         continues in the background.
         """
         if self._loop is None:
-            return [], True
+            return Shutdown([], all_returned=True)
         if self.runs_caller:
             self._call_soon(lambda: self._shut_down_in_background(deadline))
-            return [], all(call.returned for call in self._running_calls.copy())
+            return Shutdown(
+                [], all_returned=all(call.returned for call in self._running_calls.copy())
+            )
         if self._loop_is_stuck:
             self._abort()
-            return self._requeued, not self._requeued
+            return Shutdown(self._requeued, all_returned=not self._requeued)
         if self._wait(deadline):
             self._close_threads(GRACE_MS / 1000)
-            return self._requeued, not self._requeued
+            return Shutdown(self._requeued, all_returned=not self._requeued)
         self._call_soon(self._cancel_all)
         now = self._engine.clock.timeline_ms
         if not self._wait(now() + GRACE_MS):
             self._abort()
-        return self._requeued, False
+        return Shutdown(self._requeued, all_returned=False)
 
     def _shut_down_in_background(self, deadline: int | None) -> None:
         assert self._loop is not None
@@ -256,17 +256,17 @@ class AsyncExecutor(Executor):
         on_loop_thread = self._ident == threading.get_ident()
         return loop.is_closed() or (on_loop_thread and not loop.is_running())
 
-    async def shut_down_async(self, deadline: int | None) -> tuple[list[str], bool]:
+    async def shut_down_async(self, deadline: int | None) -> Shutdown:
         """`shut_down` as a coroutine on the same loop."""
         server = self._server
         if server is None:
-            return [], True
+            return Shutdown([], all_returned=True)
         now = self._engine.clock.timeline_ms
         seconds = None if deadline is None else max(0, deadline - now()) / 1000
         try:
             done, _ = await asyncio.wait([server], timeout=seconds)
             if done:
-                return [], True
+                return Shutdown([], all_returned=True)
         finally:
             # even if the caller is cancelled
             if not server.done():
@@ -274,7 +274,7 @@ class AsyncExecutor(Executor):
                 done, _ = await asyncio.wait([server], timeout=GRACE_MS / 1000)
                 if not done:
                     self._abort()
-        return self._requeued, False
+        return Shutdown(self._requeued, all_returned=False)
 
     @property
     def runs_caller(self) -> bool:
@@ -303,8 +303,7 @@ class AsyncExecutor(Executor):
         self.stopping = True
         for call in set(self._calls.copy().values()):
             call.reason = call.reason or CLOSING
-            for token, job in call.unfinished.copy().items():
-                self._release(call, job, token)
+            self._release_all(call)
         with fail_fast():
             self._resend_at_close()
         self._close_threads()
@@ -319,24 +318,12 @@ class AsyncExecutor(Executor):
     # -- on the event loop ---------------------------------------------------------------------
 
     async def _serve(self) -> None:
-        pause_ms, collected = 0, False
+        collected = False
         try:
             # lets `start` return first, if the loop starts tasks eagerly
             await asyncio.sleep(0)
-            while not self.stopping:
-                try:
-                    await self._round()
-                    pause_ms = 0
-                except ManagerClosedError:
-                    if self._is_open:
-                        continue
-                    self._cancel_all()
-                    break
-                except Exception as error:  # the worker continues after a back-off
-                    self._report(error)
-                    pause_ms = next_pause(pause_ms)
-                    await self._sleep(pause_ms / 1000)
-            while self._running or self._unacked:
+            await self._claim_until_stopped()
+            while self._running_calls or self._unacked:
                 await self._until_changed()
             if self._unsent and self._is_open:
                 await self._off_loop(self._resend_at_close)
@@ -344,7 +331,7 @@ class AsyncExecutor(Executor):
             # the whole loop is being shut down: the jobs of its tasks are requeued
             self.stopping = True
             self._cancel_all()
-            while self._running:
+            while self._running_calls:
                 await self._until_changed()
             raise
         except GeneratorExit:
@@ -354,11 +341,26 @@ class AsyncExecutor(Executor):
         finally:
             if not collected:
                 self._flush()
-                if self._running or self._unsent:
+                if self._running_calls or self._unsent:
                     self._abort()
                 self._close_threads()
                 self._done.set()
                 self._ended()
+
+    async def _claim_until_stopped(self) -> None:
+        pause_ms = 0
+        while not self.stopping:
+            try:
+                await self._round()
+                pause_ms = 0
+            except ManagerClosedError:
+                if not self._is_open:
+                    self._cancel_all()
+                    return
+            except Exception as error:  # the worker continues after a back-off
+                self._report(error)
+                pause_ms = next_pause(pause_ms)
+                await self._sleep(pause_ms / 1000)
 
     async def _sleep(self, seconds: float) -> None:
         assert self._loop is not None
@@ -374,7 +376,7 @@ class AsyncExecutor(Executor):
 
     async def _round(self) -> None:
         """Claims as many jobs as can run now, and starts them."""
-        capacity = self._options.concurrency - self._running
+        capacity = self._options.concurrency - len(self._running_calls)
         if self._paused or capacity <= 0:
             await self._until_changed()
             return
@@ -421,23 +423,19 @@ class AsyncExecutor(Executor):
         """Claims the jobs of one batch. The heartbeat renews their locks while the batch fills."""
         window, now = self._window, self._engine.clock.timeline_ms
         size = batch.size if window is None else min(batch.size, window.room(now()))
-        first = await self._claim(size)
-        if not first:
+        jobs = await self._claim(size)
+        if not jobs:
             return []
-        waiting = HandlerCall(first)
-        for token in waiting.unfinished:
-            self._calls[token] = waiting
+        waiting = HandlerCall(jobs)
+        self._calls.update(dict.fromkeys(waiting.unfinished, waiting))
         self._schedule_beat(now())
         until = now() + batch.max_wait_ms
-        jobs = list(first)
         try:
             while len(jobs) < size and now() < until and not self.stopping:
-                more = await self._claim(size - len(jobs), until - now())
-                for job in more:
-                    token = str(job.token)
-                    waiting.unfinished[token] = job
-                    self._calls[token] = waiting
-                jobs += more
+                for job in await self._claim(size - len(jobs), until - now()):
+                    jobs.append(job)
+                    waiting.unfinished[str(job.token)] = job
+                    self._calls[str(job.token)] = waiting
                 if self._paused:
                     break
         except ManagerClosedError:
@@ -461,7 +459,6 @@ class AsyncExecutor(Executor):
         assert self._loop is not None
         for token in call.unfinished:
             self._calls[token] = call
-        self._running += 1
         self._running_calls.add(call)
         self._schedule_beat(self._engine.clock.timeline_ms())
         self._emit_active(call.jobs)
@@ -508,7 +505,6 @@ class AsyncExecutor(Executor):
             if not collected:
                 for token in list(call.unfinished):
                     self._take_unfinished(call, token)
-                self._running -= 1
                 self._running_calls.discard(call)
                 self._changed.set()
 
@@ -517,28 +513,26 @@ class AsyncExecutor(Executor):
         their coroutine has run."""
         for call in calls:
             if not call.begun:
-                for token, job in call.unfinished.copy().items():
-                    self._release(call, job, token)
-                self._running -= 1
+                self._release_all(call)
                 self._running_calls.discard(call)
                 self._changed.set()
 
     async def _raised(self, call: HandlerCall, error: BaseException) -> None:
-        loop_ends = False
-        if issubclass(type(error), asyncio.CancelledError) and call.reason is None:
-            # the worker did not cancel it: either the handler has raised this itself, or the whole
-            # loop is being shut down, which shows one iteration later
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.sleep(0)
-            loop_ends = self.stopping
-        if loop_ends or (
-            call.reason == CLOSING and issubclass(type(error), asyncio.CancelledError)
-        ):
-            for token, job in call.unfinished.copy().items():
-                self._release(call, job, token)
+        if issubclass(type(error), asyncio.CancelledError) and await self._is_closing(call):
+            self._release_all(call)
             return
         for job in call.unfinished.copy().values():
             await self._fail(call, job, error)
+
+    async def _is_closing(self, call: HandlerCall) -> bool:
+        """Whether the call was cancelled because the worker or its event loop shuts down."""
+        if call.reason is not None:
+            return call.reason == CLOSING
+        # The worker did not cancel the call. Either the handler has raised `CancelledError` itself,
+        # or the whole loop shuts down, in which case `_serve` sets `stopping` one iteration later.
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
+        return self.stopping or call.reason == CLOSING
 
     async def _returned(self, call: HandlerCall, result: Any) -> None:
         encode = self._engine.encode
@@ -594,6 +588,10 @@ class AsyncExecutor(Executor):
         exactly once for each token."""
         self._calls.pop(token, None)
         return call.unfinished.pop(token, None) is not None
+
+    def _release_all(self, call: HandlerCall) -> None:
+        for token, job in call.unfinished.copy().items():
+            self._release(call, job, token)
 
     @fail_fast()
     @without_waiting()
@@ -667,12 +665,6 @@ class AsyncExecutor(Executor):
                 loop.call_soon_threadsafe(fn)
 
     # -- metrics and heartbeats ----------------------------------------------------------------
-
-    def _count_jobs(self) -> int:
-        return len(self._calls.copy())
-
-    def _running_jobs(self) -> list[Sequence[Job]]:
-        return [call.jobs for call in self._running_calls.copy()]
 
     def _is_alive(self) -> bool:
         return not self._done.is_set() and (self._loop is None or not self._loop.is_closed())

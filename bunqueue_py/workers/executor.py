@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, WaitHandle
@@ -63,6 +63,13 @@ Finished = tuple[Job, "bytes | None"]
 """A job whose handler has returned, and its encoded result."""
 
 
+class Shutdown(NamedTuple):
+    """The ids of the jobs that a close has requeued, and whether all handlers returned in time."""
+
+    requeued: list[str]
+    all_returned: bool
+
+
 class Slot:
     """One thread of a worker.
 
@@ -97,6 +104,15 @@ class Slot:
         self.began_ms = 0
         self.has_claim_lock = False
         self.thread: threading.Thread | None = None
+
+    @property
+    def has_jobs(self) -> bool:
+        return bool(self.current is not None or self.prefetched or self.unacked)
+
+    @property
+    def has_deferred_work(self) -> bool:
+        """Whether the heartbeat thread may soon have to ack, requeue or report a job."""
+        return bool(self.unacked or self.prefetched or self.begun is not self.reported)
 
 
 MAX_SILENCE_MS = 10_000
@@ -193,6 +209,7 @@ class AsyncExecutorStatus(ExecutorStatus):
         concurrency: int,
         lease_ms: int,
         beat_ms: int,
+        *,
         count_active: Callable[[], int],
         running_jobs: Callable[[], Sequence[Sequence[Job]]],
         is_alive: Callable[[], bool],

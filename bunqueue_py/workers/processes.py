@@ -45,7 +45,7 @@ from bunqueue_py.workers.child import (
     unpack_value,
 )
 from bunqueue_py.workers.django_support import applies_max_age
-from bunqueue_py.workers.executor import ExecutorSetup, Slot
+from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
 from bunqueue_py.workers.options import Handler
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.threads import PrefetchTuner, ThreadBatchExecutor, ThreadExecutor
@@ -102,6 +102,15 @@ class ChildProcess:
         """The exit code; `None` if the process is still running."""
         self._join(_STOP_S)
         return self._process.exitcode
+
+    def count_runs(self, runs: int, memory_mib: int | None, recycle: Recycle) -> None:
+        """Adds finished runs, and decides whether the process must be replaced."""
+        self.runs += runs
+        max_mib = recycle.memory_mib
+        is_too_large = max_mib is not None and memory_mib is not None and memory_mib > max_mib
+        self.needs_recycling = is_too_large or (
+            recycle.jobs is not None and self.runs >= recycle.jobs
+        )
 
     def send(self, kind: str, values: list[Any], blob: bytes = b"") -> bool:
         """Sends a message. Returns False if the process has died; the next `receive` raises
@@ -348,10 +357,10 @@ class ProcessExecutor(ThreadExecutor):
             for token in self._tokens(slot):
                 child.notify("cancel", [token, CLOSING])
 
-    def shut_down(self, deadline: int | None) -> tuple[list[str], bool]:
+    def shut_down(self, deadline: int | None) -> Shutdown:
         """See `ThreadExecutor.shut_down`. Kills a process before its job is requeued."""
         result = super().shut_down(deadline)
-        if not result[1]:
+        if not result.all_returned:
             self.join(self._engine.clock.timeline_ms() + round(KILL_S * 1000))
         return result
 
@@ -384,14 +393,20 @@ class ProcessExecutor(ThreadExecutor):
         """Starts a process for the slot if it has none. Returns whether the slot has a process that
         is ready."""
         child = self._children.get(slot)
-        if child is not None and child.killed_for is not None:
+        if child is None:
+            return self._start_child(slot)
+        if child.killed_for is not None:
             # killed because of a run that had just ended
             self._remove_child(slot, child)
-        elif child is not None and child.needs_recycling:
+        elif child.needs_recycling:
             del self._children[slot]
             child.stop()
-        elif child is not None:
+        else:
             return True
+        return self._start_child(slot)
+
+    def _start_child(self, slot: Slot) -> bool:
+        """Starts a process, and returns whether it has become ready."""
         number = self.slots.index(slot)
         child = self._children[slot] = ChildProcess(
             f"{CHILD_NAME}-{self._name}-{number}", self._settings
@@ -416,16 +431,14 @@ class ProcessExecutor(ThreadExecutor):
             self._close_for_error(error)
         elif child.killed_for is None:
             self._deaths += 1
-            if self._deaths >= MAX_DEATHS:
-                self._close_for_error(
-                    BunqueueError(
-                        f"the processes of worker {self._name!r} die before they are ready "
-                        f"({MAX_DEATHS} in a row): check their standard error output"
-                        + (f". {_FREEZE_SUPPORT}" if getattr(sys, "frozen", False) else "")
-                    )
-                )
-            else:
+            if self._deaths < MAX_DEATHS:
                 raise BunqueueError(f"a process of worker {self._name!r} died while it started")
+            error = BunqueueError(
+                f"the processes of worker {self._name!r} die before they are ready "
+                f"({MAX_DEATHS} in a row): check their standard error output"
+                + (f". {_FREEZE_SUPPORT}" if getattr(sys, "frozen", False) else "")
+            )
+            self._close_for_error(error)
         # the worker is about to be closed
         self._sleep(50)
         return False
@@ -475,11 +488,7 @@ class ProcessExecutor(ThreadExecutor):
         slot.current = None
         self._kill_at.pop(slot, None)
         mib, *values = message.values
-        child.runs += len(jobs)
-        recycle = self._recycle
-        child.needs_recycling = (recycle.jobs is not None and child.runs >= recycle.jobs) or (
-            recycle.memory_mib is not None and mib is not None and mib > recycle.memory_mib
-        )
+        child.count_runs(len(jobs), mib, self._recycle)
         outcomes = unpack_outcomes(values, message.blob, self._engine.serializer)
         if len(outcomes) == 1 and isinstance(outcomes[0], RunError):
             # raised, so that tracing sees it as an error of the handler

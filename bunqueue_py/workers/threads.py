@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import threading
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -32,6 +32,7 @@ from bunqueue_py.workers.executor import (
     ExecutorSetup,
     ExecutorStatus,
     Finished,
+    Shutdown,
     Slot,
     next_pause,
 )
@@ -59,24 +60,31 @@ class ClaimLock:
     blocks, the heartbeat thread revokes the lock.
     """
 
-    __slots__ = ("_guard", "_keeper", "lock")
+    __slots__ = ("_guard", "_keeper", "idle_slots", "lock")
 
     def __init__(self) -> None:
         #: held by the slot that may claim jobs
         self.lock = threading.Lock()
         self._guard = make_lock("claim lock", LEAF)
         self._keeper: Slot | None = None
+        #: the slots that wait for the lock
+        self.idle_slots: set[Slot] = set()
 
-    def acquire(self) -> None:
+    def acquire(self, slot: Slot) -> None:
         """Waits for the lock."""
+        self.idle_slots.add(slot)
         self.lock.acquire()
+        self.idle_slots.discard(slot)
+        slot.has_claim_lock = True
 
-    def release(self) -> None:
+    def release(self, slot: Slot) -> None:
         """Lets the next slot claim jobs."""
+        slot.has_claim_lock = False
         self.lock.release()
 
     def keep(self, slot: Slot) -> None:
         """Called when the slot runs jobs without releasing the lock."""
+        slot.has_claim_lock = False
         with self._guard:
             self._keeper = slot
 
@@ -135,6 +143,43 @@ class PrefetchTuner:
             self._handlers_wait = cpu_ms * 3 < took_ms
 
 
+class SharedClaims:
+    """Lets the slots of a worker share their round trips to a remote engine.
+
+    A timeout or a limit can forbid prefetching, and each slot would then need a round trip for
+    each job. Instead, the slot with the claim lock claims one job for itself and one for each idle
+    slot. The slots that run these jobs also send their acks together; see `_flush_shared`.
+    """
+
+    def __init__(self, slots: int, idle_slots: set[Slot], yield_cpu: Callable[[], None]) -> None:
+        self._slots, self._idle_slots, self._yield_cpu = slots, idle_slots, yield_cpu
+        #: jobs that were claimed for idle slots. Each slot takes one when it gets the claim lock
+        self.jobs: deque[Job] = deque()
+        #: completed jobs whose acks wait for the other jobs of the same claim
+        self.acks: deque[Finished] = deque()
+        self.acks_lock = threading.Lock()
+        self._last_size = 0
+        #: how many more claims are shared before prefetching is tried again
+        self._claims_left = 0
+
+    def claim(self, claim_jobs: Callable[..., list[Job]], prefetch: int) -> list[Job]:
+        """Returns the jobs for the calling slot, which holds the claim lock."""
+        if prefetch > 1 and self._claims_left <= 0:
+            jobs = claim_jobs(prefetch)
+            if len(jobs) == 1 and self._slots > 1:
+                # Prefetching may be forbidden. This try got one job where a shared claim would
+                # have got `_last_size`, so the larger that size, the later the next try.
+                self._claims_left = max(1, self._last_size)
+            return jobs
+        if len(self._idle_slots) + 1 < self._last_size:
+            self._yield_cpu()  # Jobs that began together often end together, so wait for the rest.
+        jobs = claim_jobs(1 + len(self._idle_slots), begun=True)
+        self._last_size = len(jobs)
+        self._claims_left = min(self._claims_left, len(jobs)) - 1
+        self.jobs.extend(jobs[1:])
+        return jobs[:1]
+
+
 class ThreadExecutor(Executor):
     """Runs the jobs of one worker on threads, one in each slot.
 
@@ -149,15 +194,8 @@ class ThreadExecutor(Executor):
         fixed = 1 if options.rate is not None or options.batch is not None else options.prefetch
         self._tuner = PrefetchTuner(fixed, engine.batch_ms)
         self._claim_lock = ClaimLock()
-        #: the slots that wait for the claim lock, and the jobs that were claimed for them
-        self._idle: set[Slot] = set()
-        self._for_idle: deque[Job] = deque()
-        self._last_claimed = 0
-        #: how many more claims are made for the idle slots before prefetching is tried again
-        self._claims_without_prefetch = 0
-        #: completed jobs whose acks wait for the other jobs of the same claim; see `_flush_shared`
-        self._shared_acks: deque[Finished] = deque()
-        self._shared_acks_lock = threading.Lock()
+        idle_slots = self._claim_lock.idle_slots
+        self._shared = SharedClaims(options.concurrency, idle_slots, self._let_others_run)
         #: the acks that are being sent, by the id of their list
         self._acking: dict[int, list[Finished]] = {}
         self._watched = engine.watched(self._queue)
@@ -267,10 +305,9 @@ class ThreadExecutor(Executor):
         """The jobs whose handlers have not returned."""
         return [job for slot in self.slots if (job := slot.current) is not None]
 
-    def shut_down(self, deadline: int | None) -> tuple[list[str], bool]:
+    def shut_down(self, deadline: int | None) -> Shutdown:
         """Called after `stop`. Waits for the handlers until the deadline (timeline ms), and
-        requeues the jobs of those that still run. Returns the ids of these jobs, and whether all
-        handlers have returned in time."""
+        requeues the jobs of those that still run."""
         late = self.join(deadline)
         requeued: list[str] = []
         for slot in late:
@@ -278,7 +315,7 @@ class ThreadExecutor(Executor):
                 requeued += self.abandon(slot)
             except BunqueueError as error:
                 self._report(error)
-        return requeued, not late
+        return Shutdown(requeued, all_returned=not late)
 
     def join(self, deadline: int | None) -> list[Slot]:
         """Waits for the threads to end, except the calling one. Returns the slots whose threads
@@ -366,8 +403,7 @@ class ThreadExecutor(Executor):
 
     def _release_claim_lock(self, slot: Slot) -> None:
         if slot.has_claim_lock or self._claim_lock.stop_keeping(slot):
-            slot.has_claim_lock = False
-            self._claim_lock.release()
+            self._claim_lock.release(slot)
 
     def _round(self, slot: Slot) -> None:
         """Claims jobs and runs them."""
@@ -378,58 +414,50 @@ class ThreadExecutor(Executor):
             paused.wait()
             return
         if not slot.has_claim_lock:
-            self._idle.add(slot)
-            self._claim_lock.acquire()
-            self._idle.discard(slot)
-            slot.has_claim_lock = True
-            if self.stopping and not self._for_idle:
+            self._claim_lock.acquire(slot)
+            if self.stopping and not self._shared.jobs:
                 return
         if self._window is not None and not self._await_window(self._window):
             return
-        jobs = [self._for_idle.popleft()] if self._for_idle else self._claim_jobs(slot)
-        alone = tuner.is_adaptive and tuner.keeps_claim_lock(len(jobs))
-        slot.has_claim_lock = False
+        jobs = self._claim_jobs(slot)
         self._count_starts(jobs)
+        if tuner.is_adaptive and jobs:
+            self._run_and_tune(slot, jobs)
+            return
+        self._claim_lock.release(slot)
+        if jobs:
+            self._run_all(slot, jobs)
+
+    def _run_and_tune(self, slot: Slot, jobs: list[Job]) -> None:
+        """Runs the jobs, with or without the claim lock, and tells the tuner how long they took."""
+        alone = self._tuner.keeps_claim_lock(len(jobs))
         if alone:
             self._claim_lock.keep(slot)
         else:
-            self._claim_lock.release()
-        if not tuner.is_adaptive:
-            if jobs:
-                self._run_all(slot, jobs)
-        elif jobs:
-            effort = self._engine.clock.effort
-            wall, cpu = effort()
-            ran = self._run_all(slot, jobs)
-            wall_after, cpu_after = effort()
-            tuner.record(ran, wall_after - wall, cpu_after - cpu, alone=alone)
+            self._claim_lock.release(slot)
+        effort = self._engine.clock.effort
+        wall, cpu = effort()
+        self._run_all(slot, jobs)
+        wall_after, cpu_after = effort()
+        self._tuner.record(len(jobs), wall_after - wall, cpu_after - cpu, alone=alone)
         if alone:
             slot.has_claim_lock = self._claim_lock.stop_keeping(slot)
 
     def _claim_jobs(self, slot: Slot) -> list[Job]:
+        if self._shared.jobs:
+            return [self._shared.jobs.popleft()]
         wanted, lease_ms = self._tuner.jobs_at_once, self._options.lease_ms
         if self._contended():
             self._let_others_run()
         engine, handle = slot.source
         if engine.is_remote:
             self._flush_shared(slot)
-        if not engine.is_remote or self._window is not None:
-            return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
-        if wanted > 1 and self._claims_without_prefetch <= 0:
-            jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
-            if len(jobs) == 1 and len(self.slots) > 1:
-                # A timeout or a limit may forbid prefetching, and each slot would then wait for a
-                # round trip of its own. The more jobs a shared claim gets, the more a try costs.
-                self._claims_without_prefetch = max(1, self._last_claimed)
-            return jobs
-        if len(self._idle) + 1 < self._last_claimed:
-            self._let_others_run()  # jobs that began together often end together
-        wanted = 1 + len(self._idle)
-        jobs = engine.claim(self._queue, wanted, lease_ms, self._holder, handle, begun=True)
-        self._last_claimed = len(jobs)
-        self._claims_without_prefetch = min(self._claims_without_prefetch, len(jobs)) - 1
-        self._for_idle.extend(jobs[1:])
-        return jobs[:1]
+            if self._window is None:
+                claim = partial(
+                    engine.claim, self._queue, lease_ms=lease_ms, owner=self._holder, handle=handle
+                )
+                return self._shared.claim(claim, wanted)
+        return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
 
     def _let_others_run(self) -> None:
         """Sleeps briefly, so that the thread that holds the queue's lock gets the GIL.
@@ -447,8 +475,8 @@ class ThreadExecutor(Executor):
             clock.wait(self._stop_signal, window.next_ms() - now)
         return False
 
-    def _run_all(self, slot: Slot, jobs: list[Job]) -> int:
-        """Runs the jobs that the slot has claimed, and returns their number."""
+    def _run_all(self, slot: Slot, jobs: list[Job]) -> None:
+        """Runs the jobs that the slot has claimed."""
         engine = self._engine
         began = slot.began_ms = engine.clock.timeline_ms()
         self._schedule_beat(began)
@@ -475,7 +503,6 @@ class ThreadExecutor(Executor):
                 self._run(slot, job)
         if slot.unacked:
             self._flush(slot)
-        return len(jobs)
 
     def _run(self, slot: Slot, job: Job) -> None:
         slot.current = job
@@ -497,12 +524,8 @@ class ThreadExecutor(Executor):
             elif job._row[OPTIONS].durable:
                 # not added to `unacked`, since the heartbeat thread must not wait for a disk
                 self._flush(slot, (job, data))
-            elif self._for_idle or self._shared_acks:
-                self._shared_acks.append((job, data))
-                if not self._for_idle:
-                    self._flush_shared(slot)
-                else:  # the next jobs of all slots may be long
-                    self._engine.beat_at(self._engine.clock.timeline_ms() + self._engine.batch_ms)
+            elif self._shared.jobs or self._shared.acks:
+                self._share_ack(slot, (job, data))
             else:
                 slot.unacked.append((job, data))
                 if not slot.prefetched or job._id in self._watched:
@@ -518,17 +541,22 @@ class ThreadExecutor(Executor):
             for slot in self.slots:
                 self._requeue_prefetched(slot)
 
-    def _flush_shared(self, slot: Slot) -> None:
-        """Like `_flush`, but also sends the acks in `_shared_acks`.
+    def _share_ack(self, slot: Slot, finished: Finished) -> None:
+        """Holds an ack back while jobs of the same shared claim have not started, so that short
+        jobs are acked in one call. If all slots then stay busy, `beat` sends the acks."""
+        self._shared.acks.append(finished)
+        if self._shared.jobs:
+            self._engine.beat_at(self._engine.clock.timeline_ms() + self._engine.batch_ms)
+        else:
+            self._flush_shared(slot)
 
-        While `_for_idle` has jobs, a slot puts its ack into `_shared_acks` and takes the next job,
-        so that short jobs share one call. The slot that finds no job calls this before it claims,
-        pauses or ends. The lock makes it wait for acks that are being sent; otherwise a worker
-        could have more active jobs than slots. If all slots stay busy, `beat` calls this.
-        """
-        with self._shared_acks_lock:
-            for _ in range(len(self._shared_acks)):
-                slot.unacked.append(self._shared_acks.popleft())
+    def _flush_shared(self, slot: Slot) -> None:
+        """Like `_flush`, but also sends the acks of `_share_ack`. A slot calls this before it
+        claims, pauses or ends. The lock makes the slot wait for acks that are being sent; otherwise
+        a worker could have more active jobs than slots."""
+        with self._shared.acks_lock:
+            for _ in range(len(self._shared.acks)):
+                slot.unacked.append(self._shared.acks.popleft())
             self._flush(slot)
 
     def _flush(self, slot: Slot, last: Finished | None = None) -> None:
@@ -598,7 +626,7 @@ class ThreadExecutor(Executor):
     def _unacked_jobs(self) -> list[tuple[str, str | None]]:
         """Id and token of each completed job, which needs its lock until it is acked."""
         parts = (
-            self._shared_acks,
+            self._shared.acks,
             *(slot.unacked for slot in self.slots),
             *self._acking.copy().values(),
         )
@@ -608,8 +636,8 @@ class ThreadExecutor(Executor):
         """See `Executor.beat`. Also sends overdue acks, requeues prefetched jobs that have waited
         too long, and revokes a claim lock that is kept for too long."""
         now = self._engine.clock.timeline_ms()
-        busy = [s for s in self.slots if s.current is not None or s.prefetched or s.unacked]
-        if not (busy or self._shared_acks or self._acking or self._unsent):
+        busy = [slot for slot in self.slots if slot.has_jobs]
+        if not (busy or self._shared.acks or self._acking or self._unsent):
             return 0, None
         begun = []
         try:
@@ -617,13 +645,11 @@ class ThreadExecutor(Executor):
                 begun += self._check_slot(slot, now)
             if begun:
                 self._engine.mark_begun(begun)
-            if self._shared_acks:
+            if self._shared.acks:
                 self._flush_shared(self.slots[0])
         finally:  # an ack that keeps failing must not cost the running jobs their locks
             renewed, due = self._renew(self._held_jobs())
-        if self._claim_lock.is_kept or any(
-            slot.unacked or slot.prefetched or slot.begun is not slot.reported for slot in busy
-        ):
+        if self._claim_lock.is_kept or any(slot.has_deferred_work for slot in busy):
             due = min(now + self._engine.batch_ms, due)
         return renewed, due
 
@@ -679,12 +705,9 @@ class ThreadBatchExecutor(ThreadExecutor):
         """Claims the next batch, waiting up to `max_wait` until it is full. Only one slot does this
         at a time, so that two slots do not get half a batch each."""
         batch, unfinished = self._batch, self._unfinished[slot]
-        self._claim_lock.acquire()
-        slot.has_claim_lock = True
+        self._claim_lock.acquire(slot)
         try:
-            if self.stopping:
-                return []
-            jobs = self._claim(slot, batch.size, None)
+            jobs = [] if self.stopping else self._claim(slot, batch.size, None)
             if not jobs:
                 return []
             now = self._engine.clock.timeline_ms
@@ -700,8 +723,7 @@ class ThreadBatchExecutor(ThreadExecutor):
                 if self._paused is not None:
                     break
         finally:
-            slot.has_claim_lock = False
-            self._claim_lock.release()
+            self._claim_lock.release(slot)
         return [job for job in jobs if job.token in unfinished]
 
     def _claim(self, slot: Slot, limit: int, timeout_ms: int | None) -> list[Job]:

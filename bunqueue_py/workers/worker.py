@@ -36,7 +36,7 @@ from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 from bunqueue_py.workers.django_support import closing_connections
-from bunqueue_py.workers.executor import ExecutorSetup
+from bunqueue_py.workers.executor import ExecutorSetup, Shutdown
 from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
@@ -479,8 +479,8 @@ class Worker(Emitter[WorkerEvent]):
             self._stopping = True
             return self._started
 
-    def _note_unfinished(self, shutdown_result: tuple[list[str], bool]) -> bool:
-        unfinished, returned = shutdown_result
+    def _note_unfinished(self, shutdown: Shutdown) -> bool:
+        unfinished, returned = shutdown
         if not returned and not self._executor.runs_caller:
             self._close_timed_out = True
         self._unfinished += [job_id for job_id in unfinished if job_id not in self._unfinished]
@@ -560,58 +560,59 @@ def _make_executor(
     setup: ExecutorSetup, handler: Any, checked: CheckedHandler
 ) -> ThreadExecutor | AsyncExecutor:
     """Returns an executor for that handler. Raises `ValidationError` for incompatible options."""
-    engine, options = setup.engine, setup.options
-    batch = options.batch
-    if options.recycle is not None and options.executor != "process":
-        raise ValidationError(
-            'recycle applies only to worker processes: also pass executor="process"'
-        )
-    if batch is not None and isinstance(checked.call, HandlersByName):
-        raise ValidationError(
-            "batch: one function takes all jobs of a batch, so handler must not be a mapping"
-        )
+    options, harness_executor = setup.options, setup.engine.executor_class
+    _check_combination(options, checked, in_harness=harness_executor is not None)
     # A worker process wraps its own copy, but a hook that does not fit is refused here already.
     wrapped = with_hooks(handler, options.hooks)
     # The virtual clock of the Harness would advance while a coroutine waits for Django's thread.
-    wrapped = closing_connections(wrapped, coroutines=engine.executor_class is None)
-    if wrapped is not handler and options.executor != "process":
-        checked = checked_handler(wrapped)
-    if engine.executor_class is not None:
-        if options.executor != "thread" or batch is not None:
+    wrapped = closing_connections(wrapped, coroutines=harness_executor is None)
+    if options.executor == "process":
+        from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
+
+        executor_class = ProcessExecutor if options.batch is None else ProcessBatchExecutor
+        return executor_class(setup, handler, checked.call)
+    call, is_async = checked if wrapped is handler else checked_handler(wrapped)
+    if harness_executor is not None:
+        return harness_executor(setup, setup.tracing.wrap(call))  # type: ignore[no-any-return]
+    if not is_async:
+        threads_class = ThreadExecutor if options.batch is None else ThreadBatchExecutor
+        return threads_class(setup, setup.tracing.wrap(call))
+    from bunqueue_py.workers.coroutines import AsyncExecutor
+
+    threads = None
+    if isinstance(call, HandlersByName) and call.are_mixed:
+        threads = ThreadPool(f"{setup.name}-hand", options.concurrency, serves_application=False)
+        call = call.on_threads(threads)
+    return AsyncExecutor(setup, setup.tracing.wrap(call), threads)
+
+
+def _check_combination(options: WorkerOptions, checked: CheckedHandler, in_harness: bool) -> None:
+    """Raises `ValidationError` for options that do not fit each other or the handler."""
+    in_processes, has_batches = options.executor == "process", options.batch is not None
+    if options.recycle is not None and not in_processes:
+        raise ValidationError(
+            'recycle applies only to worker processes: also pass executor="process"'
+        )
+    if has_batches and isinstance(checked.call, HandlersByName):
+        raise ValidationError(
+            "batch: one function takes all jobs of a batch, so handler must not be a mapping"
+        )
+    if in_harness:
+        if in_processes or has_batches:
             raise ValidationError(
                 "the Harness runs every handler on the test's own thread, one job at a time: omit "
                 "executor and batch, and test those options on a QueueManager"
             )
-        return engine.executor_class(  # type: ignore[no-any-return]
-            setup, setup.tracing.wrap(checked.call)
-        )
-    if checked.is_async and options.executor == "thread":
+    elif checked.is_async and not in_processes:
         if options.prefetch not in (None, 1):
             raise ValidationError(
                 "prefetch is for handlers on threads: a coroutine handler starts each of its "
                 "`concurrency` jobs immediately"
             )
-        from bunqueue_py.workers.coroutines import AsyncExecutor
-
-        threads, call = None, checked.call
-        if isinstance(call, HandlersByName) and call.are_mixed:
-            threads = ThreadPool(
-                f"{setup.name}-hand", options.concurrency, serves_application=False
-            )
-            call = call.on_threads(threads)
-        return AsyncExecutor(setup, setup.tracing.wrap(call), threads)
-    if batch is not None and options.prefetch is not None:
+    elif has_batches and options.prefetch is not None:
         raise ValidationError(
             "prefetch cannot be combined with batch: a thread takes one batch at a time"
         )
-    if options.executor == "process":
-        from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
-
-        executor_class = ProcessExecutor if batch is None else ProcessBatchExecutor
-        return executor_class(setup, handler, checked.call)
-    return (ThreadExecutor if batch is None else ThreadBatchExecutor)(
-        setup, setup.tracing.wrap(checked.call)
-    )
 
 
 # -- Worker.run ------------------------------------------------------------------------------------

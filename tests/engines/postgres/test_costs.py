@@ -113,7 +113,7 @@ def claims(manager, monkeypatch):
 
     def are_others_idle():
         (executor,) = [worker._executor for worker in manager.backend.attached()]
-        return executor.stopping or len(executor._idle) == len(executor.slots) - 1
+        return executor.stopping or len(executor._claim_lock.idle_slots) == len(executor.slots) - 1
 
     def claim_slowly(asked):
         until(are_others_idle, "the other threads are idle")
@@ -146,7 +146,7 @@ def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
     def handler(job):
         if job == first:
             # as if this claim had also brought a job for a thread that is slow to take it
-            worker._executor._for_idle.append(queue._manager.pull(queue.name))
+            worker._executor._shared.jobs.append(queue._manager.pull(queue.name))
         else:
             may_end.wait(TIMEOUT)
 
