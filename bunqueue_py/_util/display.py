@@ -20,6 +20,7 @@ MAX_DEPTH = 100
 _UNSAFE = re.compile(
     r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"
 )
+_SCALARS = (str, int, float, date, time, timedelta, bytes, Decimal, UUID)
 _UNITS = ((86_400, "d", 3_600, "h"), (3_600, "h", 60, "m"), (60, "m", 1, "s"))
 
 
@@ -66,21 +67,23 @@ def with_error_type(error: str, error_type: str | None) -> str:
     return f"{error_type}{colon}{message}" if is_named else f"{error_type}: {error}"
 
 
+def _json_scalar(value: object) -> str | float | None:
+    if isinstance(value, float):
+        return value if math.isfinite(value) else str(value)
+    if value is None or isinstance(value, (str, int)):
+        return value
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    return value.total_seconds() if isinstance(value, timedelta) else str(value)
+
+
 def as_json_value(value: Any, hides: Callable[[str], object] | None = None, depth: int = 0) -> Any:
     """Converts decoded data to what strict JSON can hold. The values of keys and fields for which
     `hides` is true are replaced."""
     if isinstance(value, Enum):
         value = value.value
-    if isinstance(value, float) and not math.isfinite(value):
-        return str(value)
-    if value is None or isinstance(value, (str, int, float)):
-        return value
-    if isinstance(value, (date, time)):
-        return value.isoformat()
-    if isinstance(value, timedelta):
-        return value.total_seconds()
-    if isinstance(value, (bytes, Decimal, UUID)) or type(value).__module__ in PATH_MODULES:
-        return str(value)
+    if value is None or isinstance(value, _SCALARS) or type(value).__module__ in PATH_MODULES:
+        return _json_scalar(value)
     if is_dataclass(value):
         value = {field.name: getattr(value, field.name, None) for field in fields(value)}
     elif hasattr(value, "_asdict"):

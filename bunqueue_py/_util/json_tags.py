@@ -200,27 +200,30 @@ class Tags:
                 return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
             elif kind is set or kind is frozenset:
                 return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
-            elif kind.__module__ in PATH_MODULES and isinstance(child, os.PathLike):
-                top.put(_path(child))
-            elif kind not in self._names and not self._is_implied(kind):
-                base = _base_of(kind)
-                if base is not None:
-                    top.put(_LEAVES[base](_as_base(child, base)))
-                    continue
+            elif (opened := self._encode_instance(top, child)) is not None:
+                return opened
+        return None
+
+    def _encode_instance(self, top: _OpenContainer, child: Any) -> _OpenContainer | None:
+        """Encodes an item of `top` whose type is not builtin, or returns it as a container."""
+        kind = type(child)
+        if kind.__module__ in PATH_MODULES and isinstance(child, os.PathLike):
+            top.put(_path(child))
+        elif kind not in self._names and not self._is_implied(kind):
+            if (base := _base_of(kind)) is None:
                 raise _Refusal(
                     f"a value of {type_text(kind)} would not come back as it is. {_advice(kind)}"
                 )
-            elif issubclass(kind, Enum):
-                top.put(["enum", self._names[kind], _member_key(child)])
-            elif models.is_model(kind):
-                if (dumped := models.dump(child)) is None:
-                    return self._open_model(child)
-                unset = {path: ["list", *names] for path, names in dumped[1].items()}
-                top.put(["model", self._names[kind], dumped[0], unset])
-            else:
-                return _OpenContainer(
-                    child, _stored_fields(child), ["dataclass", self._names[kind]]
-                )
+            top.put(_LEAVES[base](_as_base(child, base)))
+        elif issubclass(kind, Enum):
+            top.put(["enum", self._names[kind], _member_key(child)])
+        elif models.is_model(kind):
+            if (dumped := models.dump(child)) is None:
+                return self._open_model(child)
+            unset = {path: ["list", *names] for path, names in dumped[1].items()}
+            top.put(["model", self._names[kind], dumped[0], unset])
+        else:
+            return _OpenContainer(child, _stored_fields(child), ["dataclass", self._names[kind]])
         return None
 
     def _open_model(self, model: Any) -> _OpenContainer:

@@ -61,19 +61,10 @@ def load(cls: Any, text: str, unset: Unset) -> Any:
 def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     """Returns notes for `load_fields`, and the values by name. A value that its field's type can
     restore, such as a URL, is given as JSON. Raises `ModelError`."""
+    _check_complete(model)
     cls: Any = type(model)
     fields, values = _fields(model), _parts(model)
-    extra = list(model.__pydantic_extra__ or ())
-    if missing := [name for name in fields if name not in vars(model)]:
-        advice = " A commit expires an ORM row: refresh the row, or pass its id." * _is_row(cls)
-        raise ModelError(f"the field has no value.{advice}", f".{missing[0]}")
-    for name in extra:
-        if name in fields or name in cls.__private_attributes__:
-            raise ModelError("an extra value has the name of a declared attribute.", f".{name}")
-    for name in () if _is_row(cls) else vars(model):
-        if name not in fields and not isinstance(getattr_static(cls, name, None), cached_property):
-            raise ModelError("the attribute is not a field and would be lost.", f".{name}")
-    as_json = []
+    as_json, extra = [], list(model.__pydantic_extra__ or ())
     for name in fields:
         with suppress(Exception):  # The caller stores the value with tags, or says why it cannot.
             adapter, value = _adapter(cls, name), [values[name]]
@@ -86,6 +77,20 @@ def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     if excluded := [name for name, field in fields.items() if field.exclude]:
         notes["excluded"] = excluded
     return notes, values
+
+
+def _check_complete(model: Any) -> None:
+    """Raises `ModelError` unless the fields and extra values are exactly the model's state."""
+    cls, fields = type(model), _fields(model)
+    if missing := [name for name in fields if name not in vars(model)]:
+        advice = " A commit expires an ORM row: refresh the row, or pass its id." * _is_row(cls)
+        raise ModelError(f"the field has no value.{advice}", f".{missing[0]}")
+    for name in model.__pydantic_extra__ or ():
+        if name in fields or name in cls.__private_attributes__:
+            raise ModelError("an extra value has the name of a declared attribute.", f".{name}")
+    for name in () if _is_row(cls) else vars(model):
+        if name not in fields and not isinstance(getattr_static(cls, name, None), cached_property):
+            raise ModelError("the attribute is not a field and would be lost.", f".{name}")
 
 
 def read_json_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> None:
@@ -238,43 +243,47 @@ def _is_same(value: Any, copy: Any) -> bool:
     if isinstance(value, Enum) or isinstance(copy, Enum):
         return kind is type(copy) and bool(value == copy)
     if is_model(kind):
-        # A generic model equals the same model with type arguments.
-        return (
-            _origin(kind) is _origin(type(copy))
-            and (value.model_fields_set - copy.model_fields_set).isdisjoint(_fields(value))
-            and all(
-                _is_same(*(vars(m).get(name, ...) for m in (value, copy)))
-                for name in _fields(value)
-            )
-            and _is_same(value.__pydantic_extra__ or {}, copy.__pydantic_extra__ or {})
-            # Private attributes are not fields, so the class may say that they do not matter.
-            and (_is_same(value.__pydantic_private__, copy.__pydantic_private__) or value == copy)
-        )
+        return _is_same_model(value, copy)
     if dataclasses.is_dataclass(kind):
         return kind is type(copy) and _is_same(_parts(value), _parts(copy))
-    if isinstance(value, (dict, set, frozenset)):
-        if not isinstance(copy, dict if isinstance(value, dict) else (set, frozenset)):
-            return False
-        keys = {key: key for key in copy}
-        return len(value) == len(keys) and all(
-            key in keys
-            and _is_same(key, keys[key])
-            and (not isinstance(value, dict) or _is_same(value[key], copy[key]))  # type: ignore[index]
-            for key in value
-        )
-    for base in (list, tuple, deque):
-        if isinstance(value, base):
-            return (
-                isinstance(copy, base)
-                and len(value) == len(copy)
-                and all(map(_is_same, value, copy))
-            )
+    if isinstance(value, (dict, set, frozenset, list, tuple, deque)):
+        return _is_same_container(value, copy)
+    return _is_same_leaf(value, copy)
+
+
+def _is_same_model(value: Any, copy: Any) -> bool:
+    names = _fields(value)
+    return (
+        # A generic model equals the same model with type arguments.
+        _origin(type(value)) is _origin(type(copy))
+        and (value.model_fields_set - copy.model_fields_set).isdisjoint(names)
+        and all(_is_same(vars(value).get(name, ...), vars(copy).get(name, ...)) for name in names)
+        and _is_same(value.__pydantic_extra__ or {}, copy.__pydantic_extra__ or {})
+        # Private attributes are not fields, so the class may say that they do not matter.
+        and (_is_same(value.__pydantic_private__, copy.__pydantic_private__) or value == copy)
+    )
+
+
+def _is_same_container(value: Any, copy: Any) -> bool:
+    base = next(b for b in (dict, (set, frozenset), list, tuple, deque) if isinstance(value, b))
+    if not isinstance(copy, base) or len(value) != len(copy):
+        return False
+    if base in (list, tuple, deque):
+        return all(map(_is_same, value, copy))
+    keys = {key: key for key in copy}  # An equal key may be of another type.
+    if not all(key in keys and _is_same(key, keys[key]) for key in value):
+        return False
+    return not isinstance(copy, dict) or all(_is_same(value[key], copy[key]) for key in value)
+
+
+def _is_same_leaf(value: Any, copy: Any) -> bool:
     if isinstance(value, (datetime, time)) and isinstance(copy, (datetime, time)):
         if value.utcoffset() is None:
             return value == copy and value.fold == copy.fold
         # In the hour that autumn repeats, Python calls a time unequal to those of all other zones.
         return value == copy or value.isoformat() == copy.isoformat()
-    return bool(value == copy) or (kind is type(copy) and value != value and copy != copy)
+    # NaN is unequal to itself.
+    return bool(value == copy) or (type(value) is type(copy) and value != value and copy != copy)
 
 
 def _origin(cls: type) -> type:

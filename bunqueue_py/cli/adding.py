@@ -30,23 +30,14 @@ def add_jobs(args: Namespace) -> int:
     location = find_location(args)
     task = _find_task(args, location.app)
     payloads = _read_lines(args, task) if args.lines else {1: _read_one(args, task)}
-    names = ("delay", "priority", "attempts", "custom_id")
-    options = {name: getattr(args, name) for name in names if getattr(args, name) is not None}
-    options = merged_options({} if task is None else task._options, options)
+    options = merged_options({} if task is None else task._options, _given_options(args))
     with location.open_for_writing() as manager:
         if task is None:
             _warn_of_typos(args, known_queues(location, manager))
         jobs = _add(args, manager, payloads, options)
-        if task is None and args.attempts is None and not jobs[0].duplicate:
-            say(
-                f"{'each' if args.lines else 'the'} job gets "
-                f"{counted(jobs[0].max_attempts, 'attempt')}; to change that, give --attempts"
-                + ", or --app for the options of a task"
-                * (location.app is None)
-            )
+        if task is None:
+            _mention_attempts(args, jobs[0], has_app=location.app is not None)
         if args.wait:
-            if not any(args.queue in worker.queues for worker in manager.workers.list()):
-                say(f"{args.queue} has no worker now; job {jobs[0].id} waits for one")
             _print_results(args, manager, jobs)
             return EXIT_OK
     # after the close, when the jobs are on disk
@@ -55,6 +46,18 @@ def add_jobs(args: Namespace) -> int:
     else:
         print_lines([job.id for job in jobs])
     return EXIT_OK
+
+
+def _given_options(args: Namespace) -> dict[str, Any]:
+    names = ("delay", "priority", "attempts", "custom_id")
+    return {name: getattr(args, name) for name in names if getattr(args, name) is not None}
+
+
+def _mention_attempts(args: Namespace, job: Job, *, has_app: bool) -> None:
+    if args.attempts is None and not job.duplicate:
+        attempts = counted(job.max_attempts, "attempt")
+        remedy = "--attempts" if has_app else "--attempts, or --app for the options of a task"
+        say(f"{'each' if args.lines else 'the'} job gets {attempts}; to change that, give {remedy}")
 
 
 def _add(
@@ -86,6 +89,8 @@ def _add(
 
 
 def _print_results(args: Namespace, manager: QueueManager, jobs: list[Job]) -> None:
+    if not any(args.queue in worker.queues for worker in manager.workers.list()):
+        say(f"{args.queue} has no worker now; job {jobs[0].id} waits for one")
     began = manager.now
     for job in jobs:
         waited = (manager.now - began).total_seconds()

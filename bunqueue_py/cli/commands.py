@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 from argparse import Namespace
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
@@ -67,19 +67,7 @@ def show_jobs(args: Namespace) -> int:
     if args.json:
         print_json([job_fields(job) for job in search.jobs])
     elif search.jobs:
-        rows = [
-            [
-                job.id,
-                *[job.queue] * (args.queue is None),
-                job.name,
-                Alert(job.state) if job.state == "failed" else str(job.state),
-                _age(job, now),
-                one_line(job.error or ""),
-            ]
-            for job in search.jobs
-        ]
-        head = ["id", *["queue"] * (args.queue is None), "name", "state", "since", "last error"]
-        print_table(head, rows, ["since"])
+        _print_jobs(search.jobs, now, with_queue=args.queue is None)
     if not search.matches:
         say("no job was found")
     elif args.limit < search.matches:
@@ -91,41 +79,32 @@ def show_jobs(args: Namespace) -> int:
     return EXIT_OK if search.matches else EXIT_NEGATIVE
 
 
+def _print_jobs(jobs: Sequence[Job], now: datetime, *, with_queue: bool) -> None:
+    rows = []
+    for job in jobs:
+        state = Alert(job.state) if job.state == "failed" else str(job.state)
+        error = one_line(job.error or "")
+        rows.append([job.id, *[job.queue] * with_queue, job.name, state, _age(job, now), error])
+    head = ["id", *["queue"] * with_queue, "name", "state", "since", "last error"]
+    print_table(head, rows, ["since"])
+
+
 def show_job(args: Namespace) -> int:
     location = find_location(args)
     with location.open_for_reading() as manager:
         job, now = look_up(manager, args.job), manager.now
-        log, why, values = job.logs().entries, job.why_waiting(), {}
+        log, why = job.logs().entries, job.why_waiting()
         steps = list(map(_step_fields, job.steps()))
         to_retry = _jobs_to_retry(manager, job) if job.state == "failed" and not args.json else []
-        for title, attribute in (("data", "data"), ("result", "return_value")):
-            try:
-                with for_display():
-                    values[title] = as_json_value(getattr(job, attribute))
-            except (SerializationError, ResultExpiredError) as error:
-                say(f"its {title} cannot be shown: {error}")
+        values = _data_and_result(job)
     if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
         print_json({**job_fields(job), **more, **values, "why_waiting": why, "steps": steps})
         return EXIT_OK
-    lines, previous = [f"{job.name} of {job.queue}: {_summary(job, now)}"], None
+    lines = [f"{job.name} of {job.queue}: {_summary(job, now)}"]
     if why is not None:
         lines.append(f"why     {why}")
-    for run in job.failed_attempts:
-        took = "-" if run.duration is None else time_span(run.duration)
-        named = with_error_type(run.error, run.error_type)
-        text = "the same" if named == previous else named
-        lines.append(
-            f"  {run.attempt}  {local_time(run.failed_at)}  {took}  {run.worker or '-'}  {text}"
-        )
-        previous = named
-    if job.error is not None and job.error not in [run.error for run in job.failed_attempts[-1:]]:
-        lines.append(f"  {job.error}")
-    if has_details(job.stacktrace):
-        lines += [f"  {line}" for line in as_text(job.stacktrace).split("\n")]
-    else:
-        lines += [line for line in job.stacktrace if line.startswith("  File ")][-1:]
-    lines += map(_step_line, steps)
+    lines += [*_attempt_lines(job), *_stack_lines(job.stacktrace), *map(_step_line, steps)]
     lines += [f"log     {local_time(line.at)}  {line.level}  {line.text}" for line in log]
     for title, value in values.items():
         if value is not None:
@@ -136,6 +115,35 @@ def show_job(args: Namespace) -> int:
     elif job.finished_at is None and location.why_not_connected is not None:
         say(f"read from the file: {location.why_not_connected}")
     return EXIT_OK
+
+
+def _data_and_result(job: Job) -> dict[str, Any]:
+    values = {}
+    for title, attribute in (("data", "data"), ("result", "return_value")):
+        try:
+            with for_display():
+                values[title] = as_json_value(getattr(job, attribute))
+        except (SerializationError, ResultExpiredError) as error:
+            say(f"its {title} cannot be shown: {error}")
+    return values
+
+
+def _attempt_lines(job: Job) -> Iterator[str]:
+    previous = None
+    for run in job.failed_attempts:
+        took = "-" if run.duration is None else time_span(run.duration)
+        named = with_error_type(run.error, run.error_type)
+        text = "the same" if named == previous else named
+        yield f"  {run.attempt}  {local_time(run.failed_at)}  {took}  {run.worker or '-'}  {text}"
+        previous = named
+    if job.error is not None and job.error not in [run.error for run in job.failed_attempts[-1:]]:
+        yield f"  {job.error}"
+
+
+def _stack_lines(stack: Sequence[str]) -> list[str]:
+    if has_details(stack):
+        return [f"  {line}" for line in as_text(stack).split("\n")]
+    return [line for line in stack if line.startswith("  File ")][-1:]
 
 
 def _step_fields(step: Step) -> dict[str, Any]:

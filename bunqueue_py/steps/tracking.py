@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from inspect import iscoroutine
 from types import TracebackType
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NamedTuple, NoReturn, TypeVar
 from weakref import WeakSet
 
 from bunqueue_py.client.joining import is_joining
@@ -77,6 +77,14 @@ _T = TypeVar("_T")
 _log = logging.getLogger("bunqueue_py")
 
 
+class Children(NamedTuple):
+    """The children of a job, by id."""
+
+    unfinished: set[str]
+    results: dict[str, Any]
+    errors: dict[str, str]
+
+
 class StepRun(RunNote):
     """The steps of one run. `rows`: `None` until they are read."""
 
@@ -89,7 +97,7 @@ class StepRun(RunNote):
         #: the failed steps whose errors were raised since the last step call
         self.failed: list[StepKey] = []
         #: the failed steps after which another step was called
-        self.standing: set[StepKey] = set()
+        self.handled: set[StepKey] = set()
         #: by step, its latest exception that is not stored
         self.unstored: dict[StepKey, BaseException] = {}
         #: the calls that asyncio has cancelled, and that were not made again
@@ -99,7 +107,7 @@ class StepRun(RunNote):
         #: set when the handler has ended; called when no step is under way any more
         self.on_idle: Callable[[], object] | None = None
         #: the unfinished children, the results and the errors, when they were last read
-        self.children: tuple[set[str], dict[str, Any], dict[str, str]] = set(), {}, {}
+        self.children = Children(set(), {}, {})
 
     def steps_that_raised(self, error: BaseException | None) -> list[StepKey]:
         return [key for key, other in self.unstored.copy().items() if other is error]
@@ -163,6 +171,7 @@ class StepCall:
                 self.key: StepKey = kind, checked_name(name, "the name of a step")
             self.name = name
             self._check_order(waits)
+            self._register()
         except BaseException:
             self._stop_handler()
             raise
@@ -202,7 +211,6 @@ class StepCall:
         return None
 
     def _check_order(self, waits: bool) -> None:
-        run = self.run
         if (unstored := self._unstored_before()) is not None:
             self.refuse(
                 f"step {self.name!r} was called after step {unstored[1]!r} had raised an error "
@@ -224,18 +232,22 @@ class StepCall:
             self.end_run(side_tasks.race_error(self.name))
         if waits and self._enclosing:
             self._refuse_wait("inside", self._enclosing[-1])
-        if self.key[0] != "result" and run.called.setdefault(self.key, self) is not self:
-            self.refuse(
-                f"the step name {self.name!r} was used twice in one run: add an id to it, as in "
-                'f"page {n}"'
-            )
+
+    def _register(self) -> None:
+        """Notes that this step was called. `Child.result` only reads, so it may be repeated."""
+        run = self.run
+        if self.key[0] != "result":
+            if run.called.setdefault(self.key, self) is not self:
+                self.refuse(
+                    f"the step name {self.name!r} was used twice in one run: add an id to it, as "
+                    'in f"page {n}"'
+                )
+            # This step may compensate for the failed steps, so a retry must not repeat them.
+            run.handled.update(run.failed)
+            run.failed.clear()  # The errors that were raised refer to this list.
+            run.failed = []
         for call in self._enclosing:
             call._nested.append(self.key)
-        if self.key[0] != "result":
-            # this step may compensate for those failures, which must then stand
-            run.standing.update(run.failed)
-            run.failed.clear()
-            run.failed = []
 
     def __enter__(self) -> StepCall:
         if self.key[0] in ("run", "loop"):
@@ -244,17 +256,8 @@ class StepCall:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> None:
-        _UNSTORED.set(None if error is None else self)
+        self._note_outcome(error)
         run = self.run
-        for key in run.steps_that_raised(run.unstored.get(self.key)):
-            run.unstored.pop(key, None)  # this was another try
-        if error is not None:
-            run.unstored[self.key] = error
-            # the handler may try this step again
-            for key in (self.key, *self._nested):
-                run.called.pop(key, None)
-            if self.key[0] in ("run", "loop", "start") and side_tasks.is_cancellation(error):
-                run.cancelled[self.key] = self
         run.under_way.discard(self)
         if run.on_idle is not None and not run.under_way:
             run.on_idle()
@@ -268,6 +271,19 @@ class StepCall:
                 "nor a handler may hold a transaction around steps: use steps.transaction"
             )
             log(_log, logging.WARNING, "%s", text)
+
+    def _note_outcome(self, error: BaseException | None) -> None:
+        _UNSTORED.set(None if error is None else self)
+        run = self.run
+        # This call was another try, so the exception of the previous try no longer matters.
+        for key in run.steps_that_raised(run.unstored.get(self.key)):
+            run.unstored.pop(key, None)
+        if error is not None:
+            run.unstored[self.key] = error
+            for key in (self.key, *self._nested):
+                run.called.pop(key, None)  # The handler may try this step again.
+            if self.key[0] in ("run", "loop", "start") and side_tasks.is_cancellation(error):
+                run.cancelled[self.key] = self
 
     # -- ending the run ------------------------------------------------------------------------
 
@@ -439,7 +455,7 @@ class StepCall:
         if row.status != "failed":
             return value_of(row, self.manager.decode)
         reason, nested = read_failure(row)
-        if self.key not in self.run.standing:
+        if self.key not in self.run.handled:
             self.run.failed += [key for key in (self.key, *nested) if key not in self.run.failed]
         error = StepFailedError(self.name, reason)
         steps_to_redo(error, self.run.failed)

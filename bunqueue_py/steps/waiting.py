@@ -15,7 +15,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import WaitForChildren
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.steps import Suspension, failure_value
-from bunqueue_py.steps.tracking import StepCall
+from bunqueue_py.steps.tracking import Children, StepCall
 from bunqueue_py.types import Duration
 
 R = TypeVar("R", default=Any, covariant=True)
@@ -89,7 +89,7 @@ def _read_children(call: StepCall) -> None:
     job = call.job
     unfinished = set(job.unprocessed_children())
     errors = job.failed_children() | job.ignored_failures()
-    call.run.children = unfinished, job.children_values(), errors
+    call.run.children = Children(unfinished, job.children_values(), errors)
 
 
 class Child(Generic[R]):

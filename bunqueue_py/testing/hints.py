@@ -29,30 +29,32 @@ _PENDING = (
 _ORDER = (JobState.ACTIVE, JobState.FAILED, *_PENDING, JobState.COMPLETED)
 
 
+def _describe_queue(sim: Simulation, name: str) -> list[str]:
+    counts = sim.manager.counts(name)
+    states = {state.replace("_", "-"): n for state, n in vars(counts).items() if state != "total"}
+    counted = ", ".join(f"{n} {state}" for state, n in states.items() if n)
+    lines = [f"  {name}: {counted or 'empty'}; {_workers_text(_executors_of(sim, name))}"]
+    jobs: list[Job] = []
+    for state in _ORDER:
+        newest = state is JobState.COMPLETED
+        page = sim.manager.get_jobs(name, state, limit=SHOWN_JOBS - len(jobs), newest_first=newest)
+        jobs += reversed(page) if newest else page
+    lines += [f"    {describe_job(sim, job)}" for job in jobs]
+    if counts.total > len(jobs):
+        lines.append(f"    ... and {counts.total - len(jobs):,} more")
+    return lines
+
+
+def _executors_of(sim: Simulation, queue: str) -> list[SteppedExecutor]:
+    return [executor for executor in sim.executors if executor.queue == queue]
+
+
 def describe_queues(sim: Simulation) -> str:
     """Every queue with the number of jobs in each state, its workers, and its jobs."""
     now = sim.clock.timeline_ms()
     lines = [f"What is in the queues at {ms_to_datetime(now).isoformat()}:"]
-    manager = sim.manager
     for name in sim.queue_names():
-        counts = manager.counts(name)
-        counted = [
-            f"{n} {state.replace('_', '-')}"
-            for state, n in vars(counts).items()
-            if n and state != "total"
-        ]
-        executors = [executor for executor in sim.executors if executor.queue == name]
-        lines.append(f"  {name}: {', '.join(counted) or 'empty'}; {_workers_text(executors)}")
-        limit = SHOWN_JOBS
-        jobs: list[Job] = []
-        for state in _ORDER:
-            newest = state is JobState.COMPLETED
-            page = manager.get_jobs(name, state, limit=limit - len(jobs), newest_first=newest)
-            jobs += reversed(page) if newest else page
-        lines += [f"    {describe_job(sim, job)}" for job in jobs]
-        more = counts.total - len(jobs)
-        if more > 0:
-            lines.append(f"    ... and {more:,} more")
+        lines += _describe_queue(sim, name)
     if len(lines) == 1:
         lines.append("  nothing: no queue has been used")
     if sim.crashed_in_memory_at is not None:
@@ -211,7 +213,7 @@ def next_step(sim: Simulation, job: Job) -> str:
     if job.state is JobState.WAITING_CHILDREN:
         return _waits_for_others(sim, job)
     queue = job.queue
-    executors = [executor for executor in sim.executors if executor.queue == queue]
+    executors = _executors_of(sim, queue)
     if job.state is JobState.ACTIVE:
         return _active_step(sim, job, executors)
     if sim.manager.is_paused(queue):

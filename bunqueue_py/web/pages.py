@@ -110,34 +110,43 @@ def _tab_counts(queues: list[QueueOverview]) -> dict[str, int]:
 def queues_page(request: PageRequest) -> Values:
     queues = request.queues
     rows, pager = request.paged(queues, QUEUE_ROWS)
-    health = None if request.running_manager is None else request.running_manager.health()
-    failing = [q for q in queues if q.counts.failed and any(q.failed_by_minute)]
-    waiting = sorted(
-        (q for q in queues if q.ready and not q.paused), key=lambda q: -(q.oldest_ready_age or 0)
-    )
     completed = _sum_minutes(queue.completed_by_minute for queue in queues)
     failed = _sum_minutes(queue.failed_by_minute for queue in queues)
     return {
         "rows": rows,
         "pager": pager,
         "totals": _tab_counts(queues),
-        "oldest": waiting[0].oldest_ready_age if waiting else None,
         "slots": sum(queue.concurrency or 0 for queue in queues),
         "hung": sum(queue.overdue for queue in queues),
         "completed": completed,
         "failed": failed,
         "history": _history(request) or (completed, failed, 1),
-        "in_postgres": health and request.manager.backend.is_remote,
-        "storage": health and health.storage,
-        "problems": () if health is None else health.problems[:3],
-        "failing": sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))[:3],
+        "failing": _failing(queues)[:3],
         "paused": [queue for queue in queues if queue.paused][:3],
-        "behind": [
-            q
-            for q in waiting
-            if (q.oldest_ready_age or 0) > LONG_WAIT or q.concurrency == 0 or q.overdue
-        ][:3],
+        **_backlog(queues),
+        **_health(request.running_manager),
     }
+
+
+def _failing(queues: list[QueueOverview]) -> list[QueueOverview]:
+    failing = [queue for queue in queues if queue.counts.failed and any(queue.failed_by_minute)]
+    return sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))
+
+
+def _backlog(queues: list[QueueOverview]) -> Values:
+    def age(queue: QueueOverview) -> float:
+        return queue.oldest_ready_age or 0
+
+    waiting = sorted((q for q in queues if q.ready and not q.paused), key=age, reverse=True)
+    behind = [q for q in waiting if age(q) > LONG_WAIT or q.concurrency == 0 or q.overdue]
+    return {"oldest": waiting[0].oldest_ready_age if waiting else None, "behind": behind[:3]}
+
+
+def _health(manager: QueueManager | None) -> Values:
+    if manager is None:
+        return {"in_postgres": None, "storage": None, "problems": ()}
+    health, is_remote = manager.health(), manager.backend.is_remote
+    return {"in_postgres": is_remote, "storage": health.storage, "problems": health.problems[:3]}
 
 
 def _sum_minutes(hours: Iterable[tuple[int, ...]]) -> list[int]:

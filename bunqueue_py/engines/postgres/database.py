@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import cache
 from math import inf
 from typing import Any
@@ -78,6 +79,26 @@ def call_timeout(seconds: float) -> Iterator[None]:
         yield
     finally:
         _call_timeout.reset(before)
+
+
+@dataclass(slots=True)
+class _Call:
+    """A statement, and what its tries so far have shown. Times are in seconds."""
+
+    statement: str
+    values: Sequence[Any]
+    if_resent: Sequence[Any] | None
+    receipt: Sequence[Any] | None
+    began: float
+    timeout: float
+    #: the additional time for a batch
+    extra: float
+    #: why the last try has failed; `None` during the first try
+    problem: str | None = None
+    #: a try has lost its connection, and may have been committed
+    is_in_doubt: bool = False
+    #: the last try has timed out at a lock
+    is_locked: bool = False
 
 
 class Database:
@@ -262,66 +283,70 @@ class Database:
     ) -> Rows:
         self.check_not_inherited()
         self.check_fail_fast()
-        began, extra = elapsed.monotonic(), size / 1000
-        allowed = _call_timeout.get(self.timeout_s)
-        in_doubt, is_locked, pause = False, False, 0.002
-        # a connection that is silent for half of the timeout is replaced by another one
-        end_of_try = began + allowed / 2 + extra
-
-        def is_late() -> bool:
-            grace = 0 if self._has_given_up else CLOSING_S + extra
-            limit = min(end_of_try, max(began, self._closing_since) + grace)
-            if should_fail_fast():
-                limit = min(limit, began + (0 if self.outage else FAIL_FAST_S))
-            return elapsed.monotonic() >= limit or self._closed.is_set()
-
-        def ends_try() -> bool:
-            return connection.opened_at < self._outage_at or is_late()
-
-        while True:
-            tried_at, may_retry = elapsed.monotonic(), False
-            try:
-                may_retry = is_locked and self._lock_retry.acquire(timeout=LOCK_WAIT_S)
-                if is_locked and not may_retry:
-                    raise PoolTimeout
-                is_locked = False
-                connection = self._borrow()
-            except (PoolTimeout, psycopg.OperationalError):
-                problem = self._connect_error or "no connection is free, and no new one was made"
-            else:
-                try:
-                    rows = self._try(
-                        connection, statement, values, receipt if in_doubt else None, ends_try
-                    )
-                    if self._refused_ms:
-                        self._end_fault(_on_job_path(statement))
-                    return rows
-                except Disconnected as error:
-                    problem, in_doubt, values = str(error), True, if_resent or values
-                    self._lost_at = max(self._lost_at, tried_at)
-                except ServerError as error:
-                    if error.code not in _COLLISIONS:
-                        self._begin_fault(statement, error)
-                        raise self._error_of(error) from None
-                    problem, is_locked = str(error), error.code == _LOCKED
-                    if not is_locked and elapsed.monotonic() - began > min(
-                        COLLIDING_S, allowed / 2
-                    ):
-                        self._begin_fault(statement, error)
-                except BaseException:  # Ctrl-C between two statements: its state is unknown
-                    connection.close()
-                    raise
-                finally:
-                    self._return(connection)
-            finally:
-                if may_retry:
-                    self._lock_retry.release()
-            end_of_try = began + allowed + extra
-            # after a lock timeout, do not begin a try that would have to be aborted
-            if is_late() or (is_locked and elapsed.monotonic() > began + allowed - 3 * LOCK_WAIT_S):
-                raise self._give_up(problem, in_doubt and receipt is not None, is_locked)
+        began, timeout, pause = elapsed.monotonic(), _call_timeout.get(self.timeout_s), 0.002
+        call = _Call(statement, values, if_resent, receipt, began, timeout, size / 1000)
+        while (rows := self._try_with_connection(call)) is None:
+            # After a lock timeout, do not begin a try that would have to be aborted.
+            is_last = call.is_locked and elapsed.monotonic() > began + timeout - 3 * LOCK_WAIT_S
+            if is_last or self._is_late(call):
+                raise self._give_up(call)
             self._closed.wait(pause)
             pause = min(pause * 2, 0.2)
+        if self._refused_ms:
+            self._end_fault(_on_job_path(statement))
+        return rows
+
+    def _is_late(self, call: _Call) -> bool:
+        # The first try gets half of the timeout, so that a silent connection can still be replaced.
+        timeout = call.timeout / 2 if call.problem is None else call.timeout
+        grace = 0 if self._has_given_up else CLOSING_S + call.extra
+        limit = min(call.began + timeout + call.extra, max(call.began, self._closing_since) + grace)
+        if should_fail_fast():
+            limit = min(limit, call.began + (0 if self.outage else FAIL_FAST_S))
+        return elapsed.monotonic() >= limit or self._closed.is_set()
+
+    def _try_with_connection(self, call: _Call) -> Rows | None:
+        """Borrows a connection for one try. Returns `None` if the call should be tried again."""
+
+        def should_abort() -> bool:
+            return connection.opened_at < self._outage_at or self._is_late(call)
+
+        tried_at, may_retry = elapsed.monotonic(), False
+        try:
+            if call.is_locked and not (may_retry := self._lock_retry.acquire(timeout=LOCK_WAIT_S)):
+                raise PoolTimeout
+            call.is_locked = False
+            connection = self._borrow()
+        except (PoolTimeout, psycopg.OperationalError):
+            call.problem = self._connect_error or "no connection is free, and no new one was made"
+        else:
+            try:
+                receipt = call.receipt if call.is_in_doubt else None
+                return self._try(connection, call.statement, call.values, receipt, should_abort)
+            except Disconnected as error:
+                call.problem, call.is_in_doubt = str(error), True
+                call.values = call.if_resent or call.values
+                self._lost_at = max(self._lost_at, tried_at)
+            except ServerError as error:
+                self._raise_unless_collision(call, error)
+            except BaseException:  # After Ctrl-C, the connection's state is unknown.
+                connection.close()
+                raise
+            finally:
+                self._return(connection)
+        finally:
+            if may_retry:
+                self._lock_retry.release()
+        return None
+
+    def _raise_unless_collision(self, call: _Call, error: ServerError) -> None:
+        if error.code not in _COLLISIONS:
+            self._begin_fault(call.statement, error)
+            raise self._error_of(error) from None
+        call.problem, call.is_locked = str(error), error.code == _LOCKED
+        is_lasting = elapsed.monotonic() - call.began > min(COLLIDING_S, call.timeout / 2)
+        if is_lasting and not call.is_locked:
+            self._begin_fault(call.statement, error)
 
     def _borrow(self) -> Connection:
         while True:
@@ -434,14 +459,15 @@ class Database:
         kind = StorageFullError if error.code == _DISK_FULL else StorageError
         return kind(f"{self.address}: {self.address.explain(error)}")
 
-    def _give_up(self, problem: str, may_be_done: bool, is_locked: bool) -> BunqueueError:
+    def _give_up(self, call: _Call) -> BunqueueError:
+        may_be_done = call.is_in_doubt and call.receipt is not None
         if self._closed.is_set() and not may_be_done:
             return ManagerClosedError("this manager is closed; open a new QueueManager")
-        if is_locked:
+        if call.is_locked:
             text = f"{self.address}: another transaction still holds a lock that the call needs"
         else:
             self._has_given_up = self._closing_since < inf
-            text = f"{self.address}: {self.address.explain(problem)}"
+            text = f"{self.address}: {self.address.explain(call.problem)}"
             self.outage = (self.outage or (self._clock.timeline_ms(),))[0], text
         return StorageError(f"{text}. The call may have taken effect" if may_be_done else text)
 

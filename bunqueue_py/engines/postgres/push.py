@@ -133,11 +133,8 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
     extras = extras_parts(ExtrasRow(tags=per_job.tags, group=per_job.group, trace=per_job.trace))
     if extras:
         record_extras = record.need_extras()
-        record_extras.tags, record_extras.group, record_extras.trace = (
-            per_job.tags,
-            per_job.group,
-            per_job.trace,
-        )
+        record_extras.tags = per_job.tags
+        record_extras.group, record_extras.trace = per_job.group, per_job.trace
     links, key = links_of(record), record.unique_key
     if links is not None:
         extras["links"] = links.parent_id, links.on_failure, []

@@ -192,7 +192,6 @@ class Runs:
             acks.outcomes, outcomes = outcomes[: len(acks.items)], outcomes[len(acks.items) :]
 
     def _complete(self, items: Finished) -> list[Outcome]:
-        db = self._engine.db
         runs: dict[str, list[Any]] = {}
         start = 1
         for n, (job_id, token, data) in enumerate(items):
@@ -200,12 +199,7 @@ class Runs:
             if job_id.isprintable():
                 runs[job_id] = [token, n, None if data is None else start, len(data or b"")]
             start += len(data or b"")
-        results = b"".join([data for _, _, data in items if data])
-        refused = db.change("complete", runs, results, size=len(runs))
-        repeating = [job_id for job_id, reason in refused.items() if reason == "repeats"]
-        if repeating:
-            again = {job_id: [*runs[job_id], self._next_run(job_id)] for job_id in repeating}
-            refused |= dict.fromkeys(repeating) | db.change("complete", again, results)
+        refused = self._send_runs(runs, b"".join([data for _, _, data in items if data]))
         outcomes = []
         for job_id, token, _ in items:
             reason = refused.get(job_id) if job_id in runs else "gone"
@@ -213,6 +207,17 @@ class Runs:
                 self._forget(token)
             outcomes.append(APPLIED if reason is None else Outcome(False, reason))
         return outcomes
+
+    def _send_runs(self, runs: dict[str, list[Any]], results: bytes) -> dict[str, str | None]:
+        """Calls `complete`, and again for the jobs that repeat, together with their next runs.
+        Returns the reasons of the refused runs by job id."""
+        db = self._engine.db
+        refused: dict[str, str | None] = db.change("complete", runs, results, size=len(runs))
+        repeating = [job_id for job_id, reason in refused.items() if reason == "repeats"]
+        if repeating:
+            again = {job_id: [*runs[job_id], self._next_run(job_id)] for job_id in repeating}
+            refused |= dict.fromkeys(repeating) | db.change("complete", again, results)
+        return refused
 
     def _next_run(self, job_id: str) -> Unit | None:
         context, job = self._engine.context, get_job(self._engine, job_id)
