@@ -29,7 +29,7 @@ async def _off_loop(call: StepCall, fn: Callable[..., None], *args: Any) -> None
 async def _load(call: StepCall) -> None:
     import asyncio
 
-    # All steps of a `gather` are called before any of them ends, however fast the storage is.
+    # Yield once, so that all steps of a `gather` begin before any ends, even with a fast storage.
     await asyncio.sleep(0)
     if call.run.rows is None:
         await _off_loop(call, call.load)

@@ -1,7 +1,8 @@
 """Steps in the asyncio tasks that a handler creates.
 
-An exception ends only its own task. `asyncio.wait` and `gather(..., return_exceptions=True)` do not
-pass it on, so the handler would take a wait that has ended the run for a wait that is over.
+A step that waits ends the run by raising an exception, but that exception ends only the step's own
+task. `asyncio.wait` and `gather(..., return_exceptions=True)` do not pass it on, so the handler
+would continue as if the wait were over. This module cancels the handler in that case.
 """
 
 from __future__ import annotations
@@ -15,13 +16,13 @@ from bunqueue_py.model.steps import HANDLER_TASK, RunNote, Suspension
 
 
 def _current_task() -> Any:
-    # A program without coroutines does not have to import asyncio.
+    # Look asyncio up in `sys.modules`, so that a program without coroutines never imports it.
     find_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
     return sys.modules["asyncio"].current_task() if find_loop and find_loop() else None
 
 
-def _handler_beside(task: Any) -> Any:
-    """The handler's task; `None` if the application runs this event loop by itself."""
+def _handler_on_loop_of(task: Any) -> Any:
+    """The handler's task if it runs on the same event loop as `task`, otherwise `None`."""
     handler = HANDLER_TASK.get()
     return handler if handler is not None and handler.get_loop() is task.get_loop() else None
 
@@ -44,7 +45,7 @@ def race_error(name: str) -> UnrecoverableError:
 
 
 def _races(waiter: Any, task: Any) -> bool:
-    """Whether the task `waiter` is in an `asyncio.wait` for the first of `task` and others."""
+    """Whether `waiter` is in an `asyncio.wait(FIRST_COMPLETED)` for `task` and other tasks."""
     import asyncio
 
     coroutine = waiter.get_coro()
@@ -58,29 +59,30 @@ def _races(waiter: Any, task: Any) -> bool:
 
 
 def is_in_race() -> bool:
-    """Whether the handler waits for the first of the caller's task and others."""
+    """Whether the handler is in an `asyncio.wait(FIRST_COMPLETED)` for the caller's task."""
     task = _current_task()
-    handler = None if task is None else _handler_beside(task)
+    handler = None if task is None else _handler_on_loop_of(task)
     return handler is not None and handler is not task and _races(handler, task)
 
 
 def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
-    """Called by the task that has ended the run. When that task is done, and before the handler
-    wakes, cancels the handler unless the task's exception reaches it anyway."""
+    """Called by the task that has ended the run. As soon as that task is done, the handler is
+    cancelled, unless the task's exception is going to reach the handler anyway."""
     task = _current_task()
-    if task is None or (handler := _handler_beside(task)) is task:
+    if task is None or (handler := _handler_on_loop_of(task)) is task:
         return
     import asyncio
 
     awaited = getattr(handler, "_fut_waiter", None)
 
     def stop(_: object) -> None:
-        # `is_in_race` sees only the handler's own task, since this search takes longer.
-        racing = [other for other in asyncio.all_tasks() if _races(other, task)]
-        if racing and isinstance(run.ending, Suspension):
+        # `is_in_race` checks only the handler's task, because searching all tasks is slow.
+        to_cancel = [other for other in asyncio.all_tasks() if _races(other, task)]
+        if to_cancel and isinstance(run.ending, Suspension):
             run.ending = race_error(run.ending.args[1])
-        goes_on = handler is not None and not has_running_steps() and _goes_on(handler, awaited)
-        for other in racing or [handler] * goes_on:
+        if not to_cancel and handler and not has_running_steps() and _would_go_on(handler, awaited):
+            to_cancel = [handler]
+        for other in to_cancel:
             run.has_cancelled_handler = other.cancel()
         if not task.cancelled():
             task.exception()  # Otherwise asyncio logs that nobody has retrieved the exception.
@@ -88,7 +90,7 @@ def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
     task.add_done_callback(stop)
 
 
-def _goes_on(handler: Any, awaited: Any) -> bool:
+def _would_go_on(handler: Any, awaited: Any) -> bool:
     """Whether the handler still waits for the future `awaited`, and no exception is on its way."""
     if (
         getattr(handler, "_fut_waiter", None) is not awaited

@@ -1,12 +1,27 @@
-"""What one run of a job knows about its steps, and the rules for the order of step calls.
+"""What one run of a job knows about its steps (`StepRun`), and one call of a step (`StepCall`).
 
-A later run repeats whatever is not stored, so the rules keep a repeated step from acting after a
-step that followed it. A step returns only when its row is on disk, and waits for the storage if it
-must. No other step is called after a step that has raised an unstored error or was cancelled,
-unless that step is called again first. A name is used once in a run. A wait ends the run, so it may
-not be inside or beside a running step, or in a race. Breaking a rule is misuse, which makes the job
-a dead letter and is never stored. The first ending of a run (a wait, misuse or an interruption)
-stands whatever the handler does afterwards, and no step begins after it.
+A later run repeats every step that is not stored. These rules keep a repeated step from taking
+effect after a step that originally followed it:
+
+1. A step returns only when its row is on disk. If the storage is unavailable, the step waits.
+2. After a step has raised an error that is not stored (`StepRun.unstored`), or was cancelled by
+   asyncio (`cancelled`), no other step may be called until that step is called again.
+3. A name is used once in a run (`called`). A step that raises frees its name for another try.
+4. A wait ends the run, which would interrupt the steps `in_progress`. So a wait must not be inside
+   or beside such a step, nor in `asyncio.wait(FIRST_COMPLETED)`.
+
+Breaking a rule is misuse. Misuse makes the job a dead letter, and is never stored as a step.
+
+A stored failure raises `StepFailedError` and enters `failed`. If that error makes the job a dead
+letter, a retry runs the steps in `failed` again. But if the handler calls another step, that step
+may compensate for the failures, so they move to `handled` and stay stored.
+
+`ending` is the first wait, misuse or interruption of the run. It is set once, the worker reports it
+whatever the handler does afterwards, and no step begins after it. `is_unwinding` is set when a call
+first raises because of `ending`, so that the handler's task is cancelled at most once.
+
+`on_idle` is set when a coroutine handler has raised. The steps `in_progress` may then finish, but
+only they and the hooks may call further steps.
 """
 
 from __future__ import annotations
@@ -62,13 +77,13 @@ from bunqueue_py.model.steps import (
 )
 from bunqueue_py.steps import side_tasks
 
-# Context variables, so that coroutines which run side by side do not affect each other.
+# These are context variables, so that concurrent coroutines do not affect each other.
 _ENCLOSING: ContextVar[tuple[StepCall, ...]] = ContextVar("bunqueue_py steps", default=())
-"""The steps whose functions the caller is in."""
+"""The steps whose functions are running around the caller, the outermost first."""
 _UNSTORED: ContextVar[StepCall | None] = ContextVar("bunqueue_py unstored step", default=None)
 """The last step, if it has raised an exception that is not stored."""
 
-_FIRST_CALL = threading.Lock()
+_SETUP_LOCK = threading.Lock()
 _FINISH_SECONDS = 30
 _FIRST_PAUSE_SECONDS, _LAST_PAUSE_SECONDS = 0.05, 1.0
 _WARNED_OF_JOINING: WeakSet[Any] = WeakSet()
@@ -86,43 +101,45 @@ class Children(NamedTuple):
 
 
 class StepRun(RunNote):
-    """The steps of one run. `rows`: `None` until they are read."""
+    """The steps of one run. The module's docstring has the rules for these fields."""
 
     def __init__(self) -> None:
+        #: the job's stored steps; `None` until the first step call has read them
         self.rows: dict[StepKey, StepRow] | None = None
         #: the steps that were called in this run
         self.called: dict[StepKey, StepCall] = {}
-        #: the calls that run a function, until they have stored its result
-        self.under_way: set[StepCall] = set()
+        #: the calls of `run`, `transaction` and `loop` that have not ended yet
+        self.in_progress: set[StepCall] = set()
         #: the failed steps whose errors were raised since the last step call
         self.failed: list[StepKey] = []
-        #: the failed steps after which another step was called
+        #: the failed steps after which the handler has called another step
         self.handled: set[StepKey] = set()
-        #: by step, its latest exception that is not stored
+        #: the latest exception of each step that has raised without storing it
         self.unstored: dict[StepKey, BaseException] = {}
         #: the calls that asyncio has cancelled, and that were not made again
         self.cancelled: dict[StepKey, StepCall] = {}
-        #: whether a call has raised because of the run's ending
         self.is_unwinding = False
-        #: set when the handler has ended; called when no step is under way any more
+        #: wakes `finish_steps` when `in_progress` becomes empty
         self.on_idle: Callable[[], object] | None = None
-        #: the unfinished children, the results and the errors, when they were last read
+        #: the job's children as `Child.result` has last read them
         self.children = Children(set(), {}, {})
 
     def steps_that_raised(self, error: BaseException | None) -> list[StepKey]:
         return [key for key, other in self.unstored.copy().items() if other is error]
 
     def running_steps(self) -> list[StepCall]:
-        return [call for call in list(self.under_way) if self.rows is None or not call.is_finished]
+        return [
+            call for call in list(self.in_progress) if self.rows is None or not call.is_finished
+        ]
 
     async def finish_steps(self) -> None:
         import asyncio
 
         if self.on_idle is not None:
-            return  # The steps have had their time before the hooks ended.
+            return  # The steps were awaited already, inside the hooks.
         loop, idle = asyncio.get_running_loop(), asyncio.Event()
         self.on_idle = lambda: loop.is_closed() or loop.call_soon_threadsafe(idle.set)
-        if self.under_way:
+        if self.in_progress:
             # The time is limited, because a step may be waiting for the step that has failed.
             with suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(idle.wait(), _FINISH_SECONDS)
@@ -138,17 +155,17 @@ def _current_run() -> tuple[Job, StepRun]:
     if job._steps is IN_BATCH:
         raise JobStateError("steps belong to one job, so a batch handler cannot use them")
     if job._steps is None:
-        with _FIRST_CALL:
+        with _SETUP_LOCK:
             job._steps = job._steps or StepRun()
     assert isinstance(job._steps, StepRun)
     return job, job._steps
 
 
 class StepCall:
-    """One call of a step, as a context manager around all that the call does.
+    """One call of a step. Everything that the call does happens in a `with` block of this object.
 
-    The constructor and the `with` block need the caller's context. `load` and `save` may wait
-    for the storage, and may run on another thread.
+    The constructor and the `with` statement need the caller's context variables. `load` and `save`
+    may wait for the storage, and may run on another thread.
     """
 
     def __init__(self, kind: StepKind, name: str, *, waits: bool = False) -> None:
@@ -157,7 +174,7 @@ class StepCall:
         self._enclosing = tuple(call for call in _ENCLOSING.get() if call.run is self.run)
         self._is_in_handler = side_tasks.is_in_handler()
         #: set if the run was ended inside this step, which then stores nothing
-        self._is_void = False
+        self._is_aborted = False
         #: false for a transaction, whose rollback could not undo a step that was stored inside it
         self.allows_nested = True
         #: the steps that were called inside this one
@@ -184,11 +201,11 @@ class StepCall:
             raise RunEnded("the handler has ended")
 
     def _unstored_before(self) -> StepKey | None:
-        """Another step whose exception, which is not stored, the caller has caught."""
+        """Returns another step whose unstored exception the caller has caught, if there is one."""
         last = _UNSTORED.get()
         if last is not None and last.run is self.run and last.key != self.key:
             return last.key
-        # the exception may come from another task, as with `asyncio.wait_for`
+        # The caller may be handling an exception from another task, as with `asyncio.wait_for`.
         for handled in error_and_causes(sys.exc_info()[1]):
             keys = self.run.steps_that_raised(handled)
             if keys and not any(call.key in keys for call in (self, *self._enclosing)):
@@ -196,11 +213,11 @@ class StepCall:
         return None
 
     def _cancelled_before(self) -> StepKey | None:
-        """A cancelled step that a later run would begin again, after this one."""
+        """Returns a cancelled step that a later run would repeat after this step, if any."""
         run = self.run
         if not run.cancelled or any(c.key in run.unstored for c in (self, *self._enclosing)):
             return None
-        # A task beside the cancelled one may go on, unless it reacts to a failure.
+        # Another asyncio task may go on with its own steps, unless it is reacting to a failure.
         if not (self._is_in_handler or run.failed or sys.exc_info()[1] is not None):
             return None
         if run.rows is not None and self.job.cancelled:
@@ -251,15 +268,15 @@ class StepCall:
 
     def __enter__(self) -> StepCall:
         if self.key[0] in ("run", "loop"):
-            self.run.under_way.add(self)
+            self.run.in_progress.add(self)
         self.run.cancelled.pop(self.key, None)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> None:
         self._note_outcome(error)
         run = self.run
-        run.under_way.discard(self)
-        if run.on_idle is not None and not run.under_way:
+        run.in_progress.discard(self)
+        if run.on_idle is not None and not run.in_progress:
             run.on_idle()
         if error is not None:
             self._stop_handler()
@@ -288,18 +305,18 @@ class StepCall:
     # -- ending the run ------------------------------------------------------------------------
 
     def _stop_handler(self) -> None:
-        """Called when this call raises. If it has ended the run, the handler must not go on."""
-        if self._is_void and not self.run.is_unwinding:
+        """Called when this call raises. If the call has ended the run, stops the handler too."""
+        if self._is_aborted and not self.run.is_unwinding:
             self.run.is_unwinding = True
             if self.run.on_idle is None:
                 side_tasks.stop_handler(self.run, lambda: bool(self.run.running_steps()))
 
     def end_run(self, ending: BaseException) -> NoReturn:
-        """Notes how the run ends, unless that is decided already, and unwinds the handler."""
+        """Sets the run's `ending` unless it has one, and raises to unwind the handler."""
         if self.run.ending is None:
             self.run.ending = ending
         for call in (self, *self._enclosing):
-            call._is_void = True
+            call._is_aborted = True
         if isinstance(self.run.ending, UnrecoverableError):
             raise self.run.ending
         raise RunEnded("the run ends here, and the job continues in a later run")
@@ -329,9 +346,9 @@ class StepCall:
 
     # -- the row -------------------------------------------------------------------------------
 
-    def patiently(self, ask: Callable[..., _T], *args: Any) -> _T:
-        """Repeats a call of the storage until it works. A failure of the storage is not the
-        handler's, so it must neither count as an attempt nor discard a step's result."""
+    def with_retries(self, ask: Callable[..., _T], *args: Any) -> _T:
+        """Repeats a call of the storage until it succeeds. An outage is not the handler's fault, so
+        it must neither count as an attempt nor discard a step's result."""
         pause = _FIRST_PAUSE_SECONDS
         while True:
             try:
@@ -359,10 +376,11 @@ class StepCall:
     def load(self) -> None:
         """Reads the job's rows, once for each run."""
         if self.run.rows is None:
-            self.patiently(lambda: self.job.cancelled)  # Its first use may ask the storage too.
-            stored = self.patiently(self.manager._begin_steps, self.job)
+            # The first read of `job.cancelled` may query the storage too.
+            self.with_retries(lambda: self.job.cancelled)
+            stored = self.with_retries(self.manager._begin_steps, self.job)
             rows = {(row.kind, row.name): row for row in stored}
-            with _FIRST_CALL:
+            with _SETUP_LOCK:
                 if self.run.rows is None:
                     self.run.rows = rows
 
@@ -391,23 +409,23 @@ class StepCall:
         """Remembers a row that the engine has written."""
         self._rows[self.key] = StepRow(*self.key, status, 0, value)
 
-    def check_not_void(self) -> None:
-        if self._is_void:
+    def check_not_aborted(self) -> None:
+        if self._is_aborted:
             assert self.run.ending is not None
             self.end_run(self.run.ending)
 
     def save(self, status: StepStatus, value: bytes | None) -> None:
-        self.check_not_void()
+        self.check_not_aborted()
         try:
-            stands = self.patiently(self.manager._save_step, self.job, self.key, status, value)
+            existing = self.with_retries(self.manager._save_step, self.job, self.key, status, value)
         except (ValidationError, SerializationError) as error:
             self.refuse(str(error))
         except LockError:
-            # `job.cancelled` may learn of it only later
+            # End the run now, because `job.cancelled` may learn of the lost lock only later.
             self.run.ending = self.run.ending or JobInterrupted(LOCK_LOST)
             raise
         self._has_saved = True
-        self._rows[self.key] = stands or StepRow(*self.key, status, 0, value)
+        self._rows[self.key] = existing or StepRow(*self.key, status, 0, value)
 
     # -- the function --------------------------------------------------------------------------
 
@@ -418,7 +436,8 @@ class StepCall:
         return _InFunction(self)
 
     def allow_classes_of(self, fn: object) -> None:
-        """Registers the classes in the function's type hints, also if the step is stored."""
+        """Lets the serializer decode the classes in the function's type hints. A stored step needs
+        these classes too, although its function is not called."""
         if classes := classes_of_callable(fn):
             self.manager._allow_classes(classes)
 
@@ -426,8 +445,8 @@ class StepCall:
         return start if self.row is None else self.value()
 
     def after_turn(self, following: Any, start: Any) -> tuple[StepStatus, bytes | None]:
-        """What to save after a turn of a loop. Not the cursor itself, which the turn may have
-        changed."""
+        """Returns what to save after a turn of a loop. The last turn saves the stored cursor again,
+        not the cursor object, because the function may have changed that object."""
         if following is not None:
             return "open", self.encoded(following)
         return "done", self.encoded(start) if self.row is None else self.row.value
@@ -463,7 +482,8 @@ class StepCall:
 
 
 class _InFunction:
-    """A class, since `contextmanager` may change the exceptions that pass through it."""
+    """The block in which a step's function runs. This is a class because `contextmanager` may
+    change the exceptions that pass through it."""
 
     def __init__(self, call: StepCall) -> None:
         self._call = call
@@ -471,7 +491,7 @@ class _InFunction:
     def __enter__(self) -> None:
         call = self._call
         _ENCLOSING.set((*call._enclosing, call))
-        _UNSTORED.set(None)  # this may be the second try
+        _UNSTORED.set(None)  # This may be another try, so forget the exception of the previous one.
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         _ENCLOSING.set(self._call._enclosing)

@@ -66,7 +66,7 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
     async def end_adders() -> None:
         import asyncio
 
-        await asyncio.sleep(0)  # An add in a task that was just created has no adder yet.
+        await asyncio.sleep(0)  # Let new tasks start, since their adds have not registered yet.
         for adder in adders:
             await adder.end()
 
@@ -99,13 +99,13 @@ class _TransactionStep:
         call.check_may_begin()
         call.allows_nested = False
         with self._refusing():
-            self._database = call.patiently(call.manager._step_database, False)
+            self._database = call.with_retries(call.manager._step_database, False)
             if is_async_connection(connection) != is_async:
                 raise ValidationError(
                     "use steps.aio.transaction with an asynchronous connection, and "
                     "steps.transaction with any other"
                 )
-        #: what has ended the transaction before its commit
+        #: the exception that has ended the transaction before its commit
         self._error: BaseException | None = None
         #: set when the step's row is written, so that only the commit is left
         self._is_written = False
@@ -136,27 +136,27 @@ class _TransactionStep:
             self._error = error
             raise
 
-    def _ask(self, through: Any, query: str, *values: Any) -> Any:
+    def _ask(self, connection: Any, query: str, *values: Any) -> Any:
         from bunqueue_py.engines.postgres.push import ask
 
-        return json.loads(ask(through, f"({query})::text", *values))
+        return json.loads(ask(connection, f"({query})::text", *values))
 
-    def begin(self, through: Any) -> None:
+    def begin(self, connection: Any) -> None:
         """Checks the database, and prevents a commit without the step."""
         from bunqueue_py.engines.postgres.schema import IDENTITY
 
         with self._refusing():
-            identity = self._ask(through, f"select to_json(({IDENTITY}))")
+            identity = self._ask(connection, f"select to_json(({IDENTITY}))")
             if identity != self._database.identity:  # The server may have restarted or failed over.
                 self._database = self._call.manager._step_database(True)
             if identity != self._database.identity:
                 raise ValidationError(
                     "the connection is to a different database or server than that of the queues"
                 )
-        self._ask(through, f'select "{self._database.schema}".begin_step_joined()')
+        self._ask(connection, f'select "{self._database.schema}".begin_step_joined()')
 
     def check_can_commit(self) -> None:
-        self._call.check_not_void()
+        self._call.check_not_aborted()
         if not transactions.can_commit(self._connection):
             self._refuse_ended_transaction()
 
@@ -166,7 +166,7 @@ class _TransactionStep:
             "transaction: leave the commit to the step, and raise an exception to roll back"
         )
 
-    def store(self, through: Any, result: Any) -> None:
+    def store(self, connection: Any, result: Any) -> None:
         """Writes the step's row. From here to the commit, the transaction locks the job's row."""
         from bunqueue_py.engines.postgres.database import error_from
 
@@ -175,7 +175,7 @@ class _TransactionStep:
         texts = call.job.id, call.job.token, call.name, database.virtual_now
         function = f'"{database.schema}".save_step_joined'
         query = f"select {function}(convert_from(%s, 'UTF8')::jsonb, %s, {database.max_bytes:d})"
-        answer = self._ask(through, query, json.dumps([*texts, database.schema]).encode(), value)
+        answer = self._ask(connection, query, json.dumps([*texts, database.schema]).encode(), value)
         if answer == "ended":
             self._refuse_ended_transaction()
         elif isinstance(answer, dict):
@@ -191,8 +191,8 @@ class _TransactionStep:
         self._is_written, self._value = True, value
 
     def decide(self, error: Exception | None) -> None:
-        """Called after the transaction, with the exception that has left its block, if any. Raises
-        unless the step is stored."""
+        """Called after the transaction, with the exception that its `with` block has raised, if
+        any. Returns if the step is stored, and raises otherwise."""
         call = self._call
         if isinstance(self._error, _AlreadyStored):
             return
@@ -200,7 +200,7 @@ class _TransactionStep:
             if getattr(cause, "sqlstate", None) == _COMMIT_REFUSED:
                 self._refuse_ended_transaction()
         if self._error is not None:
-            # `error` may differ: psycopg swallows its `Rollback`, and the rollback itself may fail.
+            # Not `error`: psycopg swallows its `Rollback`, and a failed rollback raises anew.
             raise self._error
         if error is None:
             call.keep("done", self._value)
@@ -208,8 +208,8 @@ class _TransactionStep:
             return
         if not self._is_written:
             raise error
-        # The reply to the commit may have been lost, so the stored step decides.
-        for row in call.patiently(call.manager._settled_steps, call.job):
+        # The commit may have succeeded although its reply was lost, so look for the step's row.
+        for row in call.with_retries(call.manager._settled_steps, call.job):
             if (row.kind, row.name) == call.key:
                 log(_log, logging.WARNING, "step %r is committed despite %r", call.name, error)
                 call.keep(row.status, row.value)

@@ -1,5 +1,4 @@
-"""The steps that run no function of the application. Each function here may wait for the
-storage."""
+"""The steps that sleep, or wait for a signal or a child. Their calls may wait for the storage."""
 
 from __future__ import annotations
 
@@ -28,7 +27,7 @@ def pass_time(call: StepCall, until: Duration | datetime) -> None:
     if call.is_finished:
         return
     call.check_may_begin()
-    # the engine compares the times, and keeps the row open if it is not due
+    # `save` lets the engine compare the times. The row stays open if the wait is not over yet.
     may_be_due = call.row is not None or delay_ms < 0
     if may_be_due and call.key[0] == "sleep":
         call.save("done", None)
@@ -39,7 +38,7 @@ def pass_time(call: StepCall, until: Duration | datetime) -> None:
 
 
 def _delay_ms(call: StepCall, until: Duration | datetime) -> int:
-    """Negative if the time has passed."""
+    """The time to wait, which is negative if `until` has passed."""
     what = f"the {'duration' if call.key[0] == 'sleep' else 'timeout'} of step {call.name!r}"
     with call.refusing():
         if isinstance(until, datetime):
@@ -60,7 +59,7 @@ def start_child(call: StepCall, node: FlowNode) -> None:
     node.on_failure = "ignore_dependency"
     with call.refusing():
         call.keep(
-            "done", call.patiently(call.manager._start_step, call.job, call.name, node).encode()
+            "done", call.with_retries(call.manager._start_step, call.job, call.name, node).encode()
         )
 
 
@@ -70,10 +69,10 @@ def await_child(call: StepCall, child_id: str) -> None:
     if call.is_finished:
         return
     call.check_may_begin()
-    # twice: a child that is retried between two reads is in neither of them
+    # Read up to twice, because one `_read_children` can miss a child that is retried meanwhile.
     for _ in range(2):
         if not any(child_id in part for part in call.run.children):
-            call.patiently(_read_children, call)
+            call.with_retries(_read_children, call)
     unfinished, results, errors = call.run.children
     if child_id in results:
         call.save("done", call.encoded(results[child_id]))
@@ -85,7 +84,7 @@ def await_child(call: StepCall, child_id: str) -> None:
 
 
 def _read_children(call: StepCall) -> None:
-    # in this order, since a child may end meanwhile
+    # Read the unfinished children first, so that a child that ends meanwhile is not missed.
     job = call.job
     unfinished = set(job.unprocessed_children())
     errors = job.failed_children() | job.ignored_failures()

@@ -154,7 +154,7 @@ def wait_for_exit(pid: int) -> None:
     """Waits until that process has ended. Returns at once if the system has no such call."""
     pidfd_open = getattr(os, "pidfd_open", None)
     if sys.platform != "linux" or pidfd_open is None:
-        return  # EOF on the pipe is noticed instead
+        return  # The caller then relies on EOF on the pipe.
     poll = select.poll()
     try:
         poll.register(pidfd_open(pid), select.POLLIN)
@@ -207,10 +207,8 @@ def tokens_of(message: Message) -> list[str]:
 
 
 def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any], bytes]:
-    """Packs an exception: its text and traceback, the names of its classes, the attribute of an
-    error class of this library, the arguments of a builtin one, and the job whose data could not be
-    decoded, and the members of a group. The blob has the whole exception, if the serializer can
-    encode it."""
+    """Packs an exception into the values that `unpack_error` names. The blob has the whole
+    exception, if the serializer can encode it."""
     text, stack = describe(error)
     classes = [
         _class_path(cls) for cls in type(error).__mro__ if cls not in (BaseException, object)
@@ -528,7 +526,7 @@ class HandlerProcess:
                 f"{kind} is unavailable in a process that the handler has forked: call it in "
                 "the handler itself"
             )
-        # one at a time, so that each thread of a handler gets its own reply
+        # Send one request at a time, so that each thread of a handler gets its own reply.
         with self._request_lock:
             self.send(kind, values, blob)
             reply = self._replies.get()
@@ -583,14 +581,14 @@ class HandlerProcess:
                 self._replies.put(message)
             else:
                 if message.kind == "jobs":
-                    # at once, since the next message may cancel one of them
+                    # Register the runs here, because the next message may cancel one of them.
                     self.runs.update((t, ChildRun(t, self.clock)) for t in tokens_of(message))
                 self._jobs.put(message)
 
     def _run(self, message: Message) -> None:
         jobs = unpack_jobs(ChildManager(self), message)
         argument = jobs if self._takes_batches else jobs[0]
-        # a new context, so that handlers do not see each other's context variables
+        # Each run gets a new context, so that it does not see the variables of earlier runs.
         context = Context()
         context.run(CURRENT_JOB.set, jobs[0])
         if self._takes_batches:
@@ -637,8 +635,8 @@ class HandlerProcess:
 
 
 async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
-    # around the coroutine only: a forked child must not continue with the event loop, whose
-    # selector it shares with its parent
+    # If the handler forks, the fork must exit here. It must not return to the event loop, whose
+    # selector it shares with this process.
     with ExitForkedChild():
         return await finishing_steps(handler)
 
@@ -766,5 +764,5 @@ def resident_mib() -> int | None:
     except (OSError, ValueError):
         import resource
 
-        # the peak size. Only macOS lacks /proc and gets here, and its unit is bytes
+        # Only macOS lacks /proc. It reports the peak size instead of the current one, in bytes.
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 20

@@ -56,7 +56,7 @@ class HandlerCall:
     """One call of the handler, for one job or a batch.
 
     `unfinished`: the jobs whose runs have not ended, by token. `reason`: why the task was
-    cancelled. `begun`: whether the task has taken its first step. `returned`: whether the handler
+    cancelled. `begun`: whether the task has started to run. `returned`: whether the handler
     has ended, though its outcome may not be reported yet.
     """
 
@@ -89,7 +89,7 @@ class AsyncExecutor(Executor):
         self._source: tuple[Engine, WaitHandle]
         #: set when a call has ended, and at a pause or stop
         self._changed: asyncio.Event
-        #: calls by token, a batch under each of its tokens; changed on the loop only
+        #: the calls by token; a batch is listed under each of its tokens. Only the loop adds calls
         self._calls: dict[str, HandlerCall] = {}
         self._running_calls: set[HandlerCall] = set()
         #: completed jobs, to be acked together at the end of this iteration of the loop
@@ -111,13 +111,13 @@ class AsyncExecutor(Executor):
         self.status.window = self._window
         #: when the heartbeat pinged the loop; `None` once the loop has answered
         self._pinged_ms: int | None = None
-        self._ident: int | None = None
+        self._loop_thread_id: int | None = None
         self._thread: threading.Thread | None = None
         self._context: Context = Context()
-        self._server: asyncio.Task[None] | None = None
+        self._serve_task: asyncio.Task[None] | None = None
         self._shutdown_task: asyncio.Task[Any] | None = None
         self._done = threading.Event()
-        #: for plain functions among the handlers
+        #: the threads for plain functions, if a mapping of handlers has both kinds
         self._threads = threads
 
     def switch_engine(self, engine: Engine) -> None:
@@ -138,7 +138,7 @@ class AsyncExecutor(Executor):
         """Starts the executor on its own event loop, on a new thread."""
         ready = threading.Event()
         self._thread = spawn(f"{self._name}-loop", lambda: self._run_loop(ready))
-        # other methods need `self._loop`
+        # Wait for the thread to set `self._loop`, which the other methods need.
         ready.wait()
 
     def start_on_running_loop(self) -> None:
@@ -147,10 +147,10 @@ class AsyncExecutor(Executor):
         self._begin(asyncio.get_running_loop())
 
     def _begin(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._ident = threading.get_ident()
+        self._loop_thread_id = threading.get_ident()
         self._source = self._engine, self._engine.async_handle()
         self._changed = asyncio.Event()
-        self._server = self._context.copy().run(loop.create_task, self._serve())
+        self._serve_task = self._context.copy().run(loop.create_task, self._serve())
         self._loop = self.status.loop = loop
 
     def _run_loop(self, ready: threading.Event) -> None:
@@ -160,10 +160,10 @@ class AsyncExecutor(Executor):
                 loop.run_until_complete(self._begin_on_loop())
             finally:
                 ready.set()
-            server = self._server
-            while server is not None and not server.done():
+            serve_task = self._serve_task
+            while serve_task is not None and not serve_task.done():
                 try:
-                    loop.run_until_complete(server)
+                    loop.run_until_complete(serve_task)
                 except BaseException as error:  # SystemExit in a task that a handler has started
                     self._report(error)
             _cancel_remaining_tasks(loop)
@@ -199,7 +199,7 @@ class AsyncExecutor(Executor):
         self.stopping = True
         self._call_soon(self._state_changed)
         if first:
-            self._announce_closing(self._open_jobs())
+            self._announce_closing(self._unfinished_jobs())
 
     def shut_down(self, deadline: int | None) -> Shutdown:
         """Called after `stop`. Waits for the handlers until the deadline (timeline ms), then
@@ -238,7 +238,7 @@ class AsyncExecutor(Executor):
         if self._thread is not None:
             return join_thread(self._thread, seconds)
         while not self._done.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
-            # a closed loop does not report its end
+            # A loop that was closed never sets `_done`, so check for that here.
             if self._loop_is_stuck:
                 self._abort()
             if seconds is not None:
@@ -253,25 +253,25 @@ class AsyncExecutor(Executor):
         loop = self._loop
         if loop is None or self._thread is not None or self._done.is_set():
             return False
-        on_loop_thread = self._ident == threading.get_ident()
+        on_loop_thread = self._loop_thread_id == threading.get_ident()
         return loop.is_closed() or (on_loop_thread and not loop.is_running())
 
     async def shut_down_async(self, deadline: int | None) -> Shutdown:
         """`shut_down` as a coroutine on the same loop."""
-        server = self._server
-        if server is None:
+        serve_task = self._serve_task
+        if serve_task is None:
             return Shutdown([], all_returned=True)
         now = self._engine.clock.timeline_ms
         seconds = None if deadline is None else max(0, deadline - now()) / 1000
         try:
-            done, _ = await asyncio.wait([server], timeout=seconds)
+            done, _ = await asyncio.wait([serve_task], timeout=seconds)
             if done:
                 return Shutdown([], all_returned=True)
         finally:
-            # even if the caller is cancelled
-            if not server.done():
+            # The handlers must be stopped even if the caller is cancelled.
+            if not serve_task.done():
                 self._cancel_all()
-                done, _ = await asyncio.wait([server], timeout=GRACE_MS / 1000)
+                done, _ = await asyncio.wait([serve_task], timeout=GRACE_MS / 1000)
                 if not done:
                     self._abort()
         return Shutdown(self._requeued, all_returned=False)
@@ -320,7 +320,7 @@ class AsyncExecutor(Executor):
     async def _serve(self) -> None:
         collected = False
         try:
-            # lets `start` return first, if the loop starts tasks eagerly
+            # If the loop starts tasks eagerly, this lets `_begin` finish first.
             await asyncio.sleep(0)
             await self._claim_until_stopped()
             while self._running_calls or self._unacked:
@@ -328,14 +328,14 @@ class AsyncExecutor(Executor):
             if self._unsent and self._is_open:
                 await self._off_loop(self._resend_at_close)
         except asyncio.CancelledError:
-            # the whole loop is being shut down: the jobs of its tasks are requeued
+            # The whole loop shuts down. Cancel the handlers, so that their jobs are requeued.
             self.stopping = True
             self._cancel_all()
             while self._running_calls:
                 await self._until_changed()
             raise
         except GeneratorExit:
-            # garbage-collected with a closed loop; see `_run`
+            # This task is being garbage-collected with its closed loop; see the end of `_run`.
             collected = True
             raise
         finally:
@@ -391,7 +391,7 @@ class AsyncExecutor(Executor):
         if batch is None:
             jobs = await self._claim(min(capacity, MAX_CLAIM))
             if jobs and self._paused:
-                # they may have been added after `pause` returned, before this loop learned of it
+                # The jobs may have been added after `pause` returned, so they must not start.
                 self._release_unstarted(jobs)
                 return
             calls = [HandlerCall([job]) for job in jobs]
@@ -402,7 +402,7 @@ class AsyncExecutor(Executor):
         for call in calls:
             self._launch(call)
         if calls:
-            # called after the first steps of the new tasks
+            # The loop calls this after it has given each new task its first turn.
             assert self._loop is not None
             self._loop.call_soon(self._check_begun, calls)
 
@@ -443,7 +443,7 @@ class AsyncExecutor(Executor):
         except StorageError as error:  # the jobs claimed so far must still run
             self._report(error)
         except GeneratorExit:
-            raise  # as in `_serve`
+            raise  # A task that is being garbage-collected must not clean up; see `_run`.
         except BaseException:
             for token in list(waiting.unfinished):
                 self._calls.pop(token, None)
@@ -477,7 +477,7 @@ class AsyncExecutor(Executor):
     async def _run(self, call: HandlerCall) -> None:
         assert self._loop is not None
         call.begun, collected = True, False
-        # set here too: a loop may start tasks eagerly, before `create_task` returns
+        # `_launch` sets this too, but an eager task runs before `create_task` returns.
         call.task = asyncio.current_task()
         try:
             with ExitForkedChild():
@@ -509,8 +509,8 @@ class AsyncExecutor(Executor):
                 self._changed.set()
 
     def _check_begun(self, calls: Sequence[HandlerCall]) -> None:
-        """Requeues the jobs of tasks that were cancelled before their first step: no line of
-        their coroutine has run."""
+        """Requeues the jobs of tasks that were cancelled before they started. No line of `_run` has
+        run in such a task, so nothing else would clean up after it."""
         for call in calls:
             if not call.begun:
                 self._release_all(call)
@@ -597,7 +597,7 @@ class AsyncExecutor(Executor):
     @without_waiting()
     def _release(self, call: HandlerCall, job: Job, token: str) -> None:
         if self._take_unfinished(call, token):
-            # before the release, so that a close on another thread sees it
+            # List the job before the release, so that a close on another thread sees it.
             self._requeued.append(job.id)
             try:
                 if self._engine.release(job.id, token, 0):
@@ -609,14 +609,15 @@ class AsyncExecutor(Executor):
             self._requeued.remove(job.id)
 
     async def _off_loop(self, fn: Callable[[], None]) -> None:
-        # the outcome of the job is reported even if the task is cancelled
+        # The shield makes sure that the job's outcome is reported even if the task is cancelled.
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.shield(self._engine.off_loop(fn))
 
     def _flush(self) -> None:
         batch, self._unacked = self._unacked, []
         if batch:
-            # If the journal is full, the next claim waits for the commit, off the loop.
+            # The loop must not block on a full journal. The next claim waits for the commit
+            # instead.
             with without_waiting():
                 self._ack(batch)
             self._changed.set()
@@ -669,13 +670,13 @@ class AsyncExecutor(Executor):
     def _is_alive(self) -> bool:
         return not self._done.is_set() and (self._loop is None or not self._loop.is_closed())
 
-    def _open_jobs(self) -> list[Job]:
+    def _unfinished_jobs(self) -> list[Job]:
         """The jobs whose runs have not ended."""
         calls = self._calls.copy().items()
         return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
-        held = self._open_jobs() + [job for job, _ in tuple(self._unacked)]
+        held = self._unfinished_jobs() + [job for job, _ in tuple(self._unacked)]
         return [(job.id, job.token) for job in held]
 
     def beat(self) -> tuple[int, int | None]:

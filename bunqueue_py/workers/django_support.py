@@ -26,7 +26,8 @@ applies_max_age = threading.Event()
 """Set by `manage.py bunqueue`. Other workers ignore `CONN_MAX_AGE`, because with its default of 0
 they would connect again for each job."""
 
-#: one object for each running coroutine handler, since `sync_to_async` gives them all one thread
+#: one object for each running coroutine handler. They all share the connections of one thread,
+#: because `sync_to_async` runs their queries there
 _async_runs: set[object] = set()
 
 
@@ -91,8 +92,9 @@ def _around_coroutine(handler: Handler) -> Handler:
             known = found
 
     async def close() -> None:
-        # The thread may be busy with a long call, so a run waits for it only if there is a reason.
-        if _has_connections() and (known is None or _suspects(known, by_age())):
+        # The thread of `sync_to_async` may be busy, so use it only if a connection may need
+        # closing.
+        if _has_connections() and (known is None or _maybe_stale(known, by_age())):
             with suppress(RuntimeError):  # Python has shut down its thread pools.
                 await import_module("asgiref.sync").sync_to_async(close_on_thread)()
 
@@ -102,7 +104,7 @@ def _around_coroutine(handler: Handler) -> Handler:
             await close()
             try:
                 result = await handler(job)
-            except Exception:  # A cancelled run must end at once, so it leaves this to the next.
+            except Exception:  # A cancelled run must end at once, so the next run closes for it.
                 await close()
                 raise
             await close()
@@ -114,11 +116,11 @@ def _around_coroutine(handler: Handler) -> Handler:
 
 
 def _has_connections() -> bool:
-    # Django is asked for `initialized_only` connections, which it offers since 4.1.
+    # `close_connections` needs the option `initialized_only`, which Django has since 4.1.
     return _is_set_up() and "django.db" in sys.modules and sys.modules["django"].VERSION >= (4, 1)
 
 
-def _suspects(connections: list[Any], by_age: bool) -> list[Any]:
+def _maybe_stale(connections: list[Any], by_age: bool) -> list[Any]:
     """Returns the connections that may have to be closed. Any thread may call this."""
     idle = [
         each for each in connections if each.connection is not None and not each.in_atomic_block
@@ -134,7 +136,7 @@ def close_connections(by_age: bool) -> None:
     if not _has_connections() or running_loop() is not None:
         return
     db = import_module("django.db")
-    for connection in _suspects(db.connections.all(initialized_only=True), by_age):
+    for connection in _maybe_stale(db.connections.all(initialized_only=True), by_age):
         with suppress(db.Error):  # Django forgets the connection even if closing it fails.
             if by_age:
                 connection.close_if_unusable_or_obsolete()

@@ -98,7 +98,7 @@ class Slot:
         self.current: Job | None = None
         #: the prefetched job that started last; set only by the slot's thread
         self.begun: Job | None = None
-        #: the last job that was checked for `Engine.mark_begun`; set by the heartbeat thread only
+        #: the value of `begun` that the heartbeat thread has last reported to the engine
         self.reported: Job | None = None
         #: when the slot claimed its jobs
         self.began_ms = 0
@@ -173,7 +173,8 @@ class ExecutorStatus:
 
     @property
     def last_seen_ms(self) -> int:
-        # the time of the last heartbeat, but at most `MAX_SILENCE_MS` before the next one
+        # With long intervals between heartbeats, report a later time, or the worker would seem
+        # stale.
         return self.next_beat_ms - self._beat_ms
 
     def running(self) -> list[RunningHandler]:
@@ -275,8 +276,8 @@ class Executor:
         #: the lock owner of the jobs that this executor claims
         self._holder = DeliveryOwner(setup.name)
         self._holder.on_end = self._note_run_end
-        #: by token, why the latest runs were ended by something other than their handler. The
-        #: end of a run may be reported before the claim that started it has returned
+        #: the reasons, by token, of the latest runs that were ended from outside. They are kept
+        #: because the engine may report such an end before the run's claim has returned
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
         self._holder.on_progress = None
         #: set by the subclass
@@ -309,7 +310,7 @@ class Executor:
 
     def _note_run_end(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         """See `DeliveryOwner.on_end`."""
-        # first: a handler that starts meanwhile is either found below, or finds the reason
+        # Store the reason first. A handler that starts now either sees it, or is stopped below.
         self._end_reasons[token] = reason
         if len(self._end_reasons) > MAX_END_REASONS:
             self._end_reasons.popitem(last=False)
@@ -318,7 +319,7 @@ class Executor:
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         """Counts and reports the end. Subclasses also stop the handler."""
         if reason in (STALLED, TIMEOUT):
-            # the run has failed. The handler's own outcome will be refused
+            # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
         event = _EVENTS.get(reason)
         if event in self.wanted_events:
@@ -383,7 +384,7 @@ class Executor:
         of a run that has ended is refused."""
         try:
             send()
-        except LockError:  # a crash of the database's server has lost the claim
+        except LockError:  # The database has lost the claim in a crash, so the job runs again.
             pass
         except StorageError as error:
             if jobs and not error.accepted:
@@ -400,7 +401,7 @@ class Executor:
                 with suppress(LockError):
                     send()
             except StorageError as error:
-                # move it to the end, so that an outcome that always fails does not block others
+                # Move this outcome to the end. If it always fails, it must not block the others.
                 if (jobs := self._unsent.pop(send, None)) and not error.accepted:
                     self._unsent[send] = jobs
                 raise
@@ -480,8 +481,7 @@ class Executor:
         except StorageError as problem:
             if not problem.accepted:
                 raise
-            # the failure is accepted, but is not on disk yet or waits for the owner of a shared
-            # file
+            # The engine has accepted the failure without a reply, so work the reply out here.
             is_final = unrecoverable or undecodable_of(error) == job.id
             outcome = APPLIED
             will_retry = not is_final and job.attempts_made + 1 < job.max_attempts
@@ -492,14 +492,14 @@ class Executor:
 
     def _postpone(self, job: Job, error: BaseException) -> bool:
         """Postpones the job if the error asks for that. Returns whether it was postponed."""
-        # not isinstance(), which may call user code: `__class__` can be a property
+        # `isinstance` could call the user's code, because `__class__` can be a property.
         cls = type(error)
-        # missing in a subclass that does not call our `__init__`
+        # The attribute is missing if a subclass does not call our `__init__`.
         delay_ms = plain_attribute(error, "delay_ms")
         if issubclass(cls, DelayJob) and delay_ms is not None:
             self._release_run(job, delay_ms)
         elif issubclass(cls, RateLimited) and delay_ms is not None:
-            # in this order, since otherwise the job itself could start again at once
+            # Start the cool-down first, or the requeued job could start again at once.
             self._send(lambda engine: engine.cool_down(self._queue, job.group, delay_ms))
             self._release_run(job)
         elif (
@@ -523,7 +523,7 @@ class Executor:
         rules = self.retry_rules_of(job.name) or self._options.retry_rules
 
         def allows(part: BaseException) -> bool:
-            # A rule may name the class of a group as well as that of a member.
+            # A rule may name the class of an exception group, or the class of one of its members.
             def matches(classes: Errors) -> bool:
                 return _is_instance_of(part, classes) or _is_instance_of(error, classes)
 
@@ -603,7 +603,7 @@ def _is_interpreter_shutdown(error: BaseException) -> bool:
 def _is_instance_of(error: BaseException, classes: Errors) -> bool:
     if issubclass(type(error), classes):
         return True
-    # an error from a worker process may have lost its class, but not the class names
+    # An error from a worker process may arrive as another class, but has its original class names.
     remote = remote_of(error)
     return remote is not None and any(
         f"{cls.__module__}:{cls.__qualname__}" in remote.classes for cls in classes

@@ -113,14 +113,15 @@ class _HookRun:
 
     @contextmanager
     def _resuming(self, thrown: BaseException | None) -> Iterator[None]:
-        """Suppresses the end of the generator, and `thrown`, which the caller raises anyway."""
+        """Suppresses the `StopIteration` of a hook that ends. Also suppresses `thrown`, the
+        handler's exception, which the caller raises anyway."""
         trace: TracebackType | None = None if thrown is None else thrown.__traceback__
         try:
             yield
         except (StopIteration, StopAsyncIteration):
-            pass  # `suppress` would replace an exception group by a copy
+            pass  # `contextlib.suppress` is not used, because it would copy exception groups.
         except BaseException as error:
-            # Python replaces these two when they leave a generator
+            # Python turns these two exceptions into a `RuntimeError` when they leave a generator.
             is_replaced = isinstance(thrown, (StopIteration, StopAsyncIteration))
             if error is not thrown and not (is_replaced and error.__cause__ is thrown):
                 note = f"Raised by the hook {name_of_function(self._hook)}."
@@ -129,7 +130,7 @@ class _HookRun:
                 raise
         finally:
             if thrown is not None:
-                thrown.__traceback__ = trace  # the stored stack trace is to end in the handler
+                thrown.__traceback__ = trace  # Keep the hook's frames out of the stored stack.
 
     def _misuse(self, what: str) -> BunqueueError:
         return BunqueueError(

@@ -3,7 +3,7 @@ functions, into one function."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
@@ -26,7 +26,7 @@ from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.handler_options import Hook, RetryRules
-from bunqueue_py.model.import_path import ByPath
+from bunqueue_py.model.import_path import ByPath, Handler
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
@@ -49,9 +49,6 @@ def checked_batch(batch: object) -> BatchSettings | None:
         raise ValidationError(f"batch must be a BatchOptions, not {shown(batch)}")
     checked_int(batch.size, "batch: size", 2, MAX_BATCH_SIZE)
     return BatchSettings(batch.size, to_ms(batch.max_wait, "batch: max_wait"))
-
-
-Handler = Callable[[Any], Any]
 
 
 class CheckedHandler(NamedTuple):
@@ -126,8 +123,8 @@ class HandlersByName:
 
 
 def _on_thread(fn: Handler, threads: ThreadPool) -> Handler:
-    """Returns a coroutine function that calls `fn` on a thread, with the same context variables.
-    Cancelling it has no effect while `fn` runs, so the worker starts no other job meanwhile."""
+    """Returns a coroutine function that calls `fn` on a thread, with the same context variables. It
+    ignores cancellation while `fn` runs, so the job counts against `concurrency` until then."""
 
     import asyncio
 
@@ -141,7 +138,7 @@ def _on_thread(fn: Handler, threads: ThreadPool) -> Handler:
             try:
                 return await asyncio.shield(running)
             except asyncio.CancelledError:
-                # if `running` is done, `fn` has raised this itself, or the loop shuts down
+                # If `running` is done, the error came from `fn` itself or from the loop's shutdown.
                 if running.done():
                     raise
 

@@ -66,7 +66,7 @@ def _coroutine_error(result: Any) -> TypeError | None:
 
 
 async def finishing_steps(handler: Awaitable[Any]) -> Any:
-    """Awaits a handler. If it raises, the steps that run beside it may finish first."""
+    """Awaits a handler. If it raises, lets the steps in its other asyncio tasks finish first."""
     asyncio = sys.modules["asyncio"]  # This module must not import it for plain handlers.
     HANDLER_TASK.set(task := asyncio.current_task())
     try:

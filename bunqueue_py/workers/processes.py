@@ -25,7 +25,7 @@ from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, Val
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
-from bunqueue_py.model.import_path import import_path, is_out_of_reach
+from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
 from bunqueue_py.workers.child import (
@@ -46,7 +46,6 @@ from bunqueue_py.workers.child import (
 )
 from bunqueue_py.workers.django_support import applies_max_age
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
-from bunqueue_py.workers.options import Handler
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.threads import PrefetchTuner, ThreadBatchExecutor, ThreadExecutor
 
@@ -72,11 +71,11 @@ class ChildProcess:
         self.killed_for: str | None = None
         self.is_ready = False
         self.runs = 0
-        #: to be replaced before the next run
+        #: whether the process must be replaced before its next run
         self.needs_recycling = False
         #: `RunError.work_done` of its last run
         self.work_done = False
-        # not a daemon: daemons may not start processes, but handlers must be able to
+        # The process is not a daemon, because a daemon's handlers could not start processes.
         self._process = context.Process(
             target=run_process, args=(child_end, settings), name=name, daemon=False
         )
@@ -86,7 +85,8 @@ class ChildProcess:
             self._pipe.close()
             raise
         finally:
-            # the process then has the only open copy, so its death causes EOF on the pipe
+            # The child must hold the only copy of its end, so that its death causes EOF on the
+            # pipe.
             child_end.close()
 
     @property
@@ -138,7 +138,8 @@ class ChildProcess:
     def receive(self) -> Message:
         """Waits for the next message. Raises `EOFError` if the process has died."""
         try:
-            # its death causes no EOF if it has forked a process that is still running
+            # Poll, because the child's death causes no EOF while a fork of the child holds the
+            # pipe.
             while not self._pipe.poll(_CHECK_S):
                 if not self.is_alive and not self._pipe.poll():
                     raise EOFError
@@ -147,8 +148,8 @@ class ChildProcess:
             raise EOFError from error
 
     def shut_pipe(self) -> None:
-        """Shuts down the pipe of a process that has died. Otherwise a thread could wait for the
-        rest of a message, if a process that it has forked keeps the other end open."""
+        """Shuts down the pipe of a child that has died. If a fork of the child keeps the other end
+        open, our thread would otherwise wait for ever for the rest of a message."""
         if sys.platform == "win32":
             return  # nothing forks there, and the pipe is no socket
         try:
@@ -180,8 +181,8 @@ class ChildProcess:
         self.close()
 
     def _join(self, seconds: float) -> None:
-        """Waits for the process to exit. Waits in short steps, since `Process.join` alone would
-        also wait for processes that it has forked."""
+        """Waits for the child to exit. It polls, because one long `Process.join` would also wait
+        for the processes that the child has forked."""
         for _ in range(round(seconds / _JOIN_STEP_S)):
             self._process.join(_JOIN_STEP_S)
             if not self._process.is_alive():
@@ -189,9 +190,9 @@ class ChildProcess:
 
 
 Reply = tuple[list[Any], bytes]
-"""The values and the blob of a reply. The values are `[True, result]`, `[True]` if the result is
-encoded in the blob, `True` and the two values of `pack_value`, or `[False, class name, text]` for
-an error."""
+"""The values and the blob of a reply. The values are `[True, result]` for a plain result, `[True]`
+for a result in the blob, `[True, *packed]` for the result of `pack_value`, and `[False, class name,
+text]` for an error."""
 
 
 def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Reply | None:
@@ -199,7 +200,7 @@ def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Re
     Returns the reply, or `None` for a notification."""
     kind = cast("Notification | Request", message.kind)
     token, *arguments = message.values
-    # calls without a token do not depend on a run
+    # A call without a token needs no particular run, so any of the jobs will do.
     job = next(iter(jobs.values())) if token is None else jobs.get(token)
     try:
         if job is None:
@@ -303,7 +304,7 @@ class _ProcessPrefetchTuner(PrefetchTuner):
 
 
 class ChildDied(Exception):
-    """The process of a slot has died. With an argument: before it received the jobs."""
+    """A slot's process has died. An argument means that it died before it received the jobs."""
 
 
 class ProcessExecutor(ThreadExecutor):
@@ -396,7 +397,7 @@ class ProcessExecutor(ThreadExecutor):
         if child is None:
             return self._start_child(slot)
         if child.killed_for is not None:
-            # killed because of a run that had just ended
+            # The process was killed because of its previous run, just as that run ended.
             self._remove_child(slot, child)
         elif child.needs_recycling:
             del self._children[slot]
@@ -439,7 +440,7 @@ class ProcessExecutor(ThreadExecutor):
                 + (f". {_FREEZE_SUPPORT}" if getattr(sys, "frozen", False) else "")
             )
             self._close_for_error(error)
-        # the worker is about to be closed
+        # The worker is about to close. Sleep, so that the slot does not start processes in a loop.
         self._sleep(50)
         return False
 
@@ -475,7 +476,7 @@ class ProcessExecutor(ThreadExecutor):
         the handler, or `ChildDied`."""
         child = self._children[slot]
         if not child.send("jobs", *pack_jobs(jobs, self._trace_context())):
-            # the process has died before, so these jobs are not the reason
+            # The process was dead already, so these jobs did not kill it and must not fail.
             raise ChildDied("before it began")
         if self.stopping:
             for job in jobs:
@@ -527,8 +528,8 @@ class ProcessExecutor(ThreadExecutor):
         code = child.exit_code
         self._remove_child(slot, child)
         if child.killed_for is not None or death.args:
-            # usually the run was ended before the process was killed, and this does nothing. But
-            # the reason may have been the previous run, or another job of the batch
+            # Usually the run has ended already, and the release does nothing. But the process may
+            # have been killed because of the previous run, or of another job in the batch.
             self._requeue(jobs)
             return
         cause = f"signal {-code}" if code is not None and code < 0 else f"exit code {code}"
@@ -646,7 +647,7 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
     """
 
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
-        # checked first: without a process, no job may appear to have started
+        # Check the process first, so that no job appears to have started without one.
         if not self._ensure_child(slot):
             self._requeue_unfinished(slot)
             return
@@ -679,6 +680,6 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
         return [] if slot.current is None else list(self._unfinished[slot].copy())
 
     def _kill_later(self, slot: Slot, token: str) -> None:
-        # not while other jobs of its batch run
+        # A process is not killed for a cancelled job while other jobs of the batch still run.
         if len(self._tokens(slot)) == 1:
             super()._kill_later(slot, token)

@@ -23,6 +23,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
+from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
 from bunqueue_py.model.steps import IN_BATCH
@@ -36,7 +37,7 @@ from bunqueue_py.workers.executor import (
     Slot,
     next_pause,
 )
-from bunqueue_py.workers.options import BatchSettings, Handler
+from bunqueue_py.workers.options import BatchSettings
 from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
 
 LET_OTHERS_RUN_MS = 1
@@ -46,8 +47,8 @@ KEEP_CLAIM_LOCK_AT = 16
 """If a thread takes at least this many jobs at once, they are so short that a second thread would
 only compete for the GIL."""
 PROBE_EVERY = 64
-"""If short handlers wait for I/O, threads run side by side. In every 64th round a thread runs its
-jobs alone, to measure whether the handlers still wait."""
+"""Threads run side by side while short handlers wait for I/O. In every 64th round, one thread runs
+its jobs alone to measure whether the handlers still wait."""
 
 _set_current_job = CURRENT_JOB.set
 
@@ -138,8 +139,8 @@ class PrefetchTuner:
         elif ran >= self.jobs_at_once and took_ms * 2 <= self.batch_ms:
             self.jobs_at_once = min(AUTO_PREFETCH, self.jobs_at_once * 2)
         if alone:
-            # a third, since a handler that never waits still gets half the CPU time beside one
-            # other busy thread
+            # Handlers count as waiting if they use the CPU for less than a third of the time. A
+            # handler that never waits still gets half of the time beside one other busy thread.
             self._handlers_wait = cpu_ms * 3 < took_ms
 
 
@@ -236,7 +237,7 @@ class ThreadExecutor(Executor):
 
     def start(self) -> None:
         """Starts a thread for each slot."""
-        # hold the claim lock until all threads have started, or running jobs would delay the rest
+        # Hold the claim lock, or the jobs of the first threads would delay the start of the others.
         with self._claim_lock.lock:
             for i, slot in enumerate(self.slots):
                 self._start_slot(i, slot)
@@ -337,7 +338,7 @@ class ThreadExecutor(Executor):
         self._resend_at_close()
         self._flush(slot)
         job = slot.current
-        # the new owner of a shared file does not know a run that had timed out
+        # After a takeover of a shared file, the new owner refuses the token of a timed-out run.
         with suppress(LockError):
             if job is not None and self._engine.release(job.id, job.token, 0):
                 return [job.id]
@@ -359,8 +360,8 @@ class ThreadExecutor(Executor):
                     self._round(slot)
                     pause_ms = 0
                 except ForkedManagerError:
-                    # the handler has forked, and this is the child. Nothing works here: the other
-                    # threads do not exist, and may have held locks at the fork
+                    # The handler has forked, and this is the child process. The worker cannot go on
+                    # here: its other threads do not exist, and may have held locks at the fork.
                     os._exit(0)
                 except ManagerClosedError:
                     if not self._is_open:
@@ -485,7 +486,7 @@ class ThreadExecutor(Executor):
         else:
             prefetched = slot.prefetched
             prefetched.extend(jobs)
-            # by then `beat` must check the prefetched and the unacked jobs
+            # `beat` must then send the waiting acks, and check on the prefetched jobs.
             engine.beat_at(began + engine.batch_ms)
             first = True
             while prefetched and not self.stopping:
@@ -493,7 +494,7 @@ class ThreadExecutor(Executor):
                     job = prefetched.popleft()
                 except IndexError:  # the heartbeat thread has requeued the last one
                     break
-                # the first was marked as started by the claim
+                # The claim has already marked the first job as started.
                 if first:
                     first = False
                 elif engine.begin(job._id, job.token):
@@ -522,7 +523,7 @@ class ThreadExecutor(Executor):
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
             elif job._row[OPTIONS].durable:
-                # not added to `unacked`, since the heartbeat thread must not wait for a disk
+                # Ack at once. From `unacked`, the heartbeat thread might send it and wait for disk.
                 self._flush(slot, (job, data))
             elif self._shared.jobs or self._shared.acks:
                 self._share_ack(slot, (job, data))
@@ -537,7 +538,7 @@ class ThreadExecutor(Executor):
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
         self._end_failed(job, error, work_done=work_done)
         if issubclass(type(error), RateLimited):
-            # the unstarted jobs must wait too
+            # The rate limit also applies to the jobs that are prefetched but not started.
             for slot in self.slots:
                 self._requeue_prefetched(slot)
 
@@ -577,7 +578,8 @@ class ThreadExecutor(Executor):
             self._acking[id(batch)] = batch
             outcomes, problem = self._send_acks(batch)
         except BaseException:
-            # the handlers have done their work, so these jobs are acked with the next ones
+            # The handlers have done their work, so keep these acks and send them with the next
+            # ones.
             unacked.extendleft(reversed(batch))
             self._engine.beat_at(self.status.next_beat_ms)
             raise
@@ -586,7 +588,7 @@ class ThreadExecutor(Executor):
         self._after_ack(batch, outcomes, problem)
 
     def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
-        """Requeues the jobs that the slot has not started. All in one call, so that no other
+        """Requeues the jobs that the slot has not started. It uses one call, so that no other
         worker gets a later job before an earlier one is back."""
         unstarted = []
         while slot.prefetched:
@@ -601,7 +603,7 @@ class ThreadExecutor(Executor):
                 if engine is None
                 else partial(engine.release_unstarted, items)
             )
-            # a closing worker lets their locks expire, rather than wait for an outage to end
+            # A closing worker does not retry during an outage. It lets the jobs' locks expire.
             self._send_or_keep(() if self.stopping else unstarted, send)
 
     def _job_of(self, token: str) -> Job | None:
@@ -620,7 +622,7 @@ class ThreadExecutor(Executor):
             if current is not None:
                 held.append((current.id, current.token))
             held += [(job.id, job.token) for job in tuple(slot.prefetched)]
-        # a job that is being acked may still be its slot's current one
+        # Remove duplicates: a job that is being acked may still be its slot's current job.
         return list(dict.fromkeys(held + self._unacked_jobs()))
 
     def _unacked_jobs(self) -> list[tuple[str, str | None]]:
@@ -689,7 +691,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         self.status.count_active = lambda: sum(map(len, self._unfinished.values()))
 
     def _round(self, slot: Slot) -> None:
-        self._flush(slot)  # acks that have failed
+        self._flush(slot)  # Send again the acks that have failed in an earlier round.
         paused = self._paused
         if paused is not None:
             self._release_claim_lock(slot)

@@ -32,6 +32,7 @@ from bunqueue_py.model.handler_options import (
     checked_rate,
     checked_retry_rules,
 )
+from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
@@ -41,7 +42,6 @@ from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
-    Handler,
     HandlersByName,
     WorkerOptions,
     check_no_generator,
@@ -256,7 +256,7 @@ class Worker(Emitter[WorkerEvent]):
 
     def _start(self, start: Callable[[], None]) -> Self:
         if self._engine.is_inert:
-            # in a worker process, which has imported the module that starts the worker
+            # A worker process has imported the module that starts the worker. It must not start it.
             return self
         check_process(self._engine)
         with self._lock:
@@ -271,7 +271,7 @@ class Worker(Emitter[WorkerEvent]):
             self._attach_to(self._engine)
             start()
         except BaseException:
-            # some threads may run already, and the caller would not close them
+            # Close the threads that have started, because the caller will not do so.
             self.close(force=True)
             raise
         log(
@@ -460,12 +460,13 @@ class Worker(Emitter[WorkerEvent]):
         with fail_fast():
             returned = self._note_unfinished(self._executor.shut_down(deadline))
         if returned and not self._executor.runs_caller:
-            # otherwise the executor's last thread calls `_finish`; heartbeats continue until then
+            # If a handler still runs, it needs heartbeats, and the last thread calls `_finish`
+            # later.
             self._finish()
             remaining = None if deadline is None else max(0, deadline - now()) / 1000
             self._listeners.close(remaining)
         if not self._executor.runs_caller:
-            # callers that wait for the end do not wait for a handler that never returns
+            # Wake `run` and `serve` now, or a handler that never returns would block them.
             self._call_at_end()
         return returned
 
@@ -487,9 +488,9 @@ class Worker(Emitter[WorkerEvent]):
         return returned
 
     def _finish(self) -> None:
-        """Called once no handler runs any more. Stops the heartbeats, and lets the listeners'
-        thread end after the buffered events. Does not wait for that: a listener may wait for this
-        thread."""
+        """Called once no handler runs any more. Stops the heartbeats, and tells the listeners'
+        thread to end after the buffered events. Does not join that thread, because a listener may
+        be waiting for the calling thread."""
         with self._lock:
             if self._ended.is_set():
                 return
@@ -562,7 +563,8 @@ def _make_executor(
     """Returns an executor for that handler. Raises `ValidationError` for incompatible options."""
     options, harness_executor = setup.options, setup.engine.executor_class
     _check_combination(options, checked, in_harness=harness_executor is not None)
-    # A worker process wraps its own copy, but a hook that does not fit is refused here already.
+    # A worker process adds the hooks itself. They are added here too, to refuse unsuitable ones
+    # early.
     wrapped = with_hooks(handler, options.hooks)
     # The virtual clock of the Harness would advance while a coroutine waits for Django's thread.
     wrapped = closing_connections(wrapped, coroutines=harness_executor is None)
@@ -628,7 +630,8 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
     """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
     now, timeout_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
     began, returned = now(), True
-    for worker in workers[1:]:  # they would take jobs while the first waits for its handlers
+    # Stop the others now, or they would take jobs while the first one waits for its handlers.
+    for worker in workers[1:]:
         if worker.is_running:
             worker._executor.stop()
     for worker in workers:
@@ -653,8 +656,8 @@ def run_until_closed(workers: Sequence[Worker]) -> None:
 def _run_until_signal(workers: Sequence[Worker]) -> None:
     """Starts the workers and waits until they have ended. The first signal closes them, on another
     thread; the second one closes them without waiting for handlers."""
-    # Python writes the number of each signal into the socket, so none is missed. A thread that
-    # waits for a lock can miss a signal that comes just before it begins to wait
+    # Wait on a socket, into which Python writes the number of each signal. A thread that waits for
+    # a lock instead can miss a signal that arrives just before the wait begins.
     reader, writer = socket.socketpair()
     writer.setblocking(False)
     signals, running = 0, len(workers)
@@ -672,7 +675,7 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
             # a handler that does not return would keep the worker from reporting its end
             report(_ENDED)
 
-    # installed before the start, since the first handler may already send a signal
+    # Catch signals before the workers start, because the first handler may already send one.
     with reader, writer, _signals_written_to(writer):
         for worker in workers:
             worker.start()._when_ended(lambda: report(_ONE_ENDED))
@@ -682,7 +685,7 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
                 signals += byte in SIGNALS
                 running -= byte == _ONE_ENDED
                 if byte == _ENDED or not running:
-                    # the program may end now, and with it the listeners' threads
+                    # The program may exit after this call, so let the listeners finish first.
                     for worker in workers:
                         if worker._ended.is_set():
                             worker._listeners.close(LISTENERS_S)
@@ -709,7 +712,7 @@ def _signals_written_to(writer: socket.socket) -> Iterator[None]:
     old_fd = signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
     try:
         for number in SIGNALS:
-            # None: a handler that was not installed by Python, and could not be restored
+            # `None` means a handler that Python did not install, and so could not restore.
             if signal.getsignal(number) is not None:
                 old_handlers[number] = signal.signal(number, ignore)
         yield

@@ -178,7 +178,7 @@ class Database:
 
     @property
     def is_inherited(self) -> bool:
-        """Whether it was open when this process was forked, so its connections are the parent's."""
+        """Whether the pool was open at a fork, so that its connections belong to the parent."""
         forks.notice()
         return self._generation != forks.generation and not self._closed.is_set()
 
