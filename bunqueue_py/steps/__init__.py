@@ -54,8 +54,7 @@ def run(name: str, fn: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs)
     in this run and in all later ones.
     """
     with StepCall("run", name) as call:
-        _prepare_function(call, fn)
-        call.load()
+        _check_and_load(call, fn)
         if not call.is_finished:
             try:
                 with call.function:
@@ -85,8 +84,7 @@ def transaction(
     from bunqueue_py.steps import transactions  # It imports the storage; see `_lazy`.
 
     with StepCall("run", name) as call:
-        _prepare_function(call, fn)
-        call.load()
+        _check_and_load(call, fn)
         if not call.is_finished:
             try:
                 transactions.run(call, connection, partial(fn, connection, *args, **kwargs))
@@ -100,8 +98,7 @@ def loop(name: str, fn: Callable[[_R], _R | None], start: _R) -> _R:
     it returns `None`. Returns the last cursor. A later run continues with the stored cursor. Errors
     are treated as in `run`."""
     with StepCall("loop", name) as call:
-        _prepare_function(call, fn)
-        call.load()
+        _check_and_load(call, fn)
         while not call.is_finished:
             cursor = call.cursor(start)
             try:
@@ -114,10 +111,11 @@ def loop(name: str, fn: Callable[[_R], _R | None], start: _R) -> _R:
     return call.value()  # type: ignore[no-any-return]
 
 
-def _prepare_function(call: StepCall, fn: object) -> None:
+def _check_and_load(call: StepCall, fn: object) -> None:
     if iscoroutinefunction(fn):
         call.refuse(f"step {call.name!r} has a coroutine function: await it with steps.aio")
     call.allow_classes_of(fn)
+    call.load()
 
 
 def sleep(name: str, duration: Duration | datetime) -> None:

@@ -20,12 +20,8 @@ SHOWN_JOBS = 12
 """Maximum number of jobs of one queue that are shown."""
 SHOWN_DATA = 60
 
-_PENDING = (
-    JobState.WAITING,
-    JobState.PRIORITIZED,
-    JobState.DELAYED,
-    JobState.WAITING_CHILDREN,
-)
+_PENDING = (JobState.WAITING, JobState.PRIORITIZED, JobState.DELAYED, JobState.WAITING_CHILDREN)
+UNFINISHED_STATES = (JobState.ACTIVE, *_PENDING)
 _ORDER = (JobState.ACTIVE, JobState.FAILED, *_PENDING, JobState.COMPLETED)
 
 

@@ -98,7 +98,6 @@ class AsyncExecutor(Executor):
         self._requeued: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
         self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
-        self._paused = False
         self.status = AsyncExecutorStatus(
             setup.name,
             options.concurrency,
@@ -180,18 +179,13 @@ class AsyncExecutor(Executor):
 
     def pause(self) -> None:
         """Takes no more jobs until `resume`."""
-        self._paused = self.status.paused = True
+        self.status.paused = True
         self._call_soon(self._state_changed)
 
     def resume(self) -> None:
         """Ends a pause."""
-        self._paused = self.status.paused = False
+        self.status.paused = False
         self._call_soon(self._state_changed)
-
-    @property
-    def is_paused(self) -> bool:
-        """Whether the executor is paused."""
-        return self._paused
 
     def stop(self) -> None:
         """Takes no more jobs, and notifies running handlers."""
@@ -288,7 +282,7 @@ class AsyncExecutor(Executor):
             return False
 
     def _state_changed(self) -> None:
-        if self.stopping or self._paused:
+        if self.stopping or self.status.paused:
             engine, handle = self._source
             engine.cancel_wait(self._queue, handle)
         self._changed.set()
@@ -377,7 +371,7 @@ class AsyncExecutor(Executor):
     async def _round(self) -> None:
         """Claims as many jobs as can run now, and starts them."""
         capacity = self._options.concurrency - len(self._running_calls)
-        if self._paused or capacity <= 0:
+        if self.status.paused or capacity <= 0:
             await self._until_changed()
             return
         window = self._window
@@ -390,7 +384,7 @@ class AsyncExecutor(Executor):
         batch = self._batch
         if batch is None:
             jobs = await self._claim(min(capacity, MAX_CLAIM))
-            if jobs and self._paused:
+            if jobs and self.status.paused:
                 # The jobs may have been added after `pause` returned, so they must not start.
                 self._release_unstarted(jobs)
                 return
@@ -413,7 +407,7 @@ class AsyncExecutor(Executor):
             engine = self._engine
             handle = engine.async_handle()
             self._source = engine, handle
-            if self.stopping or self._paused:
+            if self.stopping or self.status.paused:
                 return []
         return await engine.claim_async(
             self._queue, limit, self._options.lease_ms, self._holder, handle, timeout_ms
@@ -436,7 +430,7 @@ class AsyncExecutor(Executor):
                     jobs.append(job)
                     waiting.unfinished[str(job.token)] = job
                     self._calls[str(job.token)] = waiting
-                if self._paused:
+                if self.status.paused:
                     break
         except ManagerClosedError:
             pass  # the jobs run anyway; their outcomes will be refused

@@ -150,12 +150,7 @@ class ExecutorStatus:
     def active(self) -> int:
         if self.count_active is not None:
             return self.count_active()
-        count = 0
-        for slot in self._slots:
-            count += len(slot.prefetched)
-            if slot.current is not None:
-                count += 1
-        return count
+        return sum(len(slot.prefetched) for slot in self._slots) + self.busy
 
     @property
     def busy(self) -> int:
@@ -269,7 +264,7 @@ class Executor:
         self._options = setup.options
         #: returns the rules that replace the worker's for jobs of that name, if there are any
         self.retry_rules_of: Callable[[str], RetryRules | None] = lambda name: None
-        self._window = setup.options.rate_window()
+        self._window = None if setup.options.rate is None else RateWindow(*setup.options.rate)
         self._emit = setup.emit
         self._report = setup.report
         self._ended = setup.ended

@@ -27,7 +27,6 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.handler_options import Hook, RetryRules
 from bunqueue_py.model.import_path import ByPath, Handler
-from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
 from bunqueue_py.types import BatchOptions, Duration, Recycle
@@ -237,10 +236,6 @@ class WorkerOptions:
     recycle: Recycle | None
     close_timeout_ms: int | None
     hooks: tuple[Hook, ...]
-
-    def rate_window(self) -> RateWindow | None:
-        """Returns a new object that counts starts for `rate`; `None` if there is no limit."""
-        return None if self.rate is None else RateWindow(*self.rate)
 
 
 def checked_prefetch(prefetch: Any) -> int | None:

@@ -47,7 +47,7 @@ from bunqueue_py.workers.child import (
 from bunqueue_py.workers.django_support import applies_max_age
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
-from bunqueue_py.workers.threads import PrefetchTuner, ThreadBatchExecutor, ThreadExecutor
+from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
 
 KILL_S = 5.0
 """How long to wait for the end of a process that was killed."""
@@ -292,17 +292,6 @@ def _lacks_freeze_support() -> bool:
     )
 
 
-class _ProcessPrefetchTuner(PrefetchTuner):
-    """A tuner with which no slot keeps the claim lock, since processes do not compete for one
-    GIL."""
-
-    __slots__ = ()
-
-    def keeps_claim_lock(self, claimed: int) -> bool:
-        """Never."""
-        return False
-
-
 class ChildDied(Exception):
     """A slot's process has died. An argument means that it died before it received the jobs."""
 
@@ -314,8 +303,7 @@ class ProcessExecutor(ThreadExecutor):
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
         engine, options = setup.engine, setup.options
-        if self._tuner.is_adaptive:
-            self._tuner = _ProcessPrefetchTuner(None, engine.batch_ms)
+        self._tuner.shares_gil = False
         self._settings = ProcessSettings(
             _handler_paths(handler),
             pack_serializer(engine.serializer),
@@ -456,8 +444,7 @@ class ProcessExecutor(ThreadExecutor):
                 self._requeue([job])
                 return
             child = self._children[slot]
-            if "active" in self.wanted_events:
-                self._emit("active", job)
+            self._emit_active([job])
             try:
                 (data,) = self._calls[slot]((job,))
             except ChildDied as death:

@@ -112,28 +112,26 @@ class PrefetchTuner:
     """Decides how many jobs a slot claims at once, from the duration of earlier jobs. All slots
     share one `PrefetchTuner` without a lock: the worst effect is a bad guess."""
 
-    __slots__ = ("_handlers_wait", "_rounds", "batch_ms", "is_adaptive", "jobs_at_once")
-
     def __init__(self, fixed: int | None, batch_ms: int) -> None:
         #: how long the jobs taken at once should run
         self.batch_ms = batch_ms
         self.is_adaptive = fixed is None
         self.jobs_at_once = 1 if fixed is None else fixed
+        #: false if the handlers run in processes, which gain nothing from running one at a time
+        self.shares_gil = True
         self._handlers_wait = False
         self._rounds = 0
 
     def keeps_claim_lock(self, claimed: int) -> bool:
         """Whether a slot that has claimed that many jobs keeps the claim lock while it runs
         them."""
-        if not self.is_adaptive or claimed < self.jobs_at_once or claimed < KEEP_CLAIM_LOCK_AT:
+        if not self.shares_gil or claimed < self.jobs_at_once or claimed < KEEP_CLAIM_LOCK_AT:
             return False
         self._rounds += 1
         return not self._handlers_wait or not self._rounds % PROBE_EVERY
 
     def record(self, ran: int, took_ms: float, cpu_ms: float, *, alone: bool) -> None:
         """Records how long `ran` jobs took. `alone`: the slot kept the claim lock meanwhile."""
-        if not self.is_adaptive:
-            return
         if took_ms > self.batch_ms:
             self.jobs_at_once = max(1, min(self.jobs_at_once, int(ran * self.batch_ms / took_ms)))
         elif ran >= self.jobs_at_once and took_ms * 2 <= self.batch_ms:
@@ -270,11 +268,6 @@ class ThreadExecutor(Executor):
                 self._renew_sources()
         if paused is not None:
             paused.set()
-
-    @property
-    def is_paused(self) -> bool:
-        """Whether the executor is paused."""
-        return self._paused is not None
 
     def stop(self) -> None:
         """Takes no more jobs, requeues those that have not started, and notifies running
@@ -607,11 +600,7 @@ class ThreadExecutor(Executor):
             self._send_or_keep(() if self.stopping else unstarted, send)
 
     def _job_of(self, token: str) -> Job | None:
-        for slot in self.slots:
-            job = slot.current
-            if job is not None and job.token == token:
-                return job
-        return None
+        return next((job for job in self._started_jobs() if job.token == token), None)
 
     # -- heartbeats ----------------------------------------------------------------------------
 

@@ -396,7 +396,7 @@ class Worker(Emitter[WorkerEvent]):
     @property
     def is_paused(self) -> bool:
         """Whether this worker is paused. Its queue may be paused independently."""
-        return self._executor.is_paused
+        return self._executor.status.paused
 
     @property
     def is_closed(self) -> bool:

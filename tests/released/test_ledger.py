@@ -16,8 +16,9 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import PostgresStorage, QueueManager, StorageError
-from bunqueue_py.engines.postgres.schema import CURRENT, stored_level
+from bunqueue_py.engines.postgres.schema import CURRENT
 from tests.engines.postgres import tools
+from tests.engines.postgres.tools import stored_level
 from tests.support import ROOT
 from tests.support.old_releases import export_release
 from tests.support.postgres_server import find_programs, needs_programs

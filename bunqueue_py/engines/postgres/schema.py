@@ -53,12 +53,6 @@ def stored_serializer(storage: PostgresStorage) -> str | None:
     return None if settings is None else str(settings["serializer"])
 
 
-def stored_level(storage: PostgresStorage) -> Level | None:
-    """The schema's version and revision; `None` if there is no schema yet. Changes nothing."""
-    settings = _with_schema(storage, _Schema.settings)
-    return None if settings is None else _level_of(settings)
-
-
 def upgrade(storage: PostgresStorage) -> tuple[Level, Level]:
     """Upgrades an existing schema, whatever its serializer. Returns its level before and after."""
     return _with_schema(storage, _Schema.upgrade_existing)

@@ -12,6 +12,7 @@ import pytest
 from bunqueue_py import PostgresStorage, QueueManager, StorageError
 from bunqueue_py.engines.postgres import schema as schema_module
 from bunqueue_py.engines.postgres import scripts, upgrade
+from tests.engines.postgres.tools import stored_level
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -102,7 +103,7 @@ def test_an_older_process_goes_on_and_restarts_without_replacing_functions(
     run_a_job(running)
     with QueueManager(storage, background=False) as restarted:
         run_a_job(restarted)
-    assert (schema_module.stored_level(storage), has_later_functions(sql, schema)) == (NEXT, True)
+    assert (stored_level(storage), has_later_functions(sql, schema)) == (NEXT, True)
 
 
 def test_a_new_schema_gets_all_revisions_without_a_warning(
@@ -111,7 +112,7 @@ def test_a_new_schema_gets_all_revisions_without_a_warning(
     with later_release(INDEX):
         open_once(storage)
     assert value(sql, f"select to_regclass('{schema}.job_by_name') is not null")
-    assert (schema_module.stored_level(storage), caplog.text) == (NEXT, "")
+    assert (stored_level(storage), caplog.text) == (NEXT, "")
 
 
 def test_new_objects_inherit_the_grants(as_app, storage, later_release, sql, schema):
@@ -153,7 +154,7 @@ def test_the_owner_can_still_upgrade_after_a_superuser_has(
             open_once(storage)
             sql(f"update {schema}.bunqueue_schema set revision = 0")
             open_once(as_owner)
-        assert schema_module.stored_level(storage) == NEXT
+        assert stored_level(storage) == NEXT
     finally:
         sql(f"drop owned by {role} cascade; drop role {role}")
 
@@ -163,7 +164,7 @@ def test_a_role_that_cannot_apply_a_revision_is_told_the_remedy(as_app, later_re
     with later_release(revision), pytest.raises(StorageError, match="cannot upgrade") as caught:
         open_once(as_app)
     assert "`bunqueue-py upgrade` with the role that owns" in str(caught.value)
-    assert schema_module.stored_level(as_app) == NOW
+    assert stored_level(as_app) == NOW
 
 
 def test_repairing_a_renamed_schema_keeps_newer_functions(
@@ -174,7 +175,7 @@ def test_repairing_a_renamed_schema_keeps_newer_functions(
     sql(f"alter schema {schema}_before rename to {schema}")
     with QueueManager(storage, background=False) as older:
         run_a_job(older)
-    assert (schema_module.stored_level(storage), has_later_functions(sql, schema)) == (NEXT, True)
+    assert (stored_level(storage), has_later_functions(sql, schema)) == (NEXT, True)
     assert value(sql, f"select {schema}.next_due()") == 1
 
 
@@ -202,7 +203,7 @@ def test_a_long_transaction_delays_the_upgrade_and_not_the_queue(
         other.execute(statement.format(schema, schema))
         with pytest.raises(StorageError, match=rf"cannot be upgraded now: .* holds .*{named}"):
             open_once(PostgresStorage(address, schema=schema, timeout=1))
-        assert schema_module.stored_level(storage) == NOW
+        assert stored_level(storage) == NOW
         opening = pool.submit(open_once, storage)
         until(lambda: value(sql, waiting), "the upgrade waits for its lock")
         for _ in range(5):
@@ -210,7 +211,7 @@ def test_a_long_transaction_delays_the_upgrade_and_not_the_queue(
         assert not opening.done()
         other.rollback()
         opening.result(TIMEOUT)
-    assert schema_module.stored_level(storage) == NEXT
+    assert stored_level(storage) == NEXT
     invalid = f"select count(*) from pg_index where indrelid = '{schema}.job'::regclass "
     assert value(sql, invalid + "and not indisvalid") == 0
 
@@ -223,7 +224,7 @@ def test_a_revision_of_functions_waits_for_no_open_transaction(
         with running.joining(other):
             running.push("q", custom_id="held")
         open_once(storage)
-    assert schema_module.stored_level(storage) == NEXT
+    assert stored_level(storage) == NEXT
 
 
 def test_several_processes_apply_a_revision_once(running, storage, later_release, caplog):
@@ -259,10 +260,10 @@ def test_an_upgrade_that_is_killed_during_an_index_build_can_be_repeated(
             finally:
                 process.kill()
         run_a_job(running)
-        assert schema_module.stored_level(storage) == NOW
+        assert stored_level(storage) == NOW
     with later_release(TABLE + INDEX):
         open_once(storage)
-    assert schema_module.stored_level(storage) == NEXT
+    assert stored_level(storage) == NEXT
     assert value(sql, f"select indisvalid {index}")
 
 
