@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
 from bunqueue_py._util.durations import to_ms
@@ -275,9 +275,9 @@ def remove_jobs(args: Namespace) -> int:
 
 def cancel_jobs(args: Namespace) -> int:
     def cancel(job: Job) -> bool:
-        manager: Any = job._manager
+        manager = cast(BaseManager, job._manager)
         try:
-            is_cancelled: bool = manager.cancel(job, args.reason or "from the command line")
+            is_cancelled = manager.cancel(job, args.reason or "from the command line")
         except JobStateError:
             return job.discard()
         if not is_cancelled:

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import inspect
 import json
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from typing import Any
 
 from bunqueue_py.errors import DelayJob, RateLimited, RunEnded, WaitForChildren
+from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.failure import members_of
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan
@@ -35,6 +36,7 @@ except ImportError as error:
     ) from error
 
 SYSTEM = "bunqueue_py"
+_AddsJobs = Callable[..., list[Job]]
 
 
 def instrument(manager: Any, provider: Any) -> None:
@@ -48,7 +50,7 @@ def instrument(manager: Any, provider: Any) -> None:
     manager._tracing = Tracing(_HandlerTracer(tracer), f"{__name__}:in_process", _current_context)
 
 
-def _attributes(queue: Any, operation: str, kind: str) -> dict[str, Any]:
+def _attributes(queue: object, operation: str, kind: str) -> dict[str, Any]:
     return {
         "messaging.system": SYSTEM,
         "messaging.operation.name": operation,
@@ -69,7 +71,7 @@ def _current_context() -> str | None:
 
 
 @contextmanager
-def _add_span(tracer: Tracer, queue: Any, what: str = "add") -> Iterator[Span]:
+def _add_span(tracer: Tracer, queue: object, what: str = "add") -> Iterator[Span]:
     """The span of a call that adds jobs to the queue."""
     attributes = _attributes(queue, "add", "send")
     name = f"{what} {attributes['messaging.destination.name']}"
@@ -90,9 +92,9 @@ def _error_type(error: BaseException) -> str:
 
 
 def _traced_push(
-    tracer: Tracer, call: Callable[..., Any], in_transaction: Callable[[], object]
-) -> Callable[..., Any]:
-    def push(queue: Any, data: Any = None, *, name: str = "default", **options: Any) -> Any:
+    tracer: Tracer, call: Callable[..., Job], in_transaction: Callable[[], object]
+) -> Callable[..., Job]:
+    def push(queue: object, data: Any = None, *, name: str = "default", **options: Any) -> Job:
         with _add_span(tracer, queue) as span:
             context = _current_context()
             if context is not None:
@@ -108,8 +110,8 @@ def _traced_push(
     return push
 
 
-def _traced_push_batch(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
-    def push_batch(queue: Any, specs: Iterable[Any]) -> Any:
+def _traced_push_batch(tracer: Tracer, call: _AddsJobs) -> _AddsJobs:
+    def push_batch(queue: object, specs: Iterable[object]) -> list[Job]:
         with _add_span(tracer, queue) as span:
             context = _current_context()
             if context is not None and hasattr(specs, "__iter__") and not isinstance(specs, str):
@@ -121,7 +123,7 @@ def _traced_push_batch(tracer: Tracer, call: Callable[..., Any]) -> Callable[...
     return push_batch
 
 
-def _with_trace(spec: Any, context: str) -> Any:
+def _with_trace(spec: object, context: str) -> object:
     # push_batch itself refuses what is no spec, and says which one
     if isinstance(spec, JobSpec):
         traced = JobSpec(spec.name, spec.data)
@@ -135,8 +137,8 @@ def _with_trace(spec: Any, context: str) -> Any:
     return spec
 
 
-def _traced_add_flows(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
-    def add_flows(plan: FlowPlan, *, chain: bool = False) -> Any:
+def _traced_add_flows(tracer: Tracer, call: _AddsJobs) -> _AddsJobs:
+    def add_flows(plan: FlowPlan, *, chain: bool = False) -> list[Job]:
         if not len(plan):
             return call(plan, chain=chain)
         # the last node is the root of the last flow, or the end of the chain
@@ -152,8 +154,8 @@ def _traced_add_flows(tracer: Tracer, call: Callable[..., Any]) -> Callable[...,
     return add_flows
 
 
-def _traced_add_child(tracer: Tracer, call: Callable[..., Any]) -> Callable[..., Any]:
-    def add_child(job: Any, node: Any, **options: Any) -> Any:
+def _traced_add_child(tracer: Tracer, call: Callable[..., Job]) -> Callable[..., Job]:
+    def add_child(job: Job | str, node: object, **options: Any) -> Job:
         if not isinstance(node, FlowNode):
             return call(job, node)  # it refuses the node
         with _add_span(tracer, node.queue) as span:
@@ -196,13 +198,13 @@ class _HandlerTracer:
     def __call__(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
         if is_function(inspect.iscoroutinefunction, handler):
 
-            async def serve(job: Any) -> Any:
+            async def serve(job: Job | Sequence[Job]) -> Any:
                 return await self._run(handler, job)
 
             return serve
         return lambda job: self._run(handler, job)
 
-    def _run(self, handler: Callable[[Any], Any], job: Any) -> Any:
+    def _run(self, handler: Callable[[Any], Any], job: Job | Sequence[Job]) -> Any:
         span = self._begin(job)
         token = otel_context.attach(trace.set_span_in_context(span))
         try:
@@ -229,10 +231,10 @@ class _HandlerTracer:
         _end(span, None)
         return value
 
-    def _begin(self, job_or_batch: Any) -> Span:
+    def _begin(self, job_or_batch: Job | Sequence[Job]) -> Span:
         """Starts the span of a run. The run of a batch has no parent, since a span can have only
         one; it links to the spans in which its jobs were added."""
-        jobs = list(job_or_batch) if isinstance(job_or_batch, (list, tuple)) else [job_or_batch]
+        jobs = job_or_batch if isinstance(job_or_batch, Sequence) else [job_or_batch]
         job = jobs[0]
         attributes = _attributes(job.queue, "process", "process")
         parent, links = None, []
@@ -251,7 +253,7 @@ class _HandlerTracer:
         )
 
 
-def _context_of(job: Any) -> Context:
+def _context_of(job: Job) -> Context:
     """The trace context in which the job was added; an empty one if that was not traced."""
     extras = job._extras
     if extras is not None and extras.trace is not None:
@@ -267,7 +269,7 @@ def in_process(handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
     the worker has started for it, so its own spans become children of that. Nothing is traced there
     unless the application has set a provider in that process."""
 
-    def call(job_or_batch: Any) -> Any:
+    def call(job_or_batch: Job | list[Job]) -> Any:
         context = _context_of(job_or_batch[0] if isinstance(job_or_batch, list) else job_or_batch)
         token = otel_context.attach(context)
         try:

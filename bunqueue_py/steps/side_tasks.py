@@ -9,19 +9,22 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.steps import HANDLER_TASK, RunNote, Suspension
 
+if TYPE_CHECKING:
+    from asyncio import Future, Task
 
-def _current_task() -> Any:
+
+def _current_task() -> Task[Any] | None:
     # Look asyncio up in `sys.modules`, so that a program without coroutines never imports it.
     find_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
     return sys.modules["asyncio"].current_task() if find_loop and find_loop() else None
 
 
-def _handler_on_loop_of(task: Any) -> Any:
+def _handler_on_loop_of(task: Task[Any]) -> Task[Any] | None:
     """The handler's task if it runs on the same event loop as `task`, otherwise `None`."""
     handler = HANDLER_TASK.get()
     return handler if handler is not None and handler.get_loop() is task.get_loop() else None
@@ -44,11 +47,11 @@ def race_error(name: str) -> UnrecoverableError:
     )
 
 
-def _races(waiter: Any, task: Any) -> bool:
+def _races(waiter: Task[Any], task: Task[Any]) -> bool:
     """Whether `waiter` is in an `asyncio.wait(FIRST_COMPLETED)` for `task` and other tasks."""
     import asyncio
 
-    coroutine = waiter.get_coro()
+    coroutine: Any = waiter.get_coro()
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         if frame.f_code is asyncio.wait.__code__:
             given = frame.f_locals
@@ -60,9 +63,9 @@ def _races(waiter: Any, task: Any) -> bool:
 
 def is_in_race() -> bool:
     """Whether the handler is in an `asyncio.wait(FIRST_COMPLETED)` for the caller's task."""
-    task = _current_task()
-    handler = None if task is None else _handler_on_loop_of(task)
-    return handler is not None and handler is not task and _races(handler, task)
+    if (task := _current_task()) is None or (handler := _handler_on_loop_of(task)) is None:
+        return False
+    return handler is not task and _races(handler, task)
 
 
 def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
@@ -90,7 +93,7 @@ def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
     task.add_done_callback(stop)
 
 
-def _would_go_on(handler: Any, awaited: Any) -> bool:
+def _would_go_on(handler: Task[Any], awaited: Future[Any] | None) -> bool:
     """Whether the handler still waits for the future `awaited`, and no exception is on its way."""
     if (
         getattr(handler, "_fut_waiter", None) is not awaited

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.events import JobEvent, RawEvent
 from bunqueue_py.model.rows import CUSTOM_ID, DATA, DEDUP, EXTRAS, NAME, OPTIONS, QUEUE, SEQ
 
@@ -200,7 +200,7 @@ class JobHistory:
     job's chunk. All but the newest chunks are packed, and never repacked: later versions of their
     jobs are kept in `_later`."""
 
-    def __init__(self, manager: Callable[[], Any]) -> None:
+    def __init__(self, manager: Callable[[], RunManager]) -> None:
         self._manager = manager
         self._unpacked_chunks: dict[str, dict[str, Job]] = {}
         self._packed: dict[str, bytes | dict[str, Job]] = {}

@@ -11,11 +11,12 @@ from dataclasses import replace
 from fnmatch import translate
 from functools import cached_property, partial
 from json.encoder import encode_basestring
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from bunqueue_py._util.display import HIDDEN, as_json_value, with_error_type
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError, JobNotFoundError, SerializationError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded
@@ -157,9 +158,9 @@ class RedactedJob:
 
     @cached_property
     def _steps(self) -> list[tuple[StepRow, _Payload]]:
-        manager: Any = self._job._manager
+        manager = cast(BaseManager, self._job._manager)
         try:
-            rows: list[StepRow] = manager._engine.read_steps(self.id)
+            rows = manager._engine.read_steps(self.id)
         except JobNotFoundError:
             return []
         read = partial(value_of, decode=manager.decode)

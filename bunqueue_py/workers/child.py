@@ -409,7 +409,7 @@ class ProcessSettings(NamedTuple):
     `instrument`: the path of a function that wraps the handler, for tracing; or `None`.
     `hooks`: their import paths. `applies_max_age`: see `django_support.py`."""
 
-    handler: Any
+    handler: str | list[tuple[str, str]]
     serializer: list[Any]
     max_bytes: int
     takes_batches: bool

@@ -16,6 +16,7 @@ from inspect import iscoroutinefunction
 from typing import Any
 
 from bunqueue_py._util.sync import running_loop
+from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.import_path import Handler
@@ -63,7 +64,7 @@ def closing_connections(handler: Any, coroutines: bool = True) -> Any:
     if is_function(iscoroutinefunction, handler):
         return _around_coroutine(handler) if coroutines else handler
 
-    def call(job: Any) -> Any:
+    def call(job: Job | list[Job]) -> Any:
         close_connections(applies_max_age.is_set())
         try:
             return handler(job)
@@ -98,7 +99,7 @@ def _around_coroutine(handler: Handler) -> Handler:
             with suppress(RuntimeError):  # Python has shut down its thread pools.
                 await import_module("asgiref.sync").sync_to_async(close_on_thread)()
 
-    async def call(job: Any) -> Any:
+    async def call(job: Job | list[Job]) -> Any:
         _async_runs.add(run := object())
         try:
             await close()

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Any
 
 from bunqueue_py.errors import BunqueueError, UnrecoverableError
+from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.handler_options import (
     Hook,
@@ -33,7 +34,7 @@ def with_hooks(handler: Any, hooks: Sequence[Hook]) -> Any:
 
 
 def _around_function(handler: Handler, hooks: Sequence[Hook]) -> Handler:
-    def call(job: Any) -> Any:
+    def call(job: Job | list[Job]) -> Any:
         returned = _Returned()
         with ExitStack() as entered:
             for hook in hooks:
@@ -53,7 +54,7 @@ def _around_function(handler: Handler, hooks: Sequence[Hook]) -> Handler:
 def _around_coroutine(handler: Handler, hooks: Sequence[Hook]) -> Handler:
     kinds = [(hook, is_async_hook(hook)) for hook in hooks]
 
-    async def call(job: Any) -> Any:
+    async def call(job: Job | list[Job]) -> Any:
         returned = _Returned()
         async with AsyncExitStack() as entered:
             for hook, is_async in kinds:
@@ -77,7 +78,7 @@ class _Returned:
 class _HookRun:
     """Like `contextmanager`, but the hook cannot swallow an exception, and its errors name it."""
 
-    def __init__(self, hook: Hook, job: Any, returned: _Returned) -> None:
+    def __init__(self, hook: Hook, job: Job | list[Job], returned: _Returned) -> None:
         self._hook, self._returned = hook, returned
         self._generator: Any = hook(job)
 

@@ -599,7 +599,7 @@ class _KillAtExit:
                 child.kill(CLOSING)
 
 
-def _handler_paths(handler: Any) -> Any:
+def _handler_paths(handler: Any) -> str | list[tuple[str, str]]:
     """See `ProcessSettings.handler`. Raises `ValidationError` for a function that a process cannot
     import."""
     if isinstance(handler, Mapping):
