@@ -95,5 +95,5 @@ def as_json_value(value: Any, hides: Callable[[str], object] | None = None, dept
         }
     if isinstance(value, (list, tuple, set, frozenset)) and depth < MAX_DEPTH:
         return [as_json_value(part, hides, depth + 1) for part in value]
-    # its repr may show what is to be hidden
+    # The object's repr could show a value that must be hidden.
     return f"<{type(value).__name__}>" if hides else repr(value)

@@ -272,10 +272,8 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
 
 
 def _decoded_error(blob: bytes, serializer: Serializer) -> BaseException | None:
-    if not blob:
-        return None
     try:
-        error = serializer.loads(blob)
+        error = serializer.loads(blob) if blob else None
     except Exception:  # the exception's class may raise anything
         return None
     return error if issubclass(type(error), BaseException) else None

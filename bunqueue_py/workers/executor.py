@@ -6,7 +6,7 @@ from __future__ import annotations
 import sys
 import threading
 from collections import OrderedDict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -422,7 +422,7 @@ class Executor:
                 )
             )
 
-    def _requeue(self, jobs: Sequence[Job]) -> None:
+    def _requeue(self, jobs: Iterable[Job]) -> None:
         """Requeues started jobs. That does not count as an attempt."""
         for job in jobs:
             self._send_or_keep([job], partial(self._release_run, job))

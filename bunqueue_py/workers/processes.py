@@ -156,7 +156,7 @@ class ChildProcess:
             with socket.socket(fileno=os.dup(self._pipe.fileno())) as end:
                 end.shutdown(socket.SHUT_RDWR)
         except (OSError, ValueError):
-            pass  # closed already
+            pass  # The pipe is closed already.
 
     def kill(self, reason: str) -> None:
         """Kills the process."""
@@ -324,7 +324,7 @@ class ProcessExecutor(ThreadExecutor):
         self._deaths = 0
         #: by slot: when its process will be killed, unless the run with that token has ended
         self._kill_at: dict[Slot, tuple[int, str]] = {}
-        self._at_exit = _KillAtExit(self)
+        self._at_exit = partial(_kill_at_exit, weakref.ref(self))
 
     def start(self) -> None:
         """Starts a thread for each slot, which starts its process."""
@@ -580,23 +580,15 @@ class ProcessExecutor(ThreadExecutor):
         return renewed, due
 
 
-class _KillAtExit:
-    """Called by `atexit` if a worker was not closed: kills its processes. Otherwise multiprocessing
-    would wait for them."""
-
-    def __init__(self, executor: ProcessExecutor) -> None:
-        self._executor = weakref.ref(executor)
-
-    def __call__(self) -> None:
-        executor = self._executor()
-        if executor is not None:
-            try:
-                executor.stop()
-                executor.shut_down(executor._engine.clock.timeline_ms() + AT_EXIT_MS)
-            except ManagerClosedError:
-                pass
-            for child in list(executor._children.values()):
-                child.kill(CLOSING)
+def _kill_at_exit(reference: weakref.ref[ProcessExecutor]) -> None:
+    """Kills the processes of an unclosed worker. Otherwise multiprocessing would wait for them."""
+    executor = reference()
+    if executor is not None:
+        with contextlib.suppress(ManagerClosedError):
+            executor.stop()
+            executor.shut_down(executor._engine.clock.timeline_ms() + AT_EXIT_MS)
+        for child in list(executor._children.values()):
+            child.kill(CLOSING)
 
 
 def _handler_paths(handler: Any) -> str | list[tuple[str, str]]:
@@ -636,7 +628,7 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
         # Check the process first, so that no job appears to have started without one.
         if not self._ensure_child(slot):
-            self._requeue_unfinished(slot)
+            self._requeue(self._take_unfinished(slot))
             return
         child = self._children[slot]
         slot.current = jobs[0]
@@ -656,12 +648,6 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
             self._kill_at.pop(slot, None)
             slot.current = None
         self._finish_batch(slot, jobs, outcomes)
-
-    def _requeue_unfinished(self, slot: Slot) -> None:
-        unfinished = self._unfinished[slot]
-        for token, job in unfinished.copy().items():
-            if unfinished.pop(token, None) is not None:
-                self._requeue([job])
 
     def _tokens(self, slot: Slot) -> list[str]:
         return [] if slot.current is None else list(self._unfinished[slot].copy())

@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -584,11 +584,9 @@ class ThreadExecutor(Executor):
         """Requeues the jobs that the slot has not started. It uses one call, so that no other
         worker gets a later job before an earlier one is back."""
         unstarted = []
-        while slot.prefetched:
-            try:
+        with suppress(IndexError):  # The slot's thread may take the last job.
+            while slot.prefetched:
                 unstarted.append(slot.prefetched.pop())
-            except IndexError:  # the slot took the last one
-                break
         if unstarted:
             items = [(job.id, job.token) for job in unstarted]
             send = (
@@ -789,12 +787,12 @@ class ThreadBatchExecutor(ThreadExecutor):
         """Requeues the jobs of a handler that did not return in time, and returns their ids."""
         self._resend_at_close()
         self._flush(slot)
-        requeued = []
-        unfinished = self._unfinished[slot]
-        for token, job in unfinished.copy().items():
-            if unfinished.pop(token, None) is not None and self._engine.release(job.id, token, 0):
-                requeued.append(job.id)
-        return requeued
+        jobs = self._take_unfinished(slot)
+        return [job.id for job in jobs if self._engine.release(job.id, job.token, 0)]
+
+    def _take_unfinished(self, slot: Slot) -> Iterator[Job]:
+        jobs = self._unfinished[slot]
+        return (job for token, job in jobs.copy().items() if jobs.pop(token, None) is not None)
 
     def _held_jobs(self) -> list[tuple[str, str | None]]:
         return [(job.id, job.token) for job in self._started_jobs()] + self._unacked_jobs()
