@@ -610,8 +610,7 @@ class AsyncExecutor(Executor):
     def _flush(self) -> None:
         batch, self._unacked = self._unacked, []
         if batch:
-            # The loop must not block on a full journal. The next claim waits for the commit
-            # instead.
+            # A full journal must not block the loop, so the next claim waits for it instead.
             with without_waiting():
                 self._ack(batch)
             self._changed.set()

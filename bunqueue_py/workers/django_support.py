@@ -93,8 +93,7 @@ def _around_coroutine(handler: Handler) -> Handler:
             known = found
 
     async def close() -> None:
-        # The thread of `sync_to_async` may be busy, so use it only if a connection may need
-        # closing.
+        # The thread of `sync_to_async` may be busy, so wait for it only when necessary.
         if _has_connections() and (known is None or _maybe_stale(known, by_age())):
             with suppress(RuntimeError):  # Python has shut down its thread pools.
                 await import_module("asgiref.sync").sync_to_async(close_on_thread)()

@@ -168,8 +168,7 @@ class ExecutorStatus:
 
     @property
     def last_seen_ms(self) -> int:
-        # With long intervals between heartbeats, report a later time, or the worker would seem
-        # stale.
+        # The last heartbeat, or later if heartbeats are so rare that the worker would seem stale.
         return self.next_beat_ms - self._beat_ms
 
     def running(self) -> list[RunningHandler]:

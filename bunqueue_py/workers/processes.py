@@ -85,8 +85,7 @@ class ChildProcess:
             self._pipe.close()
             raise
         finally:
-            # The child must hold the only copy of its end, so that its death causes EOF on the
-            # pipe.
+            # Close our copy of the child's end, or the child's death would cause no EOF.
             child_end.close()
 
     @property
@@ -138,8 +137,7 @@ class ChildProcess:
     def receive(self) -> Message:
         """Waits for the next message. Raises `EOFError` if the process has died."""
         try:
-            # Poll, because the child's death causes no EOF while a fork of the child holds the
-            # pipe.
+            # The child's death causes no EOF while one of its forks holds the pipe, so poll.
             while not self._pipe.poll(_CHECK_S):
                 if not self.is_alive and not self._pipe.poll():
                     raise EOFError
@@ -181,8 +179,7 @@ class ChildProcess:
         self.close()
 
     def _join(self, seconds: float) -> None:
-        """Waits for the child to exit. It polls, because one long `Process.join` would also wait
-        for the processes that the child has forked."""
+        """Polls until the child exits. One long `Process.join` would also wait for its forks."""
         for _ in range(round(seconds / _JOIN_STEP_S)):
             self._process.join(_JOIN_STEP_S)
             if not self._process.is_alive():
@@ -190,9 +187,9 @@ class ChildProcess:
 
 
 Reply = tuple[list[Any], bytes]
-"""The values and the blob of a reply. The values are `[True, result]` for a plain result, `[True]`
-for a result in the blob, `[True, *packed]` for the result of `pack_value`, and `[False, class name,
-text]` for an error."""
+"""The values and the blob of a reply. The values are `[True, result]`, `[True]` for a result in the
+blob, `[True, *packed]` for a result of `pack_value`, or `[False, class name, text]` for an
+error."""
 
 
 def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Reply | None:

@@ -571,8 +571,7 @@ class ThreadExecutor(Executor):
             self._acking[id(batch)] = batch
             outcomes, problem = self._send_acks(batch)
         except BaseException:
-            # The handlers have done their work, so keep these acks and send them with the next
-            # ones.
+            # The handlers have done their work, so keep these acks for the next call.
             unacked.extendleft(reversed(batch))
             self._engine.beat_at(self.status.next_beat_ms)
             raise

@@ -460,8 +460,7 @@ class Worker(Emitter[WorkerEvent]):
         with fail_fast():
             returned = self._note_unfinished(self._executor.shut_down(deadline))
         if returned and not self._executor.runs_caller:
-            # If a handler still runs, it needs heartbeats, and the last thread calls `_finish`
-            # later.
+            # While a handler runs, it needs heartbeats. Its thread then calls `_finish` later.
             self._finish()
             remaining = None if deadline is None else max(0, deadline - now()) / 1000
             self._listeners.close(remaining)
@@ -488,9 +487,8 @@ class Worker(Emitter[WorkerEvent]):
         return returned
 
     def _finish(self) -> None:
-        """Called once no handler runs any more. Stops the heartbeats, and tells the listeners'
-        thread to end after the buffered events. Does not join that thread, because a listener may
-        be waiting for the calling thread."""
+        """Called when the last handler has ended. Stops the heartbeats and the listeners' thread.
+        It does not join that thread, because a listener may be waiting for the calling thread."""
         with self._lock:
             if self._ended.is_set():
                 return
@@ -563,8 +561,7 @@ def _make_executor(
     """Returns an executor for that handler. Raises `ValidationError` for incompatible options."""
     options, harness_executor = setup.options, setup.engine.executor_class
     _check_combination(options, checked, in_harness=harness_executor is not None)
-    # A worker process adds the hooks itself. They are added here too, to refuse unsuitable ones
-    # early.
+    # A worker process adds the hooks itself. Adding them here too refuses unsuitable ones early.
     wrapped = with_hooks(handler, options.hooks)
     # The virtual clock of the Harness would advance while a coroutine waits for Django's thread.
     wrapped = closing_connections(wrapped, coroutines=harness_executor is None)
