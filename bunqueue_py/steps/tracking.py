@@ -16,9 +16,9 @@ A stored failure raises `StepFailedError` and enters `failed`. If that error mak
 letter, a retry runs the steps in `failed` again. But if the handler calls another step, that step
 may compensate for the failures, so they move to `handled` and stay stored.
 
-`ending` is the first wait, misuse or interruption of the run. It is set once, the worker reports it
-whatever the handler does afterwards, and no step begins after it. `is_unwinding` is set when a call
-first raises because of `ending`, so that the handler's task is cancelled at most once.
+`ending` is the first wait, misuse or interruption of the run. The worker reports it whatever the
+handler does afterwards, and no step begins after it. `is_unwinding` is set when a call first raises
+because of `ending`, so that the handler's task is cancelled at most once.
 
 `on_idle` is set when a coroutine handler has raised. The steps `in_progress` may then finish, but
 only they and the hooks may call further steps.
@@ -128,9 +128,8 @@ class StepRun(RunNote):
         return [key for key, other in self.unstored.copy().items() if other is error]
 
     def running_steps(self) -> list[StepCall]:
-        return [
-            call for call in list(self.in_progress) if self.rows is None or not call.is_finished
-        ]
+        calls = list(self.in_progress)
+        return calls if self.rows is None else [call for call in calls if not call.is_finished]
 
     async def finish_steps(self) -> None:
         import asyncio
@@ -292,7 +291,7 @@ class StepCall:
     def _note_outcome(self, error: BaseException | None) -> None:
         _UNSTORED.set(None if error is None else self)
         run = self.run
-        # This call was another try, so the exception of the previous try no longer matters.
+        # If this call was another try, the exception of the previous try no longer matters.
         for key in run.steps_that_raised(run.unstored.get(self.key)):
             run.unstored.pop(key, None)
         if error is not None:

@@ -206,9 +206,7 @@ class AsyncExecutor(Executor):
             return Shutdown([], all_returned=True)
         if self.runs_caller:
             self._call_soon(lambda: self._shut_down_in_background(deadline))
-            return Shutdown(
-                [], all_returned=all(call.returned for call in self._running_calls.copy())
-            )
+            return Shutdown([], all(call.returned for call in self._running_calls.copy()))
         if self._loop_is_stuck:
             self._abort()
             return Shutdown(self._requeued, all_returned=not self._requeued)

@@ -105,11 +105,9 @@ class ChildProcess:
     def count_runs(self, runs: int, memory_mib: int | None, recycle: Recycle) -> None:
         """Adds finished runs, and decides whether the process must be replaced."""
         self.runs += runs
-        max_mib = recycle.memory_mib
+        max_runs, max_mib = recycle.jobs, recycle.memory_mib
         is_too_large = max_mib is not None and memory_mib is not None and memory_mib > max_mib
-        self.needs_recycling = is_too_large or (
-            recycle.jobs is not None and self.runs >= recycle.jobs
-        )
+        self.needs_recycling = is_too_large or (max_runs is not None and self.runs >= max_runs)
 
     def send(self, kind: str, values: list[Any], blob: bytes = b"") -> bool:
         """Sends a message. Returns False if the process has died; the next `receive` raises

@@ -516,7 +516,7 @@ class ThreadExecutor(Executor):
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
             elif job._row[OPTIONS].durable:
-                # Ack at once. From `unacked`, the heartbeat thread might send it and wait for disk.
+                # Ack it here, because the heartbeat thread must never wait for a durable ack.
                 self._flush(slot, (job, data))
             elif self._shared.jobs or self._shared.acks:
                 self._share_ack(slot, (job, data))
