@@ -11,7 +11,9 @@ from itertools import count
 from typing import Any, TypeVar
 
 from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock
+from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine, ManagedWorker, WaitHandle
+from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.context import Context, encode
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
@@ -27,18 +29,12 @@ HOST = socket.gethostname()
 _log = logging.getLogger("bunqueue_py.manager")
 
 
-class EngineBase(Engine):
-    """Manages the threads, workers and listeners of an `Engine`."""
+class EngineThreads(Engine):
+    """The threads that serve the workers and coroutines of this process."""
 
-    #: how a maintenance task or heartbeat that has failed is retried
-    retry: RetryPolicy
-
-    def __init__(self, context: Context, *, threaded: bool) -> None:
-        self.context, clock = context, context.clock
-        self.loop = TaskLoop("scheduler", clock, context.alarm, threaded=threaded)
-        self.beats = TaskLoop("beat", clock, context.beat, threaded=threaded)
-        self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
-        self._worker_ids = count(1)
+    def __init__(self, clock: Clock, beat_alarm: Alarm, *, threaded: bool) -> None:
+        self.beat_alarm = beat_alarm
+        self.beats = TaskLoop("beat", clock, beat_alarm, threaded=threaded)
         #: the thread that wakes event loops, since a thread that holds a lock may not do that
         self._loop_waker = Mailbox("loop-waker", lambda call: call(), clock.timeline_ms)
         self._loop_waker_runs = False
@@ -47,6 +43,39 @@ class EngineBase(Engine):
         self._threads = ThreadPool()
         self.clock = clock
         self.runs_threads = threaded
+
+    def _seconds_left(self, deadline: int | None) -> float | None:
+        return None if deadline is None else max(0, deadline - self.clock.timeline_ms()) / 1000
+
+    def start_loop_waker(self) -> None:
+        with self._loop_waker_lock:
+            if not self._loop_waker_runs and self.runs_threads:
+                self._loop_waker_runs = True
+                self._loop_waker.start()
+
+    def post(self, fn: Callable[[], None]) -> None:
+        self._loop_waker.offer(fn)
+
+    async def off_loop(self, fn: Callable[[], _T]) -> _T:
+        return await self._threads(fn)
+
+    def beat_at(self, due_ms: int) -> None:
+        if due_ms < self.beat_alarm.due_ms:
+            self.beat_alarm.set(due_ms)
+
+
+class EngineBase(EngineThreads):
+    """Adds the maintenance tasks, workers and listeners of an engine that has a `Context`."""
+
+    #: how a maintenance task or heartbeat that has failed is retried
+    retry: RetryPolicy
+
+    def __init__(self, context: Context, *, threaded: bool) -> None:
+        super().__init__(context.clock, context.beat, threaded=threaded)
+        self.context = context
+        self.loop = TaskLoop("scheduler", context.clock, context.alarm, threaded=threaded)
+        self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
+        self._worker_ids = count(1)
         self.decode = context.loads
 
     @abstractmethod
@@ -68,9 +97,6 @@ class EngineBase(Engine):
     def run_pending(self) -> int:
         self.check_open()
         return self._run_tasks() + self.deliver_events() + self._send_webhooks()
-
-    def _seconds_left(self, deadline: int | None) -> float | None:
-        return None if deadline is None else max(0, deadline - self.clock.timeline_ms()) / 1000
 
     def _close_listeners(self, timeout: float | None) -> bool:
         """Delivers the buffered events, then ends the listeners' threads."""
@@ -109,18 +135,6 @@ class EngineBase(Engine):
     def async_handle(self, group: GroupChoice = ANY) -> LoopWaiter:
         self.start_loop_waker()
         return LoopWaiter(self.post, group)
-
-    def start_loop_waker(self) -> None:
-        with self._loop_waker_lock:
-            if not self._loop_waker_runs and self.runs_threads:
-                self._loop_waker_runs = True
-                self._loop_waker.start()
-
-    def post(self, fn: Callable[[], None]) -> None:
-        self._loop_waker.offer(fn)
-
-    async def off_loop(self, fn: Callable[[], _T]) -> _T:
-        return await self._threads(fn)
 
     @property
     def worker_id_prefix(self) -> str:
@@ -172,10 +186,6 @@ class EngineBase(Engine):
 
     def report_workers(self) -> None:
         """The statuses are read when they are needed, or reported at regular intervals."""
-
-    def beat_at(self, due_ms: int) -> None:
-        if due_ms < self.context.beat.due_ms:
-            self.context.beat.set(due_ms)
 
     def warn_of_inherited_workers(self) -> None:
         """Called in a forked child."""

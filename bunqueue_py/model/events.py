@@ -522,7 +522,7 @@ class DirectMailbox(Mailbox):
     That happens under the locks of the caller, so `take` must not block.
     """
 
-    def __init__(self, take: Callable[[Any], None]) -> None:
+    def __init__(self, take: Callable[[Any], object]) -> None:
         super().__init__("direct", take, lambda: 0)
         self._take = take
 

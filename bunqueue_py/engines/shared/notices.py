@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any
 
+from bunqueue_py.engines.shared.protocol import EventEmitted, Notice
 from bunqueue_py.model.events import DirectMailbox, Mailbox
 
 
@@ -14,19 +14,19 @@ class Notices(Mailbox):
     other notices are kept, because a caller or a worker waits for each of them."""
 
     def __init__(
-        self, name: str, send: Callable[[Any], object], timeline_ms: Callable[[], int]
+        self, name: str, send: Callable[[Notice], object], timeline_ms: Callable[[], int]
     ) -> None:
         super().__init__(name, send, timeline_ms)
         #: notices that were pushed out of the buffer, so they are older than all in it
-        self._overflow: deque[Any] = deque()
+        self._overflow: deque[Notice] = deque()
 
-    def offer(self, item: Any) -> bool:
+    def offer(self, item: Notice) -> bool:
         """See `Mailbox.offer`."""
         lost = False
         with self._lock:
             if len(self.items) >= self._most:
                 oldest = self.items.popleft()
-                if lost := oldest[0] == "event":
+                if lost := isinstance(oldest, EventEmitted):
                     self.lost += 1
                 else:
                     self._overflow.append(oldest)
@@ -51,11 +51,11 @@ class Notices(Mailbox):
 class Forwarder(DirectMailbox):
     """Hands the events of one listener to the notices for its process."""
 
-    def __init__(self, outgoing: Mailbox, take: Callable[[Any], None]) -> None:
-        super().__init__(take)
-        self._outgoing = outgoing
+    def __init__(self, notices: Notices, listener: int) -> None:
+        super().__init__(lambda event: notices.offer(EventEmitted(listener, event)))
+        self._notices = notices
 
     @property
     def buffer(self) -> Mailbox:
         """See `Inbox.buffer`."""
-        return self._outgoing
+        return self._notices

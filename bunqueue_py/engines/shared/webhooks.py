@@ -7,6 +7,7 @@ from typing import Any
 
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.calls import OwnerCalls
+from bunqueue_py.engines.shared.protocol import Request
 from bunqueue_py.model.webhooks import Webhook, WebhookTest
 
 
@@ -28,20 +29,19 @@ class RemoteWebhooks(Webhooks):
         headers: Mapping[str, str] | None = None,
     ) -> str:
         name = getattr(queue, "name", queue)
-        return str(self._calls.once("webhooks", "add", url, events, name, secret, headers))
+        return self._calls.once(Request(Webhooks.add, url, events, name, secret, headers))
 
     def list(self) -> list[Webhook]:
-        return [*self._calls.repeatable("webhooks", "list")]
+        return self._calls.repeatable(Request(Webhooks.list))
 
     def remove(self, hook_id: str | Webhook) -> bool:
-        return bool(self._calls.once("webhooks", "remove", hook_id))
+        return self._calls.once(Request(Webhooks.remove, hook_id))
 
     def enable(self, hook_id: str | Webhook) -> bool:
-        return bool(self._calls.once("webhooks", "enable", hook_id))
+        return self._calls.once(Request(Webhooks.enable, hook_id))
 
     def disable(self, hook_id: str | Webhook) -> bool:
-        return bool(self._calls.once("webhooks", "disable", hook_id))
+        return self._calls.once(Request(Webhooks.disable, hook_id))
 
     def test(self, hook_id: str | Webhook) -> WebhookTest:
-        result: WebhookTest = self._calls.repeatable("webhooks", "test", hook_id)
-        return result
+        return self._calls.repeatable(Request(Webhooks.test, hook_id))

@@ -26,9 +26,11 @@ from bunqueue_py import (
     StorageError,
 )
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
+from bunqueue_py.engines.shared.protocol import Request
 from bunqueue_py.engines.shared.takeover import Takeover
 from bunqueue_py.engines.shared.transport import Disconnected
 from bunqueue_py.storage.sqlite.writer import Writer
@@ -98,7 +100,7 @@ class Sharers:
 
     def tell(self) -> None:
         """Lets the owner's notices arrive."""
-        self.joined._engine.calls.link.peer.step()
+        self.joined._engine.calls.link.peer.notices.drain()
         self.joined.run_pending()
 
     def change_owner(self, config: ManagerConfig | None = None) -> None:
@@ -329,8 +331,8 @@ def test_an_owner_that_dies_while_listeners_are_registered_is_abandoned(sharers:
 
 def test_a_resent_ack_batch_reports_unknown_tokens_as_not_issued(sharers: Sharers) -> None:
     job, calls = sharers.joined.push("q", 1), sharers.joined._engine.calls
-    batch = ["ack_batch", [[(job.id, "of an earlier run", None)]], {}]
-    outcomes, _ = calls.ask(calls.link, "resend", "", "operation", *batch)
+    request = Request(Operations.ack_batch, [(job.id, "of an earlier run", None)])
+    outcomes, _ = calls._ask(calls.link, request, mode="resend")
     assert [outcome.reason for outcome in outcomes] == ["not_issued"]
 
 
