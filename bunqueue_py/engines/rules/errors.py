@@ -11,7 +11,9 @@ from bunqueue_py.errors import (
     JobStateError,
     LockError,
     ResultExpiredError,
+    SerializationError,
     StorageError,
+    ValidationError,
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import Failure, bounded
@@ -92,3 +94,11 @@ def bulk_add_error(
     if problem is not None:
         text += f", and: {problem}"
     return BulkAddError(text, accepted=jobs, index=index)
+
+
+def error_at(place: str, error: ValidationError | SerializationError | TypeError) -> Exception:
+    """The same error, with the place of the job in its batch or flow before the message."""
+    if isinstance(error, SerializationError):
+        return SerializationError(f"{place}: {error}", path=error.path)
+    kind = ValidationError if isinstance(error, ValidationError) else TypeError
+    return kind(f"{place}: {error}")

@@ -132,6 +132,10 @@ def describe_job(
         since = "" if started is None else f" for {_duration(now - started)}"
         attempt = record.attempts_made + 1
         return f"it has been active{since}, attempt {attempt} of {max_attempts(record)}"
+    return _describe_pending(record, job_state, now, wall)
+
+
+def _describe_pending(record: JobRecord, job_state: JobState, now: int, wall: int) -> str:
     step_state = record.extras and record.extras.step_state
     if job_state is JobState.DELAYED and step_state and step_state.awaits:
         (kind, name), left = step_state.awaits, _duration(record.run_at_ms - now)
@@ -182,30 +186,42 @@ def queue_obstacles(queue: QueueFacts, groups: Sequence[GroupFacts]) -> list[str
 
 
 def _obstacles(queue: QueueFacts, of_groups: list[str], *, is_ready: bool = True) -> list[str]:
-    obstacles, workers, now = [], queue.workers or (), queue.now
-    if queue.workers is not None and not workers and not queue.pulled:
+    obstacles = _describe_standstill(queue)
+    obstacles += _describe_limit("the queue", queue.limit, queue.now) + of_groups
+    running = [worker for worker in queue.workers or () if not worker.paused]
+    if not running:
+        return obstacles
+    with_room = [worker for worker in running if worker.busy < worker.concurrency]
+    obstacles += _describe_worker_limits(queue, with_room or running)
+    overdue = sum(worker.overdue for worker in running)
+    # Busy slots are normal, so they are not named beside a delay or another obstacle.
+    if not with_room and (overdue or (is_ready and not obstacles)):
+        obstacles.append(_describe_slots(running, overdue, queue.now))
+    return obstacles
+
+
+def _describe_standstill(queue: QueueFacts) -> list[str]:
+    """Whether the queue has no worker, and whether it or all its workers are paused."""
+    texts, workers = [], queue.workers
+    if workers is not None and not workers and not queue.pulled:
         text = f"no worker runs for queue {queue.name!r}"
         if queue.has_unstarted_worker:
             text += ", though one was made: start() it, or use it in a `with` block"
-        obstacles.append(text)
+        texts.append(text)
     if queue.paused:
-        obstacles.append(f"queue {queue.name!r} is paused")
+        texts.append(f"queue {queue.name!r} is paused")
     elif workers and all(worker.paused for worker in workers):
-        obstacles.append("its worker is paused" if len(workers) == 1 else "its workers are paused")
-    obstacles += _describe_limit("the queue", queue.limit, now) + of_groups
-    running = [worker for worker in workers if not worker.paused]
-    with_room = [worker for worker in running if worker.busy < worker.concurrency]
-    opens = [worker.opens_ms for worker in with_room or running]
-    if opens and None not in opens:
-        subject = "its worker is" if len(workers) == 1 else "its workers are"
-        wait = min(ms for ms in opens if ms is not None) - now
-        obstacles.append(f"{subject} limited, and nothing starts for {_duration(wait)}")
-    if running and not with_room:
-        overdue = sum(worker.overdue for worker in running)
-        # busy slots are normal, and not worth naming beside a delay or another obstacle
-        if overdue or (is_ready and not obstacles):
-            obstacles.append(_describe_slots(running, overdue, now))
-    return obstacles
+        texts.append("its worker is paused" if len(workers) == 1 else "its workers are paused")
+    return texts
+
+
+def _describe_worker_limits(queue: QueueFacts, candidates: Sequence[WorkerLoad]) -> list[str]:
+    """Whether each worker that could take the next job has reached its own rate limit."""
+    opens = [worker.opens_ms for worker in candidates if worker.opens_ms is not None]
+    if len(opens) < len(candidates):
+        return []
+    subject = "its worker is" if len(queue.workers or ()) == 1 else "its workers are"
+    return [f"{subject} limited, and nothing starts for {_duration(min(opens) - queue.now)}"]
 
 
 def _describe_slots(workers: Sequence[WorkerLoad], overdue: int, now: int) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from bunqueue_py.engines.rules.drafts import draft
+from bunqueue_py.engines.rules.errors import error_at
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import (
     SerializationError,
@@ -45,13 +46,8 @@ def draft_flow(context: Context, plan: FlowPlan) -> FlowDraft:
                 special.append(len(records))
             records.append(record)
             per_job_options.append(per_job or ONLY_NAMES)
-    except ValidationError as error:
-        raise ValidationError(f"{plan.path(len(records))}: {error}") from error
-    except SerializationError as error:
-        path = plan.path(len(records))
-        raise SerializationError(f"{path}: {error}", path=error.path) from error
-    except TypeError as error:
-        raise TypeError(f"{plan.path(len(records))}: {error}") from error
+    except (ValidationError, SerializationError, TypeError) as error:
+        raise error_at(plan.path(len(records)), error) from error
     return FlowDraft(plan, records, per_job_options, special)
 
 

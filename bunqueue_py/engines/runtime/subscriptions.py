@@ -5,14 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import count
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.model.events import EVENT_TYPES, EventMailbox, Inbox, Mailbox, RawEvent
 from bunqueue_py.model.webhooks import Webhook, WebhookSpec, checked_webhook
 
-Registration = tuple["str | None", "frozenset[str] | None", Inbox]
-"""The queue and the event types that a listener wants (`None`: all), and where its events go."""
+
+class Registration(NamedTuple):
+    """The queue and the event types that a listener wants (`None`: all), and its inbox."""
+
+    queue: str | None
+    types: frozenset[str] | None
+    inbox: Inbox
+
 
 Receiver = tuple["str | None", Callable[[RawEvent], bool]]
 """For one event type: the queue that a listener wants (`None`: all), and its `Inbox.offer`."""
@@ -68,7 +74,7 @@ class Subscriptions:
     ) -> Subscription | None:
         """Subscribes the mailbox to events of that queue and those types (`None`: all). Returns
         `None` if the manager is closed."""
-        registration = (queue, types, mailbox)
+        registration = Registration(queue, types, mailbox)
         return Subscription(self, registration) if self.replace(None, registration) else None
 
     def replace(self, old: Registration | None, new: Registration | None) -> bool:
@@ -83,7 +89,7 @@ class Subscriptions:
             entries = [new if entry is old else entry for entry in before]
             if old is None:
                 entries.append(new)
-            left = tuple(e for e in entries if e is not None and not e[2].is_abandoned)
+            left = tuple(e for e in entries if e is not None and not e.inbox.is_abandoned)
             # `lost` must not fall when a listener leaves
             gone, kept = _buffers(before), _buffers(left)
             self._lost_before += sum(box.lost for key, box in gone.items() if key not in kept)
@@ -101,7 +107,7 @@ class Subscriptions:
         # the checks need every event, whether or not there is a listener for its type
         by_type: dict[str, list[Registration]] = {kind: [] for kind in EVENT_TYPES if watched}
         for entry in registrations:
-            for kind in EVENT_TYPES if entry[1] is None else entry[1]:
+            for kind in EVENT_TYPES if entry.types is None else entry.types:
                 by_type.setdefault(kind, []).append(entry)
         receivers = {
             kind: tuple((queue, box.offer) for queue, _, box in wanted)
@@ -111,13 +117,8 @@ class Subscriptions:
             kind: self._publish_to_all(kind, wanted) for kind, wanted in receivers.items()
         }
         for kind, wanted in by_type.items():
-            if len(wanted) != 1 or self._touch_pending:
-                continue
-            queue, _, box = wanted[0]
-            if isinstance(box, EventMailbox):
-                publishers[kind] = _publish_to_one(kind, queue, box, publishers[kind])
-            elif isinstance(box, Mailbox) and box.keep is not None and queue is None:
-                publishers[kind] = _publish_unbounded(kind, box.keep)
+            if len(wanted) == 1 and not self._touch_pending:
+                publishers[kind] = _publish_directly(kind, wanted[0], publishers[kind])
         self.registrations = registrations
         # other threads read these without the lock: so each is replaced, never changed
         self._receivers: Mapping[str, tuple[Receiver, ...]] = receivers
@@ -205,8 +206,7 @@ class Subscription:
     def set_types(self, types: frozenset[str] | None) -> None:
         """Changes which event types the mailbox gets. For one thread at a time."""
         if self._registration is not None:
-            queue, _, mailbox = self._registration
-            changed = (queue, types, mailbox)
+            changed = self._registration._replace(types=types)
             if self._subscriptions.replace(self._registration, changed):
                 self._registration = changed
 
@@ -225,6 +225,16 @@ def _buffers(registrations: tuple[Registration, ...]) -> dict[int, Inbox]:
 def _wants_health(registration: Registration) -> bool:
     queue, types, inbox = registration
     return queue is None and (types is None or "health" in types) and inbox.buffer is not None
+
+
+def _publish_directly(kind: str, only: Registration, publish_to_all: Publisher) -> Publisher:
+    """The fastest publisher for an event type that has only one listener."""
+    box = only.inbox
+    if isinstance(box, EventMailbox):
+        return _publish_to_one(kind, only.queue, box, publish_to_all)
+    if isinstance(box, Mailbox) and box.keep is not None and only.queue is None:
+        return _publish_unbounded(kind, box.keep)
+    return publish_to_all
 
 
 def _publish_unbounded(kind: str, keep: Callable[[RawEvent], object]) -> Publisher:

@@ -478,7 +478,7 @@ MUTATIONS = (
     Mutation(
         "an abandoned iterator stays among the listeners",
         "engines/runtime/subscriptions.py",
-        r" and not e\[2\]\.is_abandoned",
+        r" and not e\.inbox\.is_abandoned",
         "",
         ("tests/contract/test_queue_events.py",),
     ),
