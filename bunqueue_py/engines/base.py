@@ -184,9 +184,6 @@ class EngineBase(EngineThreads):
             if entry.status is status:
                 self._worker_died(entry)
 
-    def report_workers(self) -> None:
-        """The statuses are read when they are needed, or reported at regular intervals."""
-
     def warn_of_inherited_workers(self) -> None:
         """Called in a forked child."""
         if self.attached():

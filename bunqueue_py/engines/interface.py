@@ -75,23 +75,21 @@ class Engine(Operations):
     def abort_open(self) -> None:
         """Ends an engine that could not be opened completely."""
 
-    @abstractmethod
     def begin_to_close(self) -> None:
-        """Called before the workers are closed: calls stop waiting for an outage to end."""
+        """Called before the workers are closed. Calls may stop waiting for an outage to end."""
 
     @abstractmethod
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]:
         """Refuses all further calls, writes the last changes and ends the threads. Returns whether
         all threads ended by the deadline, and the storage's error, if any."""
 
-    @abstractmethod
     def close_storage(self, deadline: int | None) -> StorageError | None:
         """Tries again to write the last changes if `close` could not, and returns the error."""
+        return None
 
     storage_is_open: bool
     """Whether `close_storage` still has something to do."""
 
-    @abstractmethod
     def check_not_forked(self) -> None:
         """Raises `ForkedManagerError` in a forked child, unless the manager gets a new engine
         there."""
@@ -240,15 +238,15 @@ class Engine(Operations):
     """If the jobs that a thread has claimed at once take longer than this, those that it has not
     started go back to the queue."""
 
-    @abstractmethod
     def watched(self, queue: str) -> Container[str]:
         """Returns a live set of the jobs whose outcome some caller waits for. Workers report these
         outcomes at once. May always be empty."""
+        return ()
 
-    @abstractmethod
     def contended(self, queue: str) -> Callable[[], bool]:
         """Returns a function that says whether some thread of this process is changing the queue
         now. A worker then waits a moment. May always return False."""
+        return lambda: False
 
     # -- workers -----------------------------------------------------------------------------
 
@@ -289,7 +287,6 @@ class Engine(Operations):
         """Called when all threads or processes of a worker have ended although it was not
         closed."""
 
-    @abstractmethod
     def report_workers(self) -> None:
         """Called when a worker's settings have changed, for engines whose other processes would
         not learn of it otherwise."""

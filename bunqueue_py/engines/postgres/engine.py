@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import Any
@@ -157,9 +157,6 @@ class PostgresEngine(EngineBase, PostgresOperations):
         if self.version_error is not None:
             raise SchemaVersionError(*self.version_error.args)
 
-    def check_not_forked(self) -> None:
-        """A forked child gets an engine of its own, so there is nothing to refuse."""
-
     def _replace_in_child(self) -> None:
         """Gives the manager of a forked child connections and tokens of its own."""
         drop_inherited_connections()
@@ -215,9 +212,6 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     def abort_open(self) -> None:
         self.close(self.context.now())
-
-    def close_storage(self, deadline: int | None) -> None:
-        """`close` has left nothing to write."""
 
     def _run_tasks(self) -> int:
         self.maintenance.make_due()
@@ -345,12 +339,6 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         self.db.repeatable("mark_begun", dict(items))
-
-    def watched(self, queue: str) -> Container[str]:
-        return ()
-
-    def contended(self, queue: str) -> Callable[[], bool]:
-        return lambda: False
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
         return self.runs.cancellation(job_id, token)

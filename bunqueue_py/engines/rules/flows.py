@@ -8,10 +8,7 @@ from typing import NamedTuple
 from bunqueue_py.engines.rules.drafts import draft
 from bunqueue_py.engines.rules.errors import error_at
 from bunqueue_py.engines.runtime.context import Context
-from bunqueue_py.errors import (
-    SerializationError,
-    ValidationError,
-)
+from bunqueue_py.errors import SerializationError, ValidationError
 from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job import JobExtras, JobRecord, extras_row, links_of
 from bunqueue_py.model.links import Links, checked_policy, edge, policy_of

@@ -7,10 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from bunqueue_py.engines.runtime.context import Context
-from bunqueue_py.errors import (
-    CronError,
-    ValidationError,
-)
+from bunqueue_py.errors import CronError, ValidationError
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import (
     ONLY_NAMES,

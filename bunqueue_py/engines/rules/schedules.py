@@ -6,10 +6,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.engines.runtime.context import Context, encode
-from bunqueue_py.errors import (
-    SerializationError,
-    ValidationError,
-)
+from bunqueue_py.errors import SerializationError, ValidationError
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import (
     AnyDedupPolicy,
@@ -19,12 +16,7 @@ from bunqueue_py.model.options import (
     PerJobOptions,
     StoredTags,
 )
-from bunqueue_py.model.schedule import (
-    Definition,
-    Progress,
-    option_parts,
-    options_of,
-)
+from bunqueue_py.model.schedule import Definition, Progress, option_parts, options_of
 from bunqueue_py.model.timing import Timing
 
 LATE_MS = 60_000

@@ -14,9 +14,7 @@ from bunqueue_py.engines.runtime.diagnostics import FailureLog, Timings
 from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.engines.runtime.subscriptions import Subscriptions
 from bunqueue_py.engines.runtime.worker_registry import WorkerRegistry
-from bunqueue_py.errors import (
-    SerializationError,
-)
+from bunqueue_py.errors import SerializationError
 from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.options import OptionsCache, PerJobOptions
 from bunqueue_py.serializers import bounded_dumps, too_large_error
