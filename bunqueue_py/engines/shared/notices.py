@@ -17,7 +17,7 @@ class Notices(Mailbox):
         self, name: str, send: Callable[[Notice], object], timeline_ms: Callable[[], int]
     ) -> None:
         super().__init__(name, send, timeline_ms)
-        #: notices that were pushed out of the buffer, so they are older than all in it
+        #: Notices other than events move here from a full buffer. They are delivered first.
         self._overflow: deque[Notice] = deque()
 
     def offer(self, item: Notice) -> bool:
@@ -43,7 +43,7 @@ class Notices(Mailbox):
                 item = (self._overflow or self.items).popleft()
             try:
                 self._deliver(item)
-            except BaseException as error:  # as for any mailbox
+            except BaseException as error:  # As in `Mailbox`, one failure must not end the thread.
                 self._raised(error)
         return most
 
