@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from bunqueue_py.engines.memory.ops.dependencies import begin_waiting, dependency_status
 from bunqueue_py.engines.memory.ops.dependents import mark_edges
 from bunqueue_py.engines.memory.ops.finish import (
+    add_deadline,
     complete,
     delete_record,
     fail_permanently,
@@ -29,7 +30,9 @@ from bunqueue_py.errors import (
     FlowError,
     GroupFullError,
 )
+from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, has_begun, links_of
+from bunqueue_py.model.links import Links
 from bunqueue_py.model.options import (
     REPLACE,
     DedupPolicy,
@@ -50,6 +53,7 @@ def admit(
     per_job: PerJobOptions | None,
     now: int,
     done_on_file: frozenset[str] = NOTHING,
+    *,
     fresh: bool = False,
 ) -> tuple[JobRecord, JobState]:
     """Puts the record into its place and announces it, or finds the job that has its custom id or
@@ -69,25 +73,16 @@ def admit(
         holder = _apply_per_job_options(state, queue, record, per_job, now)
         if holder is not None:
             return holder, _report_duplicate(state, queue, holder, now)
-        queue.admitted += 1
-        state.index[record.id] = record
-        if record.custom_id is not None:
-            queue.custom_ids[record.custom_id] = record
-        if record.unique_key is not None:
-            take_key(state, queue, record, now)
+        _index_record(state, queue, record, now)
         links = None if record.extras is None else record.extras.links
-        if links is not None and links.edges:
-            if fresh:
-                state.dependencies.register(record.id, links.edges)
-            else:
-                failure = begin_waiting(state, record, links, done_on_file)
-            mark_edges(queue, record, links)
+        if links is not None:
+            failure = _register_links(state, record, links, done_on_file, fresh=fresh)
         if links is not None and (links.unmet or failure is not None):
             ready = False
             record.block(now, new=True)
             queue.block(record)
         else:
-            # a job with a `run_at` in the past goes before the jobs that are already waiting
+            # A job with a `run_at` in the past goes before the jobs that are already waiting.
             ready = queue.place(record, now, in_order=record.run_at_ms >= now)
     # `grow_backlog`, inlined because every add passes here
     shard.backlog_bytes += len(record.data)
@@ -100,31 +95,56 @@ def admit(
     if shard.dirty is not None:
         shard.dirty.add(record)
     if record.options.ttl_ms is not None:
-        due = now + record.options.ttl_ms
-        shard.deadlines.push(due, TTL, record)
-        if due < state.alarm.due_ms:
-            state.alarm.set(due)
+        add_deadline(state, queue, now + record.options.ttl_ms, TTL, record)
     publish = state.events.pushed
     if publish is not None:
-        publish(
-            queue,
-            record.id,
-            now,
-            PUSHED[record.priority > 0] if ready else {"state": str(job_state)},
-        )
+        details = PUSHED[record.priority > 0] if ready else {"state": str(job_state)}
+        publish(queue, record.id, now, details)
     if failure is not None:
         data = record.data
         fail_permanently(state, queue, record, failure, now)
-        record.data = data  # for the caller's `Job`, even if `remove_on_fail` has deleted the job
+        # The caller's `Job` needs the data, even if `remove_on_fail` has deleted the job.
+        record.data = data
         return record, JobState.FAILED
     if queue.waiters.line and not queue.paused:
         if ready:
             queue.wake(1, now)
         else:
-            due_ms = queue.next_due(now, state.wall())
-            if due_ms is not None:
-                queue.waiters.due(due_ms)
+            _update_timer(state, queue, now)
     return record, job_state
+
+
+def _index_record(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+    """Lets a new record be found by its id, its custom id and its deduplication key."""
+    queue.admitted += 1
+    state.index[record.id] = record
+    if record.custom_id is not None:
+        queue.custom_ids[record.custom_id] = record
+    if record.unique_key is not None:
+        take_key(state, queue, record, now)
+
+
+def _register_links(
+    state: State, record: JobRecord, links: Links, done_on_file: frozenset[str], *, fresh: bool
+) -> Failure | None:
+    """Makes a new job wait for its dependencies. Returns the job's failure if a dependency has
+    failed already. The arguments are those of `admit`."""
+    if not links.edges:
+        return None
+    failure = None
+    if fresh:
+        state.dependencies.register(record.id, links.edges)
+    else:
+        failure = begin_waiting(state, record, links, done_on_file)
+    mark_edges(record.queue, record, links)
+    return failure
+
+
+def _update_timer(state: State, queue: QueueState, now: int) -> None:
+    """Tells the first waiter when the next job is due, which a new job may have changed."""
+    due_ms = queue.next_due(now, state.wall())
+    if due_ms is not None:
+        queue.waiters.due(due_ms)
 
 
 def grow_backlog(state: State, queue: QueueState, size: int) -> None:
@@ -136,7 +156,7 @@ def grow_backlog(state: State, queue: QueueState, size: int) -> None:
 
 
 def _report_duplicate(state: State, queue: QueueState, holder: JobRecord, now: int) -> JobState:
-    # the duplicate may have extended the time for which the holder keeps its key
+    # The duplicate may have extended the time for which the holder keeps its key.
     if holder.state != REMOVED:
         mark(queue, holder)
     else:
@@ -210,22 +230,7 @@ def refuse_full_backlog(state: State, records: Iterable[JobRecord], now: int) ->
     limit = state.config.max_backlog_bytes
     if limit is None or state.is_replay():
         return
-    # by custom id or key, what each record adds: several of one batch may become a single job
-    named: dict[tuple[QueueState, str | None, str | None], int] = {}
-    growth = 0
-    for record in records:
-        queue, key, size = record.queue, record.unique_key, len(record.data)
-        if record.custom_id is None and key is None:
-            growth += size
-        elif not _is_duplicate(queue, record, now):
-            prior = None if key is None else queue.unique_keys.holder(key, now)
-            if prior is not None and not has_begun(prior):
-                size -= unfinished_size(prior)  # it is replaced
-            name = (queue, record.custom_id if key is None else None, key)
-            policy = record.dedup_policy
-            if name not in named or (isinstance(policy, DedupPolicy) and policy.mode == REPLACE):
-                named[name] = size
-    growth += sum(named.values())
+    growth = _backlog_growth(records, now)
     backlog = state.backlog.size()
     if growth > 0 and backlog + growth > limit:
         raise BacklogFullError(
@@ -233,6 +238,34 @@ def refuse_full_backlog(state: State, records: Iterable[JobRecord], now: int) ->
             f"add {growth:,}, and max_backlog_bytes is {limit:,}. Nothing was added. Try again "
             "when jobs have finished, or raise the limit"
         )
+
+
+def _backlog_growth(records: Iterable[JobRecord], now: int) -> int:
+    """How many bytes the backlog grows by if all these records are admitted."""
+    # Records with the same custom id or key become a single job, so they are counted once.
+    named: dict[tuple[QueueState, str | None, str | None], int] = {}
+    growth = 0
+    for record in records:
+        queue, key, size = record.queue, record.unique_key, len(record.data)
+        if record.custom_id is None and key is None:
+            growth += size
+        elif not _is_duplicate(queue, record, now):
+            replaced = _replaced_job(queue, record, now)
+            if replaced is not None:
+                size -= unfinished_size(replaced)
+            name = (queue, record.custom_id if key is None else None, key)
+            policy = record.dedup_policy
+            if name not in named or (isinstance(policy, DedupPolicy) and policy.mode == REPLACE):
+                named[name] = size
+    return growth + sum(named.values())
+
+
+def _replaced_job(queue: QueueState, record: JobRecord, now: int) -> JobRecord | None:
+    """The job that a new record, which is no duplicate, would replace: the holder of its key, if
+    that job has not begun."""
+    key = record.unique_key
+    holder = None if key is None else queue.unique_keys.holder(key, now)
+    return None if holder is None or has_begun(holder) else holder
 
 
 def group_full_error(
@@ -247,10 +280,9 @@ def group_full_error(
         return None
     if _is_duplicate(queue, record, now):
         return None
-    if record.unique_key is not None:
-        prior = queue.unique_keys.holder(record.unique_key, now)
-        if prior is not None and not has_begun(prior) and _group_name(prior) == per_job.group:
-            return None
+    replaced = _replaced_job(queue, record, now)
+    if replaced is not None and _group_name(replaced) == per_job.group:
+        return None
     return GroupFullError(
         f"group {per_job.group!r} of queue {queue.name!r} has {group.pending_total} waiting jobs; "
         f"group_limit={per_job.group_limit} allows no more. Add it later, or raise the limit"
@@ -291,8 +323,8 @@ def irreplaceable_holder_error(
     on which others depend."""
     if record.unique_key is None or _is_duplicate(queue, record, now):
         return None
-    prior = queue.unique_keys.holder(record.unique_key, now)
-    if prior is None or has_begun(prior):
+    prior = _replaced_job(queue, record, now)
+    if prior is None:
         return None
     links = links_of(prior)
     waits = links is not None and links.unmet

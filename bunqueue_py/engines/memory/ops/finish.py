@@ -23,6 +23,7 @@ from bunqueue_py.model.job import (
     FAILED,
     PENDING,
     AttemptRow,
+    Delivery,
     JobRecord,
     links_of,
     max_attempts,
@@ -39,14 +40,14 @@ def complete(
     job_id, shard = record.id, queue.shard
     size = -1
     if data is not None:
-        # first, so that the result is there when the completion can be seen
+        # Store the result first: whoever sees the job as completed must find its result.
         state.results.put(job_id, data)
         size = len(data)
     if now >= queue.counters_due_ms:
         record_minute(state, queue, now)
-    if shard.times is not None and record.delivery is not None:
-        note_run(shard.times, record, now)
     if record.state == ACTIVE:
+        if shard.times is not None:
+            note_run(shard.times, record, now)
         queue.leave_active(record, now)
     else:
         remove_from_place(queue, record, now)
@@ -59,24 +60,10 @@ def complete(
     freed, extras = None, record.extras
     if job_id in state.dependencies.dependents or (extras is not None and extras.links is not None):
         freed = note_end(state, queue, record, now)
-    keep = record.options.remove_on_complete
-    if keep is True:
+    if record.options.remove_on_complete is True:
         delete_record(state, queue, record, remember=True)
     else:
-        completed = queue.completed
-        completed.add(record)
-        if completed.size == 1:
-            shard.oldest_completed.push(queue)
-        shard.finished += 1
-        shard.finished_bytes += len(record.data) + (size if size > 0 else 0)
-        if extras is not None and extras.steps is not None:
-            shard.finished_bytes += extras.steps.size
-        if shard.dirty is not None:
-            if data is not None:
-                shard.dirty.set_result(job_id, data, -1)
-            shard.dirty.mark(record)
-        if keep is not False:
-            _apply_retention(state, queue, record, keep, now)
+        _keep_completed(state, queue, record, data, now)
     if shard.watched:
         notify_watchers(queue, job_id, "completed", data)
     publish = state.events.completed
@@ -88,6 +75,28 @@ def complete(
         notify_if_empty(state, queue, now)
     if freed is not None:
         settle_met(state, job_id, freed, now)
+
+
+def _keep_completed(
+    state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
+) -> None:
+    """Adds the job to the queue's completed jobs, for as long as `remove_on_complete` allows."""
+    shard, completed, extras = queue.shard, queue.completed, record.extras
+    completed.add(record)
+    if completed.size == 1:
+        shard.oldest_completed.push(queue)
+    shard.finished += 1
+    # `finished_size`, inlined because every completion passes here
+    shard.finished_bytes += len(record.data) + (0 if data is None else record.result_size)
+    if extras is not None and extras.steps is not None:
+        shard.finished_bytes += extras.steps.size
+    if shard.dirty is not None:
+        if data is not None:
+            shard.dirty.set_result(record.id, data, -1)
+        shard.dirty.mark(record)
+    keep = record.options.remove_on_complete
+    if keep is not False:
+        _apply_retention(state, queue, record, keep, now)
 
 
 def fail_permanently(
@@ -127,26 +136,34 @@ def fail_permanently(
         emit(state, queue, "failed", record.id, now, carried)
     if state.dependencies.dependents or links_of(record) is not None:
         note_end(state, queue, record, now)
-    keep = record.options.remove_on_fail
-    if keep is True:
+    if record.options.remove_on_fail is True:
         delete_record(state, queue, record, remember=True)
     else:
-        due = queue.dead.add(record, queue.shard.deadlines)
-        mark(queue, record)
-        if due is not None and due < state.alarm.due_ms:
-            # a dead letter may already be past its age, which must not look like a late maintenance
-            # pass
-            state.alarm.set(max(due, now))
-        if state.events.any:
-            emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
-        for oldest in queue.dead.excess():
-            delete_record(state, queue, oldest, remember=True)
-        if keep is not False:
-            _apply_retention(state, queue, record, keep, now)
+        _keep_dead_letter(state, queue, record, failure, now)
     notify_watchers(queue, record.id, "failed", failure)
     queue.freed(now)
     if not queue.active:
         notify_if_empty(state, queue, now)
+
+
+def _keep_dead_letter(
+    state: State, queue: QueueState, record: JobRecord, failure: Failure, now: int
+) -> None:
+    """Adds the job to the queue's dead letters, for as long as `remove_on_fail` and the queue's
+    settings allow."""
+    due = queue.dead.add(record, queue.shard.deadlines)
+    mark(queue, record)
+    if due is not None and due < state.alarm.due_ms:
+        # The dead letter may be past its age already. An alarm in the past would be reported as a
+        # late maintenance pass.
+        state.alarm.set(max(due, now))
+    if state.events.any:
+        emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
+    for oldest in queue.dead.excess():
+        delete_record(state, queue, oldest, remember=True)
+    keep = record.options.remove_on_fail
+    if keep is not False:
+        _apply_retention(state, queue, record, keep, now)
 
 
 def log_failure(
@@ -200,30 +217,12 @@ def delete_record(
         leave_to_file(queue, record)
     elif shard.dirty is not None:
         mark_deleted(queue, record)
-    if was != COMPLETED or record.options.remove_on_complete is not False:
-        drop_retention(queue, record)
-    if was == COMPLETED:
-        if queue.completed.discard(record):
-            shard.finished -= 1
-            shard.finished_bytes -= finished_size(record)
-    elif was == FAILED:
-        queue.dead.records.pop(job_id, None)
-    else:
-        interrupt(shard, record.delivery, LOCK_LOST)
-        remove_from_place(queue, record, state.now())
-        shard.backlog_bytes -= unfinished_size(record)
-    if queue.counted:
-        queue.counted.pop(job_id, None)
-    custom_id = record.custom_id
-    if custom_id is not None and queue.custom_ids.get(custom_id) is record:
-        del queue.custom_ids[custom_id]
-    if record.unique_key is not None:
-        queue.unique_keys.free(record)
-    needed, extras = False, record.extras
+    _remove_from_queue(state, queue, record)
+    dependents_need_outcome, extras = False, record.extras
     if state.dependencies.dependents or (extras is not None and extras.links is not None):
-        needed = note_deletion(state, queue, record, was, on_file=on_file)
-    if needed:
-        pass  # its dependents need the tombstone and the result
+        dependents_need_outcome = note_deletion(state, queue, record, was, on_file=on_file)
+    if dependents_need_outcome:
+        pass  # `note_deletion` keeps a tombstone and the result for them.
     elif remember and was > ACTIVE:
         failure = record.extras.failure if was == FAILED and record.extras is not None else None
         state.tombstones.put(
@@ -234,10 +233,7 @@ def delete_record(
     if state.logs.jobs and job_id in state.logs.jobs:
         delete_log(state, shard, job_id)
     if job_id in state.schedules.of_job and was > ACTIVE:
-        schedule = state.schedules.of_job[job_id]
-        end = JobState.COMPLETED if was == COMPLETED else JobState.FAILED
-        schedule.history[job_id] = schedule.history[job_id][0], end
-        mark_history(schedule)
+        _note_outcome_in_history(state, record)
     record.remove()
     if was <= ACTIVE:
         drop_ttl(queue, record)
@@ -247,9 +243,50 @@ def delete_record(
         plan_queue_deletion(state, queue)
 
 
+def _remove_from_queue(state: State, queue: QueueState, record: JobRecord) -> None:
+    """Takes a record of any state out of all indexes and counters of its queue."""
+    was, shard = record.state, queue.shard
+    if was != COMPLETED or record.options.remove_on_complete is not False:
+        drop_retention(queue, record)
+    if was == COMPLETED:
+        if queue.completed.discard(record):
+            shard.finished -= 1
+            shard.finished_bytes -= finished_size(record)
+    elif was == FAILED:
+        queue.dead.records.pop(record.id, None)
+    else:
+        interrupt(shard, record.delivery, LOCK_LOST)
+        remove_from_place(queue, record, state.now())
+        shard.backlog_bytes -= unfinished_size(record)
+    if queue.counted:
+        queue.counted.pop(record.id, None)
+    custom_id = record.custom_id
+    if custom_id is not None and queue.custom_ids.get(custom_id) is record:
+        del queue.custom_ids[custom_id]
+    if record.unique_key is not None:
+        queue.unique_keys.free(record)
+
+
+def _note_outcome_in_history(state: State, record: JobRecord) -> None:
+    """Copies the state of a finished job to its scheduler's history, before the job is deleted."""
+    schedule = state.schedules.of_job[record.id]
+    outcome = JobState.COMPLETED if record.state == COMPLETED else JobState.FAILED
+    schedule.history[record.id] = schedule.history[record.id][0], outcome
+    mark_history(schedule)
+
+
+def add_deadline(
+    state: State, queue: QueueState, due_ms: int, kind: int, subject: JobRecord | Delivery
+) -> None:
+    """Adds a deadline, and makes sure that the maintenance thread wakes for it."""
+    queue.shard.deadlines.push(due_ms, kind, subject)
+    if due_ms < state.alarm.due_ms:
+        state.alarm.set(due_ms)
+
+
 def plan_queue_deletion(state: State, queue: QueueState) -> None:
-    """The last job or worker has left the queue: has the clean-up delete it if it stays empty for
-    long enough."""
+    """Called when the last job or worker has left the queue. Schedules a clean-up, which deletes
+    the queue if it is still empty then."""
     after = state.periods.empty_queue_after
     if after is not None:
         queue.empty_since_ms = now = state.now()
@@ -296,7 +333,7 @@ def delete_oldest_completed(state: State, queue: QueueState, limit: int) -> None
 def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
     """Called when no job is active. Tells listeners and waiting callers if none is pending
     either."""
-    # true if all jobs have ended, like `queue.is_idle`, with fewer additions
+    # This is `not queue.is_idle`, with fewer additions.
     if queue.admitted - queue.departed != queue.completed.size + len(queue.dead.records):
         return
     publish = state.events.empty
@@ -323,9 +360,7 @@ def _apply_retention(
     number to keep."""
     assert isinstance(keep, Keep)
     if keep.age_ms is not None:
-        queue.shard.deadlines.push(now + keep.age_ms, RETENTION, record)
-        if now + keep.age_ms < state.alarm.due_ms:
-            state.alarm.set(now + keep.age_ms)
+        add_deadline(state, queue, now + keep.age_ms, RETENTION, record)
     if keep.count is not None:
         queue.counted[record.id] = record
         while len(queue.counted) > keep.count:
