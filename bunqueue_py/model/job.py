@@ -8,7 +8,8 @@ record is valid in the state that it names even if an exception such as Ctrl-C i
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import Failure
@@ -19,6 +20,9 @@ from bunqueue_py.model.links import (
 )
 from bunqueue_py.model.options import AnyDedupPolicy, Options
 from bunqueue_py.model.steps import JobSteps, StepState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.memory.shard.queue_state import QueueState
 
 PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
 STATE_NAMES = ("pending", "blocked", "active", "completed", "failed", "removed")
@@ -94,11 +98,17 @@ def new_delivery(
     return delivery
 
 
+def named_queue(name: str) -> QueueState:
+    """Returns a stand-in for `JobRecord.queue` outside the memory engine. It has only a `name`."""
+    return cast("QueueState", SimpleNamespace(name=name))
+
+
 @dataclass(slots=True, init=False, repr=False, eq=False)
 class JobRecord:
     """The live job. Times are timeline milliseconds.
 
-    `queue`: the `QueueState` of its queue.
+    `queue`: its queue in the memory engine. The other engines use records only as drafts or to
+    decode rows: a draft has `None` here, and other records have a `named_queue`.
     `key`: its place among the ready or delayed jobs. While the job runs it still has the admission
     number; `requeue` deletes it.
     `entered_ms`: when it entered its state, so for a finished job when it finished.
@@ -108,7 +118,7 @@ class JobRecord:
     """
 
     id: str
-    queue: Any
+    queue: QueueState
     name: str
     options: Options
     priority: int

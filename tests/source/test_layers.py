@@ -55,6 +55,9 @@ LAYERS = [
 DEPTH = {entry: depth for depth, line in enumerate(LAYERS) for entry in line.split()}
 ENTRIES = {name: entry for entry in DEPTH for name in entry.split("+")}
 
+# The modules that name a class of a higher layer in annotations, under `if TYPE_CHECKING:`.
+TYPES_FROM_ABOVE = frozenset({("model.job", "QueueState")})
+
 # The four that the core depends on, and each extra's one module.
 CORE = frozenset({"cachetools", "sortedcontainers", "typing_extensions", "uuid_utils"})
 STANDARD = sys.stdlib_module_names | {"annotationlib"}  # since Python 3.14
@@ -170,6 +173,8 @@ def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
     for imported in source.imports():
         module = own_module(imported, modules)
         there = None if module is None else layer_of(module)
+        if (source.name, imported.name) in TYPES_FROM_ABOVE:
+            continue
         if there is not None and there != here and DEPTH[there] <= DEPTH[here]:
             complaints.append(
                 f"{source.name or PACKAGE}:{imported.line}: {here} may not import {there}"

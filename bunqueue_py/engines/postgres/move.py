@@ -343,7 +343,9 @@ def _job(record: JobRecord, now: int) -> Row:
         ),
         "has_edges": links is not None and bool(links.edges),
         # a file may keep older completed jobs of the same custom id
-        "custom_id": record.custom_id if queue.custom_ids.get(record.custom_id) is record else None,
+        "custom_id": record.custom_id
+        if queue.custom_ids.get(record.custom_id or "") is record
+        else None,
         "name": record.name,
         "options": _options(record.options),
         "terms": None if key is None else (*dedup_row(key, record.dedup_policy)[:-1], None),

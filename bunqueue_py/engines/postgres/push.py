@@ -22,7 +22,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.postgres.connection import parameter, psycopg
 from bunqueue_py.engines.postgres.database import error_from
@@ -39,7 +39,7 @@ from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.codec import extras_parts, options_text
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.flow_node import FlowPlan
-from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of
+from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of, named_queue
 from bunqueue_py.model.links import checked_policy, edge
 from bunqueue_py.model.options import JobSpec, PerJobOptions
 from bunqueue_py.model.rows import dedup_row, row_of
@@ -56,12 +56,6 @@ MAX_CALL_BYTES = 256 * 1024 * 1024
 Unit = dict[str, Any]
 
 _options_text = lru_cache(1024)(options_text)
-
-
-class _Queue(NamedTuple):
-    """What `row_of` needs of a record's queue."""
-
-    name: str
 
 
 class Units:
@@ -157,7 +151,7 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
 def _jobs_from_records(
     context: Context, unit: Unit, records: list[JobRecord], now: int
 ) -> list[Job]:
-    first, queue = records[0], _Queue(unit["queue"])
+    first, queue = records[0], named_queue(unit["queue"])
     run_at = unit.get("run_at", now + unit.get("delay", 0))
     if "edges" in unit:
         first.block(now, new=True)

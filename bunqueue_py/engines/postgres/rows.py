@@ -5,14 +5,21 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
-from types import SimpleNamespace
 from typing import Any
 
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.job import Job
 from bunqueue_py.model.codec import read_dedup, read_extras, read_options
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, BLOCKED, COMPLETED, FAILED, PENDING, JobRecord
+from bunqueue_py.model.job import (
+    ACTIVE,
+    BLOCKED,
+    COMPLETED,
+    FAILED,
+    PENDING,
+    JobRecord,
+    named_queue,
+)
 from bunqueue_py.model.rows import DATA, record_from
 from bunqueue_py.types import FailureReason, JobState
 
@@ -48,7 +55,7 @@ def jobs_from(
 
 def record_of(job: Job) -> JobRecord:
     """The job as a record, for the filters in `model`."""
-    return record_from(job._row, SimpleNamespace(name=job.queue), job._row[DATA] or b"")
+    return record_from(job._row, named_queue(job.queue), job._row[DATA] or b"")
 
 
 def failure_from(parts: Sequence[Any]) -> Failure:

@@ -25,7 +25,7 @@ def why_waiting(state: State, job_id: str) -> str | None:
         if get_job(state, job_id) is not None:  # completed, and only in the file
             return None
         raise not_found_error(job_id)
-    queue: QueueState = record.queue
+    queue = record.queue
     workers = _workers_of(state, queue)
     with queue.lock:
         check_status(state, queue.shard)
@@ -40,7 +40,7 @@ def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
     record = state.index.get(job_id)
     if record is None:
         return "it no longer exists"
-    queue: QueueState = record.queue
+    queue = record.queue
     workers = _workers_of(state, queue)
     caller = held_up_by_caller(state, queue, record, blocking=blocking)
     with queue.lock:
@@ -156,7 +156,7 @@ def _limit(
 
 
 def _job_obstacles(state: State, record: JobRecord, workers: list[explain.WorkerLoad]) -> list[str]:
-    queue: QueueState = record.queue
+    queue = record.queue
     name = None if record.extras is None else record.extras.group
     group = None if name is None or queue.groups is None else queue.groups.by_name.get(name)
     of_group = None if group is None else group_facts(queue, group, state.now())

@@ -151,7 +151,7 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
     record = look_up(state, job_id)
     if record is None:
         return None
-    queue: QueueState = record.queue
+    queue = record.queue
     active = False
     with queue.lock:
         check_status(state, queue.shard)

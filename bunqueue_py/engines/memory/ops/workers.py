@@ -109,7 +109,7 @@ def renew(state: State, job_id: str, token: str | None, duration_ms: int | None)
     if record is None:
         check_open(state)
         return False
-    queue: QueueState = record.queue
+    queue = record.queue
     with queue.lock, changing(state, queue.shard):
         refused = check_token(record, token, late_ack=False)
         if refused is None:
@@ -177,7 +177,7 @@ def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool
     if record is None:
         check_open(state)
         return False
-    queue: QueueState = record.queue
+    queue = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
         refused = check_token(record, token, late_ack=False)
@@ -197,7 +197,7 @@ def update_progress(
     if record is None:
         check_open(state)
         raise JobNotFoundError(f"job {job_id} is gone; its progress was not kept", job_id=job_id)
-    queue: QueueState = record.queue
+    queue = record.queue
     shard = queue.shard
     with queue.lock, changing(state, shard):
         refused = check_token(record, token, late_ack=False)
@@ -316,7 +316,7 @@ def cancellation_of(state: State, job_id: str, token: str | None) -> Cancellatio
     if record is None:
         check_open(state)
         return Cancellation(state.clock, LOCK_LOST)
-    queue: QueueState = record.queue
+    queue = record.queue
     with queue.lock:
         check_status(state, queue.shard)
         delivery = record.delivery
@@ -334,7 +334,7 @@ def announce_closing(state: State, job_id: str, token: str | None) -> None:
     record = state.index.get(job_id)
     if record is None:
         return
-    queue: QueueState = record.queue
+    queue = record.queue
     with queue.lock:
         check_status(state, queue.shard)
         delivery = record.delivery
@@ -372,7 +372,7 @@ def add_log(state: State, job_id: str, token: str | None, text: str, level: str)
     if record is None:
         check_open(state)
         raise _log_line_error(job_id)
-    queue: QueueState = record.queue
+    queue = record.queue
     shard = queue.shard
     gone: dict[str, int] = {}
     with queue.lock, changing(state, shard):
@@ -412,7 +412,7 @@ def _delete_evicted_lines(state: State, gone: dict[str, int]) -> None:
         record = state.index.get(job_id)
         if record is None:
             continue  # the job was deleted, with its rows
-        queue: QueueState = record.queue
+        queue = record.queue
         with queue.lock:
             # the job may have written again since: its new lines replace the old rows
             again = state.logs.page(job_id, 0, lines)[0]
