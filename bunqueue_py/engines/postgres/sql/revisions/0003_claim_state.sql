@@ -1,3 +1,6 @@
+-- The helpers `_take`, `_next_plain` and `_next_grouped` are no longer called. They stay in upgraded
+-- schemas, so do not use these names again.
+
 -- What a claim asks for, and how far it has come. The parts of `claim` pass this value along.
 do $$ begin
   create type claim_state as (
