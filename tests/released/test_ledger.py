@@ -277,6 +277,14 @@ select name::text, grantee::regrole::text, privilege_type from (
 """
 
 
+#: Helpers of the release that are no longer called. An upgrade keeps them for calls under way.
+RETIRED = ("_take", "_next_plain", "_next_grouped")
+
+
+def drop_retired_helpers(sql, schema):
+    sql(f"drop function {', '.join(f'{schema}.{name}' for name in RETIRED)}")
+
+
 def catalog(sql, schema, *queries):
     return {row for query in queries for row in sql(query, {"schema": schema})}
 
@@ -302,6 +310,7 @@ def test_an_upgraded_schema_equals_a_new_one(old_package, url, sql, schema, role
     open_with(old_package, url)
     grant_as_in_the_manual(sql, schema, role)
     QueueManager(url).close()
+    drop_retired_helpers(sql, schema)
     upgraded = catalog(sql, schema, *everything)
 
     sql(f"drop schema {schema} cascade")
@@ -323,4 +332,5 @@ def test_a_manager_repairs_a_renamed_schema_that_the_release_has_opened(
     assert stored_level(PostgresStorage(url)) == RELEASED_LEVEL
     QueueManager(url).close()
     assert stored_level(PostgresStorage(url)) == CURRENT
+    drop_retired_helpers(sql, schema)
     assert catalog(sql, schema, DEFINITIONS) == expected
