@@ -52,13 +52,18 @@ def complete(
     else:
         remove_from_place(queue, record, now)
     record.complete(now, size)
-    shard.backlog_bytes -= len(record.data) if record.extras is None else unfinished_size(record)
+    if record.extras is None:
+        shard.backlog_bytes -= len(record.data)
+        has_links = False
+    else:
+        shard.backlog_bytes -= unfinished_size(record)
+        has_links = record.extras.links is not None
     queue.completed_total += 1
     shard.completions += 1
     if record.unique_key is not None:
         queue.unique_keys.free(record)
-    freed, extras = None, record.extras
-    if job_id in state.dependencies.dependents or (extras is not None and extras.links is not None):
+    freed = None
+    if has_links or job_id in state.dependencies.dependents:
         freed = note_end(state, queue, record, now)
     if record.options.remove_on_complete is True:
         delete_record(state, queue, record, remember=True)
