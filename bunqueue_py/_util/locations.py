@@ -14,7 +14,8 @@ from bunqueue_py.types import PathInput
 
 MAX_PATH_BYTES = 480
 MAX_NAME_BYTES = 230
-"""SQLite allows 512 and file systems 255. The difference is for endings such as `-wal`."""
+"""SQLite allows paths of 512 bytes, and file systems names of 255. These limits leave room for
+endings such as `-wal`."""
 
 
 def absolute(path: PathInput, option: str = "storage") -> str:
@@ -67,7 +68,7 @@ _KEYWORDS = re.compile(
     )""",
     re.I | re.X,
 )
-"""The beginning of a connection string of libpq, ODBC or .NET; not a name like `user=17.db`."""
+"""Matches the start of a connection string of libpq, ODBC or .NET, but not `user=17.db`."""
 _VARIABLE = re.compile(r"\$\{.+\}|\$\(\w+\)|\{\{.+\}\}|^\$[A-Z_][A-Z0-9_]*$|^%\w+%$")
 
 
@@ -95,7 +96,7 @@ def _refuse_address(text: str, option: str) -> None:
     scheme, location = match.groups(default="")
     begins = match.start() == 0 and text.startswith("://", len(scheme))
     if not begins and os.path.isdir(os.path.dirname(text)):
-        return  # a path whose folder has such a name
+        return  # It only looks like an address: a folder of that name exists.
     place = location.partition("?")[0]
     if scheme.partition("+")[0].lower() not in ("sqlite", "file") or "@" in place:
         raise ValidationError(

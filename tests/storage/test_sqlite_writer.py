@@ -1044,7 +1044,7 @@ def test_overlapping_readers_do_not_prevent_a_checkpoint_forever(
                 readers.pop().close()
                 readers.append(reader())
 
-    monkeypatch.setattr(commits, "_never", Relief())
+    monkeypatch.setattr(commits, "_never_set", Relief())
     write_much(bench, 11)
     assert looks
     assert len(looks) <= 6, "two of them at most, and the third reads the file alone"

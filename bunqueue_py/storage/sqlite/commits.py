@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import chain, islice
 from typing import Any
 
-from bunqueue_py.model.rows import DATA, RESULT, Marks
+from bunqueue_py.model.rows import DATA, RESULT, JobRow, Marks
 from bunqueue_py.model.steps import STEP_KIND
 from bunqueue_py.storage.sqlite.connection import Connection, code_of, sqlite3
 from bunqueue_py.storage.sqlite.rows import (
@@ -31,8 +31,8 @@ MAX_STATEMENT_BYTES = 8 * _MIB
 CHECKPOINT_BYTES = 4 * _MIB
 """A checkpoint is made after about this many bytes of log."""
 CHECKPOINT_COMMITS = 80
-"""Or after this many commits. The log is then overwritten from its beginning, and syncing that is
-faster than syncing a log that grows."""
+"""A checkpoint is also made after this many commits. SQLite then overwrites the log from its
+beginning, and syncing that is faster than syncing a log that grows."""
 LOG_BOUND_BYTES = 32 * _MIB
 """A longer log is emptied, even if that has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
@@ -40,17 +40,17 @@ FREE_BOUND_BYTES = 16 * _MIB
 
 READER_WAIT_MS = 100
 MAX_READER_WAIT_FACTOR = 50
-"""The writer waits for readers for `READER_WAIT_MS` for each `LOG_BOUND_BYTES` of the log, but at
-most for this many times `READER_WAIT_MS`. The wait has to grow with the log. If there is always
-some reader, the log can only be emptied once the wait is twice as long as a single read, because
-the next reader may begin while the writer waits for the first."""
+"""To empty the log, the writer must wait for readers. It waits `READER_WAIT_MS` for each
+`LOG_BOUND_BYTES` in the log, up to this factor. A fixed wait could be too short forever: a second
+reader may begin while the writer waits for the first, so the wait must last for two reads."""
 
 RETRY_MS = 5
-_never = threading.Event()
+_never_set = threading.Event()
 
 _VACUUM_PAGES = 1024
+_ROW_OVERHEAD = 300
 
-_CONNECTION_IS_GOOD = frozenset((5, 6, 9, 13))
+_HARMLESS_TO_CONNECTION = frozenset((5, 6, 9, 13))
 """Errors after which the connection can still be used: busy, locked, interrupted, disk full."""
 
 
@@ -72,9 +72,9 @@ class Committer:
         "_log_per_byte",
         "_page_size",
         "_statements",
-        "_truncate_at",
-        "_warned_at",
-        "_written",
+        "_truncate_at_bytes",
+        "_warned_at_bytes",
+        "_written_bytes",
         "connection",
         "log_bytes",
     )
@@ -83,13 +83,13 @@ class Committer:
         self._connect = connect
         self._encoder = RowEncoder()
         self._broken = False
-        self._truncate_at = LOG_BOUND_BYTES
-        self._warned_at = 0
-        #: the commits since the last checkpoint, and the estimated bytes of their rows
-        self._commits = self._written = 0
-        #: estimated bytes of log for each of them
+        self._truncate_at_bytes = LOG_BOUND_BYTES
+        self._warned_at_bytes = 0
+        #: The number of commits since the last checkpoint, and the estimated bytes of their rows.
+        self._commits = self._written_bytes = 0
+        #: By about how many bytes the log grows for each byte of rows.
         self._log_per_byte = 2.0
-        #: length of the log at the last checkpoint
+        #: The length of the log at the last checkpoint.
         self._checked_log_bytes = 0
         self.log_bytes = 0
         self._use(connection)
@@ -105,19 +105,19 @@ class Committer:
 
     def commit(self, marks: Marks) -> None:
         """Writes all changes in one transaction. If that fails, raises SQLite's error. The next
-        call then opens a new connection, if this one may be the cause."""
+        call then opens a new connection, if the connection may have caused the error."""
         if self._broken:
             self._reconnect()
         try:
             if self.connection.in_transaction:
-                # A second signal has interrupted the rollback after the first.
+                # One signal has interrupted the last commit, and a second one its rollback.
                 self.connection.execute("ROLLBACK")
             self._write(self._statements_for(marks))
         except sqlite3.Error as error:
-            self._broken = code_of(error) not in _CONNECTION_IS_GOOD
+            self._broken = code_of(error) not in _HARMLESS_TO_CONNECTION
             raise
         self._commits += 1
-        self._written += 2 * self._page_size + _estimated_size(marks)
+        self._written_bytes += 2 * self._page_size + _estimated_size(marks)
 
     def _write(self, statements: Iterator[FilledStatement]) -> None:
         execute = self.connection.execute
@@ -141,17 +141,17 @@ class Committer:
             raise
 
     def _statements_for(self, marks: Marks) -> Iterator[FilledStatement]:
-        make, jobs = self._statements, marks.jobs
+        sql, jobs = self._statements, marks.jobs
         rows = [row for row in jobs.values() if row is not None]
-        for batch in _batches(rows, make.put_jobs.max_rows):
+        for batch in _batches(rows, sql.put_jobs.max_rows):
             values: list[Any] = []
             self._encoder.add(batch, values)
-            yield make.put_jobs.filled(values)
+            yield sql.put_jobs.filled(values)
         if len(rows) != len(jobs):
-            yield from _deletions(make.delete_jobs, jobs)
+            yield from _deletions(sql.delete_jobs, jobs)
         for put, delete, blobs in (
-            (make.put_payloads, make.delete_payloads, marks.payloads),
-            (make.put_results, make.delete_results, marks.results),
+            (sql.put_payloads, sql.delete_payloads, marks.payloads),
+            (sql.put_results, sql.delete_results, marks.results),
         ):
             if blobs:
                 yield from _insertions(put, blobs)
@@ -189,7 +189,7 @@ class Committer:
     @property
     def needs_checkpoint(self) -> bool:
         """Whether much has been written since the last checkpoint."""
-        is_long = self._written * self._log_per_byte >= CHECKPOINT_BYTES
+        is_long = self._written_bytes * self._log_per_byte >= CHECKPOINT_BYTES
         return is_long or self._commits >= CHECKPOINT_COMMITS
 
     def after_commit(self) -> None:
@@ -199,23 +199,23 @@ class Committer:
     def tidy(self) -> bool:
         """Empties the log and frees unused space. To be called while there is nothing to write.
         Returns whether more space can be freed."""
-        if self._written or self._checked_log_bytes:
+        if self._written_bytes or self._checked_log_bytes:
             self._checkpoint(idle=True)
         return self._free_space()
 
     def _checkpoint(self, *, idle: bool = False) -> None:
         execute = self.connection.execute
-        before, written = self.log_bytes, self._written
+        before, written = self.log_bytes, self._written_bytes
         _, log, done = execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
-        self._commits = self._written = 0
+        self._commits = self._written_bytes = 0
         size = max(0, log) * self._page_size
         if written > CHECKPOINT_BYTES // 16 and size != self._checked_log_bytes:
             grown = size - before if size > before else size
             self._log_per_byte = min(32.0, max(0.5, grown / written))
         self._checked_log_bytes = size
-        # If all of it is in the database now, SQLite overwrites the log from its beginning.
+        # If the whole log is in the database now, SQLite overwrites the log from its beginning.
         self.log_bytes = 0 if log == done else size
-        if size > self._truncate_at or (idle and log == done and log > 0):
+        if size > self._truncate_at_bytes or (idle and log == done and log > 0):
             self._truncate(size)
 
     def _truncate(self, size: int) -> None:
@@ -223,25 +223,25 @@ class Committer:
         (timeout,) = execute("PRAGMA busy_timeout").fetchone()
         # Only current readers matter. Those that begin from now on do not need the log.
         wait_ms = READER_WAIT_MS * min(MAX_READER_WAIT_FACTOR, max(1, size // LOG_BOUND_BYTES))
-        # Several short attempts instead of one call with a busy_timeout: SQLite would wait for the
-        # first reader's slot in the log's index, which the next readers take over.
+        # Make several attempts that do not wait. With a busy_timeout, SQLite would wait for one
+        # reader's slot in the log's index, and later readers can keep that slot occupied.
         execute("PRAGMA busy_timeout=0").fetchone()
         try:
             for _ in range(max(1, wait_ms // RETRY_MS)):
                 busy, _, _ = execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
                 if not busy:
                     break
-                _never.wait(RETRY_MS / 1000)
+                _never_set.wait(RETRY_MS / 1000)
         finally:
             execute(f"PRAGMA busy_timeout={timeout}").fetchone()
         if not busy:
-            self.log_bytes = self._checked_log_bytes = self._warned_at = 0
-            self._truncate_at = LOG_BOUND_BYTES
+            self.log_bytes = self._checked_log_bytes = self._warned_at_bytes = 0
+            self._truncate_at_bytes = LOG_BOUND_BYTES
             return
-        # Not again at the next checkpoint: a reader may go on for hours.
-        self._truncate_at = size + max(LOG_BOUND_BYTES, size) // 4
-        if size >= max(LOG_BOUND_BYTES, 2 * self._warned_at):
-            self._warned_at = size
+        # A reader may go on for hours, so wait for it again only when the log has grown further.
+        self._truncate_at_bytes = size + max(LOG_BOUND_BYTES, size) // 4
+        if size >= max(LOG_BOUND_BYTES, 2 * self._warned_at_bytes):
+            self._warned_at_bytes = size
             _log.warning(
                 "the write-ahead log has grown to %.0f MiB, because another program has been "
                 "reading the database continuously; it shrinks when its long transactions end",
@@ -256,7 +256,7 @@ class Committer:
             return False
         # `execute` would stop after one page, because SQLite reports each one as a row.
         self.connection.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
-        self._written += _VACUUM_PAGES * self._page_size
+        self._written_bytes += _VACUUM_PAGES * self._page_size
         return FREE_BOUND_BYTES < self._unused_bytes() < before
 
     def _unused_bytes(self) -> int:
@@ -268,13 +268,17 @@ def _estimated_size(marks: Marks) -> int:
     """Estimates the number of bytes from a sample of up to 64 jobs."""
     step = 1 + len(marks.jobs) // 64
     sample = [row for row in islice(marks.jobs.values(), 0, None, step) if row is not None]
-    size = step * sum(len(row[DATA] or b"") + len(row[RESULT] or b"") + 300 for row in sample)
+    size = step * sum(map(_row_size, sample))
     for blobs in (marks.payloads, marks.results):
         size += sum(len(data) for data in blobs.values() if data is not None)
     for (kind, _), body in marks.metadata.items():
         if kind == STEP_KIND and body is not None:
             size += len(body[-1] or "")
-    return size + 300 * len(marks.metadata)
+    return size + _ROW_OVERHEAD * len(marks.metadata)
+
+
+def _row_size(row: JobRow) -> int:
+    return len(row[DATA] or b"") + len(row[RESULT] or b"") + _ROW_OVERHEAD
 
 
 def _batches(rows: Iterable[Any], size: int) -> Iterator[list[Any]]:

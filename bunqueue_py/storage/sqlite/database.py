@@ -59,8 +59,8 @@ READABLE = range(2, VERSION + 1)
 # space.
 _TABLES = (
     "CREATE TABLE meta (key TEXT PRIMARY KEY NOT NULL, value)",
-    # state: the numbers of model.job. run_at, entered: epoch milliseconds. seq: admission number.
-    # data, result: 0 if it is in the tables `payloads` and `results`, or if there is no result.
+    # `state` is one of the constants in `model.job`, and `seq` is the admission number. The module
+    # `rows` describes the other columns.
     """CREATE TABLE jobs (
         id TEXT PRIMARY KEY NOT NULL,
         queue TEXT NOT NULL,
@@ -109,9 +109,9 @@ MIGRATIONS: tuple[tuple[int, MigrationStep], ...] = (
     (3, _add_attempt_details),
     (4, _add_steps),
 )
-"""(version, function that brings the file there from the version before), without gaps, newest
-last. All steps run in one transaction, so a step neither begins nor ends one. Never change a step
-that was released."""
+"""Each version with the function that migrates a file from the version before, oldest first and
+without gaps. All steps run in one transaction, so a step neither begins nor ends one. Never change
+a step that was released."""
 
 
 def create_tables(connection: Connection) -> None:
@@ -119,11 +119,11 @@ def create_tables(connection: Connection) -> None:
 
     The tables are one transaction. After a kill the file is still empty, and this can run again.
     """
-    # First, because it only works before the first page is written, which setting the journal's
-    # mode does. With it, unused space can be cut off the file without rewriting all of it.
+    # Auto-vacuum lets unused space be cut off the file without rewriting all of it. It must be set
+    # before the first page is written, and setting the journal mode writes that page.
     connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
     if _pragma(connection, "page_count") > 0 and _pragma(connection, "auto_vacuum") != 2:
-        connection.execute("VACUUM")  # an empty database that another program has created
+        connection.execute("VACUUM")  # Another program has created this empty database.
     connection.execute("PRAGMA journal_mode = WAL")
     connection.execute("BEGIN IMMEDIATE")
     try:
@@ -238,7 +238,7 @@ def open_database(
                 create_tables(connection)
             migrated_from = _migrate(connection, path, to, steps)
             if migrated_from or is_new:
-                # so that the file alone, without its log, has the right header
+                # `_check_file` reads the header without the log, so write it to the file.
                 checkpoint(connection)
         except BaseException:
             connection.close()
@@ -293,14 +293,7 @@ def _check_file(path: str, newest: int) -> bool | None:
     """
     if not os.path.exists(path):
         return None
-    log, size = path + "-wal", os.path.getsize(path)
-    if size == 1:  # SQLite treats it as an empty file
-        raise StorageCorruptError(f"{shown(path)} is not an SQLite database: name another file")
-    if size == 0 and os.path.exists(log) and os.path.getsize(log) > 0:
-        raise StorageCorruptError(
-            f"{shown(path)} is empty and its log {shown(log)} is not: the file was truncated or "
-            "replaced. Put the right file back; or, to start over, remove the log"
-        )
+    _check_size(path)
     logged = has_log(path)
     try:
         with closing(connect_immutable(path)) as connection:
@@ -324,6 +317,18 @@ def _check_file(path: str, newest: int) -> bool | None:
     # read, and only a connection that can write does that.
     with closing(connect_writable(path)) as connection:
         return _check_content(connection, read_header(connection), path, newest)
+
+
+def _check_size(path: str) -> None:
+    """Refuses the damaged files that SQLite would treat as a new, empty database."""
+    log, size = path + "-wal", os.path.getsize(path)
+    if size == 1:
+        raise StorageCorruptError(f"{shown(path)} is not an SQLite database: name another file")
+    if size == 0 and os.path.exists(log) and os.path.getsize(log) > 0:
+        raise StorageCorruptError(
+            f"{shown(path)} is empty and its log {shown(log)} is not: the file was truncated or "
+            "replaced. Put the right file back; or, to start over, remove the log"
+        )
 
 
 def _check_content(connection: Connection, header: Header, path: str, newest: int) -> bool | None:
@@ -408,7 +413,7 @@ def copy_database(path: str, target: str) -> None:
     except OSError as error:
         raise explained(error, target) from error
     finally:
-        with suppress(OSError):  # it would hide the first error; the next copy deletes the file
+        with suppress(OSError):  # Do not hide the first error. The next copy deletes the file.
             remove_database(partial)
 
 
@@ -428,4 +433,4 @@ def _copy(source: Connection, path: str, partial: str) -> None:
             failure = explained(error, partial)
             if isinstance(failure, StorageFullError):
                 raise failure from error
-            raise  # any other error is most likely one of the source
+            raise  # Any other error most likely concerns the source, and the caller names that.

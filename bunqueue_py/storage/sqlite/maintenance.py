@@ -1,4 +1,4 @@
-"""Verifies and backs up a whole database file, also while its owner uses it, and upgrades it."""
+"""Verifies, backs up and upgrades a database file. The first two work while its owner uses it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from bunqueue_py.types import JobCounts, PathInput, Report
 MAX_PROBLEMS = 100
 _BATCH = 500
 
-# (what is counted, query for the number and one id)
+# Each entry has a description, and a query for the number of such rows and the id of one.
 _INCONSISTENCIES = (
     (
         "payloads that belong to no job",
@@ -131,7 +131,8 @@ def _check_consistency(connection: Connection) -> Iterator[str]:
 
 
 def _check_indexes(connection: Connection) -> Iterator[str]:
-    """Compares the number of entries, which SQLite's own check no longer does from 3.46 on."""
+    """Checks that each partial index has one entry for each of its jobs. From 3.46 on, SQLite's own
+    check does not count them."""
     for index, state in (("completed", COMPLETED), ("failed", FAILED)):
         counts = []
         for clause in (f"INDEXED BY {index}", "NOT INDEXED"):
@@ -202,7 +203,7 @@ def backup(path: str, target: PathInput, clock: Clock) -> str:
 def _check_replaceable(real: str) -> None:
     try:
         if os.path.getsize(real) == 0 and not has_log(real):
-            return  # such as a file made by the module `tempfile`
+            return  # The caller may have created the empty file with `tempfile`.
         if read_transaction(real, read_header).application_id != database.APPLICATION_ID:
             raise StorageError(f"{shown(real)} is a database of another application")
         if has_log(real):
@@ -219,7 +220,7 @@ def remove_log(real: str) -> None:
     """Writes the log into the database and deletes it, so that SQLite cannot apply it to another
     file of that name. Raises `StorageError` if another program has the database open."""
     with closing(open_connection(real, "mode=rw", busy_seconds=0.5)) as connection:
-        # fails while another program has the database open, even if it is idle
+        # In this mode the checkpoint fails if another program has the database open, even idly.
         connection.execute("PRAGMA locking_mode = EXCLUSIVE").fetchall()
         try:
             connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()

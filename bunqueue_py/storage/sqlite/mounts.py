@@ -1,5 +1,6 @@
-"""A database file that can be reached by several paths, as when containers mount the file without
-its folder. Each path then has its own lock file, log and socket, and only the file is shared.
+"""Detects a database file that can be reached by several paths, as when containers mount the file
+without its folder. Each path then has its own lock file, log and socket, so only a lock on the file
+itself can keep two managers from opening it.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ _unclosed: dict[int, tuple[int, int]] = {}
 
 
 class FileLock:
-    """A lock on one byte of the database file itself, which SQLite never locks. It belongs to its
-    descriptor, not to the process. Only Linux has such locks; elsewhere it does nothing."""
+    """A lock on a byte of the database file that SQLite never locks. The lock belongs to its
+    descriptor, not to the process. Only Linux has such locks; elsewhere this class does nothing."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -40,7 +41,8 @@ class FileLock:
                 self._descriptor = _open(self._path)
                 _control(self._descriptor, fcntl.F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
             except OSError as error:
-                # SQLite reports a file that cannot be opened; the lock file needs no such lock
+                # Only EAGAIN means another owner. SQLite will report a file that cannot be opened,
+                # and on a file system without these locks the lock file still protects it.
                 return error.errno != errno.EAGAIN
         return True
 
@@ -52,8 +54,8 @@ class FileLock:
                 _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
             status = os.fstat(descriptor)
             _unclosed[descriptor] = status.st_dev, status.st_ino
-            # Closing a descriptor ends all of SQLite's locks on that file in this process. So it
-            # stays open while any connection, such as a read-only view, has one.
+            # Closing a descriptor ends all of SQLite's locks on that file in this process. So the
+            # descriptor stays open while any connection, such as a read-only view, holds a lock.
             for unused in list(_unclosed):
                 if (identity := _unclosed.pop(unused, None)) is not None:
                     if _is_in_use(unused):
@@ -71,7 +73,7 @@ class FileLock:
 def _open(path: str) -> int:
     status = os.stat(path)
     for descriptor, identity in _unclosed.copy().items():
-        # another thread may have taken it meanwhile
+        # Reuse a descriptor of this file, unless another thread has just taken it.
         if (
             identity == (status.st_dev, status.st_ino)
             and _unclosed.pop(descriptor, None) is not None
@@ -95,7 +97,8 @@ if sys.platform == "linux":
 
 
 def _close_inherited() -> None:
-    """Parent and child would share any lock that one of them takes with these descriptors."""
+    """Called in a forked child, which would otherwise share the parent's later locks on these
+    descriptors."""
     while _unclosed:
         os.close(_unclosed.popitem()[0])
 

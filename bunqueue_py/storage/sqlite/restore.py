@@ -96,7 +96,7 @@ def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str 
         replace_file(staged, path)
         sync_folder(os.path.dirname(path))
     finally:
-        with suppress(OSError):  # it would hide the first error; the next restore deletes the file
+        with suppress(OSError):  # Do not hide the first error. The next restore deletes the file.
             remove_database(staged)
     # After `outdate_unflushed`, no manager would apply these files, even if a kill left them here.
     remove_file(path + journal.SUFFIX)
@@ -114,7 +114,7 @@ def _stage(backup: str, staged: str, clock: Clock) -> None:
     database.copy_database(backup, staged)
     with closing(connect_writable(staged)) as connection:
         connection.execute("BEGIN")
-        # The backup may be a file that was set aside after a crash.
+        # The backup may be a crashed database that an earlier restore set aside with its journal.
         journal.replay(connection, backup, unflushed.last_opening(connection))
         unflushed.outdate_unflushed(connection, clock.wall_ms())
         connection.execute("COMMIT")
@@ -144,7 +144,8 @@ def _remove_copy(aside: str) -> None:
 
 def _detach_log(path: str, aside: str) -> None:
     """Deletes the log without changing what a manager would find at `path`."""
-    # SQLite would discard the log of an empty file, which a manager refuses as damaged.
+    # A manager refuses an empty file with a log as damaged. Do not let SQLite open such a file: it
+    # would discard the log, and the file would then pass for a new database.
     if os.path.exists(path) and os.path.getsize(path) > 1:
         try:
             maintenance.remove_log(path)
