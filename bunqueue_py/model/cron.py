@@ -66,20 +66,23 @@ def zone_named(tz: Any) -> tzinfo:
 
 
 @lru_cache(maxsize=64)  # because it reads the names of all zones from the disk
+def _offset_advice(sign: str, hours: int, minutes: int) -> str:
+    if not hours and not minutes:
+        return "Did you mean 'UTC'?"
+    if minutes or hours > (14 if sign == "+" else 12):
+        return "An offset is not a time zone: use the name of a place"
+    name = f"Etc/GMT{'-' if sign == '+' else '+'}{hours}"
+    return (
+        f"{name!r} is UTC{sign}{hours} all year (its sign is the other way round); the name of "
+        "a place follows daylight saving time"
+    )
+
+
 def _zone_advice(tz: str) -> str:
     wanted = tz.strip().replace(" ", "_").lower()
     offset = _OFFSET.fullmatch(wanted.upper())
     if offset is not None:
-        sign, hours, minutes = offset[1], int(offset[2]), int(offset[3] or 0)
-        if not hours and not minutes:
-            return "Did you mean 'UTC'?"
-        if minutes or hours > (14 if sign == "+" else 12):
-            return "An offset is not a time zone: use the name of a place"
-        name = f"Etc/GMT{'-' if sign == '+' else '+'}{hours}"
-        return (
-            f"{name!r} is UTC{sign}{hours} all year (its sign is the other way round); the name of "
-            "a place follows daylight saving time"
-        )
+        return _offset_advice(offset[1], int(offset[2]), int(offset[3] or 0))
     if wanted.upper() in _ABBREVIATIONS:
         return f"{tz} is an abbreviation: did you mean {_ABBREVIATIONS[wanted.upper()]!r}?"
     from difflib import get_close_matches
@@ -182,14 +185,18 @@ def _split_fields(text: Any) -> list[str]:
             f"or six with seconds before them, not {shown(text)}",
             field="cron",
         )
+    _check_steps(fields, text)
+    return fields
+
+
+def _check_steps(fields: list[str], text: str) -> None:
+    """Refuses the steps that cronsim would accept by mistake: one that is too large, or after L."""
     for name, size, field in zip(_FIELDS, _SIZES, fields, strict=True):
         for term in field.split(","):
             base, slash, step = term.partition("/")
-            # the library accepts steps of any size, and ignores a step after L
             last = "L" in base and name != "month"
             if slash and (not step.isdigit() or not 0 < int(step) <= size or last):
                 raise _field_error(name, field, text)
-    return fields
 
 
 def _field_error(name: str, field: str, text: str) -> CronError:

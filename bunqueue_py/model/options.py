@@ -247,13 +247,7 @@ def per_job_options(
     run_at = given.pop("run_at", None)
     if delay is not None and run_at is not None:
         raise ValidationError("give delay or run_at, not both")
-    run_at_ms = None
-    if run_at is not None:
-        run_at_ms = max(0, datetime_to_ms(run_at, "run_at"))
-        if run_at_ms > wall() + MAX_DURATION_MS:
-            raise ValidationError(
-                f"run_at must be at most 36,500 days from now, not {shown(run_at)}"
-            )
+    run_at_ms = None if run_at is None else _checked_run_at(run_at, wall)
     custom_id = given.pop("custom_id", None)
     if custom_id is not None:
         custom_id = checked_name(custom_id, "custom_id")
@@ -281,6 +275,13 @@ def per_job_options(
     return per_job, custom_id, key, dedup
 
 
+def _checked_run_at(run_at: Any, wall: Callable[[], int]) -> int:
+    run_at_ms = max(0, datetime_to_ms(run_at, "run_at"))
+    if run_at_ms > wall() + MAX_DURATION_MS:
+        raise ValidationError(f"run_at must be at most 36,500 days from now, not {shown(run_at)}")
+    return run_at_ms
+
+
 def checked_key(value: object) -> tuple[str | None, AnyDedupPolicy]:
     """Returns the key and the policy of a `Deduplication`; `None` twice for `None`."""
     if value.__class__ is not Deduplication and not isinstance(value, Deduplication):
@@ -301,6 +302,10 @@ def checked_key(value: object) -> tuple[str | None, AnyDedupPolicy]:
             return key, ttl_ms
     else:
         ttl_ms = to_ms(ttl, "deduplication: ttl", zero=False)
+    return key, _checked_policy(ttl_ms, mode, hold)
+
+
+def _checked_policy(ttl_ms: int | None, mode: object, hold: object) -> DedupPolicy:
     if not isinstance(mode, str) or mode not in _MODES:
         raise ValidationError(
             f"deduplication: mode must be 'skip', 'extend' or 'replace', not {shown(mode)}"
@@ -310,7 +315,7 @@ def checked_key(value: object) -> tuple[str | None, AnyDedupPolicy]:
     held = hold == "ttl"
     if held and ttl_ms is None:
         raise ValidationError("deduplication: hold='ttl' needs a ttl, not None")
-    return key, DedupPolicy(ttl_ms, _MODES[mode], held)
+    return DedupPolicy(ttl_ms, _MODES[mode], held)
 
 
 def _checked_trace(value: Any) -> str | None:

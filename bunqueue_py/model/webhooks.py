@@ -85,15 +85,20 @@ class WebhookSpec:
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
 
+def _checked_url_text(url: object) -> str:
+    if not isinstance(url, str) or not 1 <= len(url) <= MAX_URL:
+        raise ValidationError(f"url must be text of 1 to {MAX_URL:,} characters, not {shown(url)}")
+    if not url.isascii() or not url.isprintable() or " " in url or "\\" in url:
+        raise ValidationError("url must be of printable ASCII without spaces and backslashes")
+    return url
+
+
 def checked_target(url: object) -> Target:
     """Checks an http(s) URL without credentials; returns its parts. Does not resolve the host.
 
     Raises `ValidationError`.
     """
-    if not isinstance(url, str) or not 1 <= len(url) <= MAX_URL:
-        raise ValidationError(f"url must be text of 1 to {MAX_URL:,} characters, not {shown(url)}")
-    if not url.isascii() or not url.isprintable() or " " in url or "\\" in url:
-        raise ValidationError("url must be of printable ASCII without spaces and backslashes")
+    url = _checked_url_text(url)
     try:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port
@@ -150,17 +155,19 @@ def _headers(headers: Any) -> tuple[tuple[str, str], ...]:
         raise ValidationError("headers must be a mapping of names to values")
     if len(headers) > MAX_HEADERS:
         raise ValidationError(f"headers may be at most {MAX_HEADERS}, not {len(headers)}")
-    pairs = []
-    for name, value in headers.items():
-        if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
-            raise ValidationError(f"headers: {shown(name)} is not a valid header name")
-        if name.lower() in _OURS or name.lower().startswith("x-webhook-"):
-            raise ValidationError(f"headers: {name} is set by the sender itself")
-        right = isinstance(value, str) and len(value) <= 4_096
-        if not right or not value.isascii() or not (value.isprintable() or value == ""):
-            raise ValidationError(f"headers: the value of {name} must be printable ASCII text")
-        pairs.append((name, value))
-    return tuple(pairs)
+    return tuple(_checked_header(name, value) for name, value in headers.items())
+
+
+def _checked_header(name: object, value: object) -> tuple[str, str]:
+    if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
+        raise ValidationError(f"headers: {shown(name)} is not a valid header name")
+    if name.lower() in _OURS or name.lower().startswith("x-webhook-"):
+        raise ValidationError(f"headers: {name} is set by the sender itself")
+    if not (
+        isinstance(value, str) and len(value) <= 4_096 and value.isascii() and value.isprintable()
+    ):
+        raise ValidationError(f"headers: the value of {name} must be printable ASCII text")
+    return name, value
 
 
 _LOCAL_TRANSLATION = ipaddress.IPv6Network("64:ff9b:1::/48")

@@ -190,6 +190,28 @@ def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool
     return False
 
 
+def _set_progress(
+    state: State, record: JobRecord, token: str | None, percent: int | float, message: str | None
+) -> None:
+    """Stores the progress. Reports it at most every `PROGRESS_EVENT_MS`, and on reaching 100."""
+    extras = record.need_extras()
+    finishing = percent >= 100 > extras.progress
+    extras.progress, extras.progress_message = percent, message
+    mark(record.queue, record)
+    owner = None if record.delivery is None else record.delivery.owner
+    on_progress = owner.on_progress if owner.__class__ is DeliveryOwner else None
+    if not state.events.any and on_progress is None:
+        return
+    now, last = state.now(), extras.progress_event_ms
+    if last is None or now - last >= PROGRESS_EVENT_MS or finishing:
+        extras.progress_event_ms = now
+        if state.events.any:
+            carried = {"percent": percent, "message": message}
+            emit(state, record.queue, "progress", record.id, now, carried)
+        if on_progress is not None and token is not None:
+            on_progress(record.id, token)
+
+
 def update_progress(
     state: State, job_id: str, token: str | None, percent: int | float, message: str | None
 ) -> None:
@@ -202,22 +224,7 @@ def update_progress(
     with queue.lock, changing(state, shard):
         refused = check_token(record, token, late_ack=False)
         if refused is None:
-            extras = record.need_extras()
-            finishing = percent >= 100 > extras.progress
-            extras.progress, extras.progress_message = percent, message
-            mark(queue, record)
-            owner = None if record.delivery is None else record.delivery.owner
-            on_progress = owner.on_progress if owner.__class__ is DeliveryOwner else None
-            if state.events.any or on_progress is not None:
-                now = state.now()
-                last = extras.progress_event_ms
-                if last is None or now - last >= PROGRESS_EVENT_MS or finishing:
-                    extras.progress_event_ms = now
-                    if state.events.any:
-                        carried = {"percent": percent, "message": message}
-                        emit(state, queue, "progress", job_id, now, carried)
-                    if on_progress is not None and token is not None:
-                        on_progress(job_id, token)
+            _set_progress(state, record, token, percent, message)
     if refused is None:
         wait_for_writer(state)
         return
