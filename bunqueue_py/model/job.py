@@ -13,11 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.links import (
-    Links,
-    LinksRow,
-    links_from,
-)
+from bunqueue_py.model.links import Links, LinksRow, links_from
 from bunqueue_py.model.options import AnyDedupPolicy, Options
 from bunqueue_py.model.steps import JobSteps, StepState
 

@@ -63,22 +63,6 @@ class Committer:
     `log_bytes`: estimated length of the write-ahead log.
     """
 
-    __slots__ = (
-        "_broken",
-        "_checked_log_bytes",
-        "_commits",
-        "_connect",
-        "_encoder",
-        "_log_per_byte",
-        "_page_size",
-        "_statements",
-        "_truncate_at_bytes",
-        "_warned_at_bytes",
-        "_written_bytes",
-        "connection",
-        "log_bytes",
-    )
-
     def __init__(self, connection: Connection, connect: Callable[[], Connection]) -> None:
         self._connect = connect
         self._encoder = RowEncoder()

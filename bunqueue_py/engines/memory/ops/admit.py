@@ -33,11 +33,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, has_begun, links_of
 from bunqueue_py.model.links import Links
-from bunqueue_py.model.options import (
-    REPLACE,
-    DedupPolicy,
-    PerJobOptions,
-)
+from bunqueue_py.model.options import REPLACE, DedupPolicy, PerJobOptions
 from bunqueue_py.types import JobState
 
 NOTHING: frozenset[str] = frozenset()
