@@ -28,7 +28,7 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a scheduler's progress apart from its job",
         "engines/memory/ops/schedule.py",
-        r"mark_progress\(state, queue, schedule\)(\n        # the present pass)",
+        r"mark_progress\(state, queue, schedule\)(\n        # No alarm is needed)",
         r"pass\1",
         (f"{RESTART}::test_a_kill_at_any_point_of_a_run_leaves_exactly_one_job",),
     ),
@@ -70,7 +70,7 @@ SCHEDULE_MUTATIONS = (
     Mutation(
         "a run without a worker comes in",
         "engines/memory/ops/schedule.py",
-        r"definition\.skip_if_no_worker and not",
+        r"schedule\.definition\.skip_if_no_worker and not",
         "False and not",
         SCHEDULES,
     ),
