@@ -49,7 +49,7 @@ class Notices(Mailbox):
 
 
 class Forwarder(DirectMailbox):
-    """Hands the events of one listener to the notices for its process."""
+    """Forwards events to a listener in another process, by adding them to its `Notices`."""
 
     def __init__(self, notices: Notices, listener: int) -> None:
         super().__init__(lambda event: notices.offer(EventEmitted(listener, event)))

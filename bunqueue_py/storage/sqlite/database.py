@@ -52,7 +52,7 @@ READABLE = range(2, VERSION + 1)
 """The versions whose rows can be read as they are, without a migration."""
 
 # A table has columns only for what is searched for or sorted by. Everything else about a job is one
-# JSON text.
+# JSON text. The table `rest` holds all that is not a job, such as settings, schedulers and steps.
 #
 # Tables have a rowid although ids are text. In a table without one, SQLite moves the part of a row
 # beyond about 1,000 bytes to other pages, and a payload of 1,500 bytes takes twice the time and
@@ -73,8 +73,8 @@ _TABLES = (
         data BLOB,
         result BLOB
     )""",
-    # Finished jobs can be far more than fit into memory, so only they are read in pages. SQLite
-    # uses these indexes only for queries that contain exactly the same condition.
+    # Finished jobs may not all fit into memory, so they are read in pages through these indexes.
+    # SQLite uses a partial index only for queries that contain exactly the same condition.
     "CREATE INDEX completed ON jobs (queue, entered, seq) WHERE state = 3",
     "CREATE INDEX failed ON jobs (queue, entered, seq) WHERE state = 4",
     "CREATE TABLE payloads (id TEXT PRIMARY KEY NOT NULL, data BLOB NOT NULL)",
@@ -90,7 +90,7 @@ MigrationStep = Callable[[Connection], None]
 
 
 def _add_dependencies(connection: Connection) -> None:
-    """Jobs can depend on jobs: `links` in a job's `extras`, edges and tombstones in `rest`. No
+    """Version 2 stores dependencies between jobs, in a job's `extras` and in the table `rest`. No
     table changes, but releases that only know version 1 would report such rows as damaged."""
 
 
@@ -117,7 +117,7 @@ a step that was released."""
 def create_tables(connection: Connection) -> None:
     """Creates the write-ahead log and the tables in an empty database.
 
-    The tables are one transaction. After a kill the file is still empty, and this can run again.
+    One transaction creates all tables, so a kill leaves the file empty and the call can be retried.
     """
     # Auto-vacuum lets unused space be cut off the file without rewriting all of it. It must be set
     # before the first page is written, and setting the journal mode writes that page.
@@ -238,7 +238,7 @@ def open_database(
                 create_tables(connection)
             migrated_from = _migrate(connection, path, to, steps)
             if migrated_from or is_new:
-                # `_check_file` reads the header without the log, so write it to the file.
+                # Move the new header from the log into the file, where `_check_file` reads it.
                 checkpoint(connection)
         except BaseException:
             connection.close()
@@ -272,8 +272,8 @@ def checkpoint(connection: Connection, timeout_ms: int = 500) -> bool:
 
 
 def check_serializer(connection: Connection, name: str, path: str) -> None:
-    """Raises `StorageError` if the file was written with another serializer. A new file remembers
-    the name."""
+    """Raises `StorageError` if the file was written with another serializer. If the file has no
+    serializer yet, stores `name` in it."""
     stored = read_meta(connection, "serializer")
     if stored is None:
         write_meta(connection, "serializer", name)
@@ -433,4 +433,4 @@ def _copy(source: Connection, path: str, partial: str) -> None:
             failure = explained(error, partial)
             if isinstance(failure, StorageFullError):
                 raise failure from error
-            raise  # Any other error most likely concerns the source, and the caller names that.
+            raise  # `read_transaction` reports other errors with the path of the source.

@@ -1,6 +1,6 @@
--- Steps and signals. A job with steps has two keys in its `extras`, so that calls for other jobs
--- never have to read the table `step`. `steps` is the `StepState`: [forgiven, awaits, redo].
--- `step_totals` is [rows, bytes of their values], and exists while the job has rows.
+-- Steps and signals. Two keys in a job's `extras` show that it has steps, so a job without steps never
+-- causes a read of the table `step`. `steps` is the `StepState`: [forgiven, awaits, redo].
+-- `step_totals` is [number of the job's rows in `step`, total bytes of their values], if it has any.
 
 -- Returns no row if there is no such job, and one row of nulls if the job has no steps.
 create or replace function read_steps(job_id text) returns table (fields text, value bytea) language sql stable as $$
@@ -14,7 +14,7 @@ begin
   return (select step from step where job = job_id and kind = step_kind and name = step_name);
 end $$;
 
--- Writes a row in place of `old`, which may be null. The caller saves the job.
+-- Inserts the row of a step, or updates the existing row `old`. The caller saves the job.
 -- Without `max_bytes`, no limit applies.
 create or replace function _put_step(
   j job, old step, step_kind text, step_name text, new_status text, new_at bigint, payload bytea, max_bytes bigint
@@ -49,8 +49,8 @@ begin
   return j;
 end $$;
 
--- Stores a step, and returns null. If the existing row is finished, or is a wait that is not due
--- yet, keeps that row and returns its [status, time, value].
+-- Stores a step, and returns null. If the step has already finished, or is still waiting for its due
+-- time, the function changes nothing and returns the stored [status, time, value].
 create or replace function save_step(
   job_id text, run_token text, step_kind text, step_name text, new_status text, payload bytea, max_bytes bigint
 ) returns jsonb language plpgsql as $$
@@ -74,15 +74,15 @@ begin
   raise 'the function of steps.transaction must leave the commit to the step' using errcode = 'BQ100';
 end $$;
 
--- Makes a commit of the application's transaction fail until `save_step_joined` has closed this cursor.
--- PostgreSQL runs the query of a cursor WITH HOLD when the transaction commits.
+-- Keeps the application from committing before its step is saved. At a commit, PostgreSQL runs the
+-- query of each open cursor WITH HOLD, and this query raises. `save_step_joined` closes the cursor.
 create or replace function begin_step_joined() returns boolean language plpgsql as $$
 begin
   execute 'declare bunqueue_step cursor with hold for select _refuse_commit()';
   return true;
 end $$;
 
--- `save_step` for a finished step, in a transaction of the application. `call` is [job id, token, step
+-- Saves a finished step inside the application's own transaction. `call` is [job id, token, step
 -- name, virtual time, channel]. Returns what `save_step` returns, an error, or "ended" if this is not
 -- the transaction in which `begin_step_joined` was called.
 create or replace function save_step_joined(call jsonb, payload bytea, max_bytes bigint) returns jsonb language plpgsql as $$
@@ -169,7 +169,7 @@ create or replace function _kept_cursor(kind text, status text, value bytea) ret
   select case when kind = 'loop' and status = 'failed' then decode(substring(encode(value, 'escape') from '\], "([^"]*)"\]$'), 'base64') end
 $$;
 
--- Deletes the steps that a retry runs again. The caller reviews the job's edges, and saves it.
+-- Deletes the steps that a retry runs again. The caller rechecks the job's dependencies and saves the job.
 create or replace function _prepare_retry(j job, fresh boolean) returns job language plpgsql as $$
 declare
   total int;
@@ -189,8 +189,8 @@ begin
   insert into step select job, kind, name, n, status, at_ms
   from (select *, row_number() over (order by number) n from step where job = j.id) kept where n <> number
   on conflict (job, kind, name) do update set number = excluded.number;
-  -- Wait again for each failed child whose result is no longer stored, because that child may have
-  -- been retried too.
+  -- If the step that held a failed child's result was deleted above, the job waits for that child
+  -- again, because the child may have been retried too.
   update edge set status = 'unmet' where job = j.id and status = 'ignored' and other = any(array(
     select convert_from(value, 'UTF8') from step
     where job = j.id and kind = 'start' and (_find_step(j.id, 'result', name)).job is null));
