@@ -75,7 +75,7 @@ def describe_state(sim: Simulation, job_id: str) -> str:
     job = sim.manager.get_job(job_id)
     if job is not None:
         return _state_text(sim, job)
-    return "no longer exists" if job_id in sim.jobs else "is unknown: it was never added here"
+    return "no longer exists" if sim.jobs.get(job_id) else "is unknown: it was never added here"
 
 
 def hint_for(sim: Simulation, job_id: str) -> str:
@@ -93,20 +93,15 @@ def label_of(sim: Simulation, job_id: str) -> str:
 
 
 def _state_text(sim: Simulation, job: Job) -> str:
-    now = sim.clock.timeline_ms()
-    state = job.state
-    if state is JobState.DELAYED:
-        wait = sim.engine.due_ms(job) - now
-        why = f" (last error: {_short(job.error)})" if job.error else ""
-        return f"is delayed, due in {timedelta(milliseconds=wait)}{why}"
-    if state is JobState.FAILED:
+    last_error = f" (last error: {_short(job.error)})" if job.error else ""
+    if job.state is JobState.DELAYED:
+        wait = timedelta(milliseconds=sim.engine.due_ms(job) - sim.clock.timeline_ms())
+        return f"is delayed, due in {wait}{last_error}"
+    if job.state is JobState.FAILED:
         return f"has failed ({job.failed_reason}): {_short(job.error or '')}"
-    if state is JobState.ACTIVE:
+    if job.state is JobState.ACTIVE:
         return "is active"
-    if state is JobState.COMPLETED:
-        return "has completed"
-    error = f" (last error: {_short(job.error)})" if job.error else ""
-    return f"is {state}{error}"
+    return "has completed" if job.state is JobState.COMPLETED else f"is {job.state}{last_error}"
 
 
 def _workers_text(executors: Sequence[SteppedExecutor]) -> str:
@@ -172,13 +167,11 @@ def no_result_error(
 
 def no_job_error(sim: Simulation, queue: str) -> BunqueueError:
     """Says why a pull that waits would never end."""
-    advice = _advance_to_next(sim, queue)
-    if advice is None:
-        advice = (
-            "It is paused: resume() it"
-            if sim.manager.is_paused(queue)
-            else "Add a job before pulling, or pull(timeout=0)"
-        )
+    advice = _advance_to_next(sim, queue) or (
+        "It is paused: resume() it"
+        if sim.manager.is_paused(queue)
+        else "Add a job before pulling, or pull(timeout=0)"
+    )
     return _endless_wait_error(
         sim, f"waiting for a job of {queue!r} can never end: none is ready now. {advice}"
     )
@@ -186,12 +179,10 @@ def no_job_error(sim: Simulation, queue: str) -> BunqueueError:
 
 def not_empty_error(sim: Simulation, queue: str) -> BunqueueError:
     """Says why waiting for an empty queue would never end."""
-    manager = sim.manager
-    jobs = manager.get_jobs(queue, (JobState.ACTIVE, *_PENDING), limit=1)
+    jobs = sim.manager.get_jobs(queue, UNFINISHED_STATES, limit=1)
     advice = next_step(sim, jobs[0]) if jobs else ""
     return _endless_wait_error(
-        sim,
-        f"waiting for {queue!r} to be empty can never end while time is frozen. {advice}",
+        sim, f"waiting for {queue!r} to be empty can never end while time is frozen. {advice}"
     )
 
 
@@ -227,8 +218,7 @@ def next_step(sim: Simulation, job: Job) -> str:
             f"Every slot of its workers is taken, by the handlers of {taken}: give the worker a "
             "higher concurrency, lose_worker(), or crash_and_restart()"
         )
-    held = _group_hint(sim, job, sim.clock.timeline_ms())
-    if held is not None:
+    if (held := _group_hint(sim, job, sim.clock.timeline_ms())) is not None:
         return held
     if any(executor.may_run() for executor in executors):
         return "run_until_idle() runs it"

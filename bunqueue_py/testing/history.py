@@ -72,9 +72,9 @@ def _event_text(event: JobEvent) -> str:
         parts.append(f"in attempt {event.attempt}")
     if event.percent is not None:
         parts.append(f"{event.percent:g}%")
-    if event.type == "failed":
-        parts.append("permanently" if event.terminal else "")
-    text = " ".join(part for part in parts if part)
+    if event.type == "failed" and event.terminal:
+        parts.append("permanently")
+    text = " ".join(parts)
     if event.error is not None:
         text += f": {event.error}"
     if event.retry_at is not None:
@@ -146,7 +146,10 @@ class EventHistory:
         """Packs all whole chunks of `recent`."""
         recent = self.recent
         while len(recent) >= CHUNK:
-            self._packed.append(_pack_events(recent[:CHUNK]))
+            try:
+                self._packed.append(marshal.dumps(recent[:CHUNK]))
+            except ValueError:  # An event has a value that is not of a plain type.
+                self._packed.append(recent[:CHUNK])
             # the same list stays, since the event recorder appends to it
             del recent[:CHUNK]
 
@@ -154,10 +157,8 @@ class EventHistory:
         """The events from number `first` on, counted from 0, including those that are added
         meanwhile."""
         while first < len(self):
-            index, offset = divmod(first, CHUNK)
-            if index > len(self._packed):
-                index, offset = len(self._packed), first - len(self._packed) * CHUNK
-            events = self._chunk(index)[offset:]
+            index = min(first // CHUNK, len(self._packed))  # `recent` may be longer than a chunk.
+            events = self._chunk(index)[first - index * CHUNK :]
             first += len(events)
             yield from events
 
@@ -181,18 +182,7 @@ class EventHistory:
         if index == len(self._packed):
             return self.recent
         chunk = self._packed[index]
-        if isinstance(chunk, list):
-            return chunk
-        events: list[RawEvent] = marshal.loads(chunk)
-        return events
-
-
-def _pack_events(events: list[RawEvent]) -> bytes | list[RawEvent]:
-    """The events as bytes, if everything in them is of a plain type."""
-    try:
-        return marshal.dumps(events)
-    except ValueError:
-        return events
+        return chunk if isinstance(chunk, list) else marshal.loads(chunk)
 
 
 class JobHistory:
@@ -241,15 +231,6 @@ class JobHistory:
             jobs = self._last_read[1]
         return jobs.get(job_id)
 
-    def __contains__(self, job_id: str) -> bool:
-        return self.get(job_id) is not None
-
-    def __getitem__(self, job_id: str) -> Job:
-        job = self.get(job_id)
-        if job is None:
-            raise KeyError(job_id)
-        return job
-
     def _pack(self, jobs: dict[str, Job]) -> bytes | dict[str, Job]:
         rows = []
         for job in jobs.values():
@@ -272,10 +253,8 @@ class JobHistory:
     def _unpack(self, packed: bytes | dict[str, Job]) -> dict[str, Job]:
         if isinstance(packed, dict):
             return packed
-        jobs, manager = {}, self._manager()
-        for number, job_id, token, duplicate, numbers, custom_id, dedup, tail in marshal.loads(
-            packed
-        ):
+        jobs, manager, rows = {}, self._manager(), marshal.loads(packed)
+        for number, job_id, token, duplicate, numbers, custom_id, dedup, tail in rows:
             queue, name, options, extras, state = self._shared[number]
             row = (job_id, queue, *numbers, name, options, custom_id, dedup, extras, *tail)
             jobs[job_id] = Job.of(manager, row, state, token, duplicate)

@@ -94,20 +94,10 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
     """The PostgreSQL engine, stepped by the simulation. It caches nothing, since a transaction of
     the test may commit jobs at any time."""
 
-    #: the same in every run, since events carry the ids of workers
-    worker_id_prefix = "harness"
-
     def __init__(self, manager: QueueManager, processes: Processes, *, is_main: bool) -> None:
         self.simulation = simulation = processes.simulation
-        PostgresEngine.__init__(
-            self,
-            manager,
-            simulation.config,
-            simulation.clock,
-            processes.ids,
-            processes.storage,
-            threaded=False,
-        )
+        settings = simulation.config, simulation.clock, processes.ids, processes.storage
+        super().__init__(manager, *settings, threaded=False)
         self._processes, self._is_main = processes, is_main
         self._worker_ids = processes.worker_ids
         self._last_pass_ms: int | None = None
@@ -140,10 +130,6 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         return ended, problem
 
     # -- jobs ----------------------------------------------------------------------------------
-
-    def claim(self, *args: Any, **options: Any) -> list[Job]:
-        """Takes the jobs that are ready now."""
-        return super().claim(*args, **{**options, "timeout_ms": 0})
 
     def has_job(self, queue: str) -> bool:
         limited = self.db.value(
@@ -271,12 +257,8 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         return changed or bool(beating or delivered)
 
     def _is_overdue(self) -> bool:
-        return bool(
-            self.db.value(
-                "least((select min(due_ms) from $.job), (select min(planned_ms) from $.schedule))"
-                " <= $._now()"
-            )
-        )
+        due = "least((select min(due_ms) from $.job), (select min(planned_ms) from $.schedule))"
+        return bool(self.db.value(f"{due} <= $._now()"))
 
     def time_passed(self) -> None:
         """Runs one maintenance pass at each stop of the clock, instead of one every second."""

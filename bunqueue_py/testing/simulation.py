@@ -85,7 +85,8 @@ class Simulation:
         #: how many handlers are on the stack now
         self.handlers_running = 0
         self.crashed_in_memory_at: int | None = None
-        self._running = False
+        #: whether the caller is a handler or a listener
+        self.in_handler = False
         #: the exceptions for the next runs in each queue
         self.injected_errors: dict[str, deque[Any]] = {}
         #: raised by a handler to end the test, not only the run
@@ -108,18 +109,11 @@ class Simulation:
 
     def queue_names(self) -> list[str]:
         """The sorted names of all queues."""
-        names: list[str] = self.manager.backend.queue_names()
-        return names
-
-    @property
-    def in_handler(self) -> bool:
-        """Whether the caller is a handler or a listener."""
-        return self._running
+        return self.manager.backend.queue_names()
 
     # -- calls from the engine and its workers -------------------------------------------------
 
     def worker_started(self, worker: ManagedWorker) -> None:
-        """A worker has started."""
         assert isinstance(worker, Worker)
         self.workers.append(worker)
         self._find_executors()
@@ -147,7 +141,7 @@ class Simulation:
         for job in jobs:
             if not job.duplicate:
                 self.jobs.put(job)
-        if self.immediate and not self._running:
+        if self.immediate and not self.in_handler:
             self._run_ready(RUNAWAY, _is_first_attempt if self._raises_at_once else None)
 
     def _warn_of_real_time(self, job: Job) -> None:
@@ -177,14 +171,9 @@ class Simulation:
         if issubclass(type(error), KeyboardInterrupt) or ends_test:
             self._interrupt = error
 
-    def inject_failures(self, queue: str, error: Any, times: int) -> None:
-        """Makes the next runs in that queue raise the error instead of calling the handler."""
-        self.injected_errors.setdefault(queue, deque()).extend([error] * times)
-
     def raise_injected_error(self, queue: str) -> None:
         """Raises the error that was injected for this run, if there is one."""
-        injected_errors = self.injected_errors.get(queue)
-        if injected_errors:
+        if injected_errors := self.injected_errors.get(queue):
             error = injected_errors.popleft()
             raise error() if isinstance(error, type) else error
 
@@ -209,7 +198,7 @@ class Simulation:
         return self._run_ready(max_runs, _is_permanent if raise_errors else None)
 
     def _run_ready(self, max_runs: int, is_raised: _FailureFilter | None) -> int:
-        outer, self._running = self._running, True
+        outer, self.in_handler = self.in_handler, True
         began, history = self.runs, self.history
         seen = [len(history)]
         try:
@@ -229,7 +218,7 @@ class Simulation:
                     # a listener or a maintenance task may have added jobs
                     busy = worked = self._after_step(seen, is_raised)
         finally:
-            self._running = outer
+            self.in_handler = outer
             history.pack()
         return self.runs - began
 
@@ -265,7 +254,7 @@ class Simulation:
             reason = details.get("reason") or (attempts[-1].reason if attempts else "unknown")
             return JobFailedError(job_id, str(reason), text, stack)
         if hasattr(error, "add_note") and details["terminal"]:
-            name = self.jobs[job_id].name if job_id in self.jobs else "job"
+            name = "job" if (recorded := self.jobs.get(job_id)) is None else recorded.name
             error.add_note(f"{name!r} ({job_id}) failed permanently: {details['reason']}")
         return error
 
@@ -305,10 +294,7 @@ class Simulation:
         """Moves the clock to `target`, and stops on the way wherever something happens. Returns the
         number of runs: at most `max_runs` in all, or `RUNAWAY` at each stop."""
         ran = self.run_ready(RUNAWAY if max_runs is None else max_runs, raise_errors=raise_errors)
-        while True:
-            stop = self.next_due_ms()
-            if stop is None or stop > target:
-                break
+        while (stop := self.next_due_ms()) is not None and stop <= target:
             self.clock.move_to(stop)
             budget = RUNAWAY if max_runs is None else max_runs - ran
             ran += self.run_ready(budget, raise_errors=raise_errors)
@@ -335,12 +321,9 @@ class Simulation:
         """The next time at which a job can make progress. Ignores the leases that workers renew,
         and the deadlines of finished jobs."""
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
-        executors = self.executors
-        renewed = {job.token for executor in executors for job in executor.unfinished}
-        earliest = min(
-            (m for m in (executor.next_ms(now, wall) for executor in executors) if m), default=NEVER
-        )
-        earliest = self.engine.next_deadline_ms(earliest, renewed)
+        renewed = {job.token for executor in self.executors for job in executor.unfinished}
+        starts = [executor.next_ms(now, wall) or NEVER for executor in self.executors]
+        earliest = self.engine.next_deadline_ms(min(starts, default=NEVER), renewed)
         return None if earliest >= NEVER else max(earliest, now + 1)
 
     # -- waiting -------------------------------------------------------------------------------
@@ -353,13 +336,10 @@ class Simulation:
             self.run_background()
             if done():
                 return True
-            if self.handlers_running and self._run_one_job():
+            if self.handlers_running and any(e.may_run() and e.step() for e in self.executors):
                 continue
             if not any(executor.send_outcomes() for executor in self.executors):
                 return False
-
-    def _run_one_job(self) -> bool:
-        return any(executor.may_run() and executor.step() for executor in self.executors)
 
     # -- simulated faults ----------------------------------------------------------------------
 
