@@ -58,9 +58,8 @@ def start_child(call: StepCall, node: FlowNode) -> None:
     node = copy(node)
     node.on_failure = "ignore_dependency"
     with call.refusing():
-        call.keep(
-            "done", call.with_retries(call.manager._start_step, call.job, call.name, node).encode()
-        )
+        child_id = call.with_retries(call.manager._start_step, call.job, call.name, node)
+    call.keep("done", child_id.encode())
 
 
 def await_child(call: StepCall, child_id: str) -> None:

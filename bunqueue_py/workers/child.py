@@ -21,6 +21,7 @@ import sys
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import Context
+from dataclasses import dataclass
 from datetime import datetime
 from inspect import iscoroutine
 from itertools import accumulate, pairwise
@@ -182,7 +183,7 @@ def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]
     values = []
     for job, data in zip(jobs, payloads, strict=True):
         values.append([len(data), job.token, trace, row_parts(job._row)])
-    return values, payloads[0] if len(payloads) == 1 else NO_BLOB.join(payloads)
+    return values, NO_BLOB.join(payloads)
 
 
 def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
@@ -196,11 +197,6 @@ def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
         jobs.append(Job.of(manager, (*row[:EXTRAS], extras, *row[DATA:]), JobState.ACTIVE, token))
         offset += size
     return jobs
-
-
-def tokens_of(message: Message) -> list[str]:
-    """The tokens of the jobs of `pack_jobs`."""
-    return [token for _, token, *_ in message.values]
 
 
 # -- errors ----------------------------------------------------------------------------------------
@@ -458,16 +454,14 @@ def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callab
     return call if settings.instrument is None else import_object(settings.instrument)(call)
 
 
+@dataclass(slots=True)
 class ChildRun:
     """A run in this process. `progress` was reported by the handler, but not sent yet."""
 
-    __slots__ = ("cancellation", "progress", "sent_ms", "token")
-
-    def __init__(self, token: str, clock: Clock) -> None:
-        self.token = token
-        self.cancellation = Cancellation(clock)
-        self.progress: list[Any] | None = None
-        self.sent_ms = 0
+    token: str
+    cancellation: Cancellation
+    progress: list[Any] | None = None
+    sent_ms: int = 0
 
 
 class HandlerProcess:
@@ -580,7 +574,8 @@ class HandlerProcess:
             else:
                 if message.kind == "jobs":
                     # Register the runs here, because the next message may cancel one of them.
-                    self.runs.update((t, ChildRun(t, self.clock)) for t in tokens_of(message))
+                    for _, token, *_ in message.values:  # as `pack_jobs` lists them
+                        self.runs[token] = ChildRun(token, Cancellation(self.clock))
                 self._jobs.put(message)
 
     def _run(self, message: Message) -> None:
@@ -649,7 +644,6 @@ class ChildManager:
 
     @property
     def now(self) -> datetime:
-        """The current time."""
         return ms_to_datetime(self._process.clock.timeline_ms())
 
     def update_progress(self, job: Job, percent: float, message: str | None) -> None:
@@ -678,33 +672,26 @@ class ChildManager:
         return run
 
     def extend_lock(self, job: Job, duration: Duration) -> bool:
-        """See `QueueManager.extend_lock`."""
         duration_ms = to_ms(duration, "duration", zero=False)
         return bool(self._process.request("extend_lock", [job.token, duration_ms]))
 
     def update_data(self, job: Job, data: Any) -> bool:
-        """See `QueueManager.update_data`."""
         blob = self._process.encode(data)
         return bool(self._process.request("update_data", [job.token], blob))
 
     def children_values(self, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
-        """See `Job.children_values`."""
         return dict(self._process.request("children_values", [None, job_id, offset, limit]))
 
     def failed_children(self, job_id: str) -> dict[str, str]:
-        """See `Job.failed_children`."""
         return dict(self._process.request("failed_children", [None, job_id]))
 
     def ignored_failures(self, job_id: str) -> dict[str, str]:
-        """See `Job.ignored_failures`."""
         return dict(self._process.request("ignored_failures", [None, job_id]))
 
     def unprocessed_children(self, job_id: str) -> list[str]:
-        """See `Job.unprocessed_children`."""
         return list(self._process.request("unprocessed_children", [None, job_id]))
 
     def job_steps(self, job_id: str) -> list[Step]:
-        """See `Job.steps`."""
         rows = self._process.request("begin_steps", [None])
         return [step_view(row, self.decode) for row in rows]
 

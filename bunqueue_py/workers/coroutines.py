@@ -13,7 +13,8 @@ from typing import Any
 
 from bunqueue_py._util.sync import ExitForkedChild, ThreadPool, join_thread, spawn
 from bunqueue_py.clock import new_event_loop
-from bunqueue_py.engines.interface import Engine, WaitHandle
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.errors import (
     BunqueueError,
     ManagerClosedError,
@@ -28,11 +29,12 @@ from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.executor import (
-    AsyncExecutorStatus,
     Executor,
     ExecutorSetup,
+    ExecutorStatus,
     Finished,
     Shutdown,
+    Source,
     next_pause,
 )
 from bunqueue_py.workers.options import BatchSettings
@@ -70,6 +72,29 @@ class HandlerCall:
         self.begun = self.returned = False
 
 
+class AsyncExecutorStatus(ExecutorStatus):
+    """The status of an `AsyncExecutor`, which has running calls in place of slots."""
+
+    def __init__(
+        self, setup: ExecutorSetup, calls: set[HandlerCall], done: threading.Event
+    ) -> None:
+        super().__init__(setup)
+        self._calls, self._done = calls, done
+
+    @property
+    def busy(self) -> int:
+        return len(self._calls)
+
+    @property
+    def alive(self) -> bool:
+        is_loop_closed = self.loop is not None and self.loop.is_closed()
+        return not (self.lost or self._done.is_set() or is_loop_closed)
+
+    def running(self) -> list[RunningHandler]:
+        calls = self._calls.copy()
+        return [self._handler_of(job, job._started_ms) for call in calls for job in call.jobs]
+
+
 class AsyncExecutor(Executor):
     """Runs the jobs of one worker on an event loop.
 
@@ -81,12 +106,10 @@ class AsyncExecutor(Executor):
         self, setup: ExecutorSetup, handler: Callable[[Any], Any], threads: ThreadPool | None = None
     ) -> None:
         super().__init__(setup)
-        options = setup.options
         self._handler = handler
         self._batch = setup.options.batch
         self._loop: asyncio.AbstractEventLoop | None = None
-        #: the engine to claim jobs from, and the handle that ends a waiting claim
-        self._source: tuple[Engine, WaitHandle]
+        self._source: Source
         #: set when a call has ended, and at a pause or stop
         self._changed: asyncio.Event
         #: the calls by token; a batch is listed under each of its tokens. Only the loop adds calls
@@ -98,15 +121,9 @@ class AsyncExecutor(Executor):
         self._requeued: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
         self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
-        self.status = AsyncExecutorStatus(
-            setup.name,
-            options.concurrency,
-            options.lease_ms,
-            options.beat_ms,
-            count_active=lambda: len(self._calls),
-            running_jobs=lambda: [call.jobs for call in self._running_calls.copy()],
-            is_alive=self._is_alive,
-        )
+        self._done = threading.Event()
+        self.status = AsyncExecutorStatus(setup, self._running_calls, self._done)
+        self.status.count_active = lambda: len(self._calls)
         self.status.window = self._window
         #: when the heartbeat pinged the loop; `None` once the loop has answered
         self._pinged_ms: int | None = None
@@ -115,12 +132,10 @@ class AsyncExecutor(Executor):
         self._context: Context = Context()
         self._serve_task: asyncio.Task[None] | None = None
         self._shutdown_task: asyncio.Task[Any] | None = None
-        self._done = threading.Event()
         #: the threads for plain functions, if a mapping of handlers has both kinds
         self._threads = threads
 
     def switch_engine(self, engine: Engine) -> None:
-        """See `Executor.switch_engine`."""
         super().switch_engine(engine)
         self._call_soon(self._leave_old_engine)
 
@@ -147,7 +162,7 @@ class AsyncExecutor(Executor):
 
     def _begin(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop_thread_id = threading.get_ident()
-        self._source = self._engine, self._engine.async_handle()
+        self._source = Source(self._engine, self._engine.async_handle())
         self._changed = asyncio.Event()
         self._serve_task = self._context.copy().run(loop.create_task, self._serve())
         self._loop = self.status.loop = loop
@@ -183,7 +198,6 @@ class AsyncExecutor(Executor):
         self._call_soon(self._state_changed)
 
     def resume(self) -> None:
-        """Ends a pause."""
         self.status.paused = False
         self._call_soon(self._state_changed)
 
@@ -209,15 +223,14 @@ class AsyncExecutor(Executor):
             return Shutdown([], all(call.returned for call in self._running_calls.copy()))
         if self._loop_is_stuck:
             self._abort()
-            return Shutdown(self._requeued, all_returned=not self._requeued)
-        if self._wait(deadline):
+        elif self._wait(deadline):
             self._close_threads(GRACE_MS / 1000)
-            return Shutdown(self._requeued, all_returned=not self._requeued)
-        self._call_soon(self._cancel_all)
-        now = self._engine.clock.timeline_ms
-        if not self._wait(now() + GRACE_MS):
-            self._abort()
-        return Shutdown(self._requeued, all_returned=False)
+        else:
+            self._call_soon(self._cancel_all)
+            if not self._wait(self._engine.clock.timeline_ms() + GRACE_MS):
+                self._abort()
+            return Shutdown(self._requeued, all_returned=False)
+        return Shutdown(self._requeued, all_returned=not self._requeued)
 
     def _shut_down_in_background(self, deadline: int | None) -> None:
         assert self._loop is not None
@@ -404,7 +417,7 @@ class AsyncExecutor(Executor):
             # the worker was paused and resumed, or has another engine
             engine = self._engine
             handle = engine.async_handle()
-            self._source = engine, handle
+            self._source = Source(engine, handle)
             if self.stopping or self.status.paused:
                 return []
         return await engine.claim_async(
@@ -581,21 +594,19 @@ class AsyncExecutor(Executor):
         self._calls.pop(token, None)
         return call.unfinished.pop(token, None) is not None
 
-    def _release_all(self, call: HandlerCall) -> None:
-        for token, job in call.unfinished.copy().items():
-            self._release(call, job, token)
-
     @fail_fast()
     @without_waiting()
-    def _release(self, call: HandlerCall, job: Job, token: str) -> None:
-        if self._take_unfinished(call, token):
+    def _release_all(self, call: HandlerCall) -> None:
+        for token, job in call.unfinished.copy().items():
+            if not self._take_unfinished(call, token):
+                continue
             # List the job before the release, so that a close on another thread sees it.
             self._requeued.append(job.id)
             try:
                 if self._engine.release(job.id, token, 0):
-                    return
+                    continue
             except ManagerClosedError:
-                return  # the manager requeues all active jobs when it closes
+                continue  # the manager requeues all active jobs when it closes
             except BunqueueError as error:
                 self._report(error)
             self._requeued.remove(job.id)
@@ -656,19 +667,15 @@ class AsyncExecutor(Executor):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(fn)
 
-    # -- metrics and heartbeats ----------------------------------------------------------------
-
-    def _is_alive(self) -> bool:
-        return not self._done.is_set() and (self._loop is None or not self._loop.is_closed())
+    # -- heartbeats ----------------------------------------------------------------------------
 
     def _unfinished_jobs(self) -> list[Job]:
         """The jobs whose runs have not ended."""
         calls = self._calls.copy().items()
         return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
 
-    def _held_jobs(self) -> list[tuple[str, str | None]]:
-        held = self._unfinished_jobs() + [job for job, _ in tuple(self._unacked)]
-        return [(job.id, job.token) for job in held]
+    def _held_jobs(self) -> list[Job]:
+        return self._unfinished_jobs() + [job for job, _ in tuple(self._unacked)]
 
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Does not need the event loop, so jobs keep their locks while a

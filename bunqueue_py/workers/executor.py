@@ -8,7 +8,7 @@ import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -70,6 +70,14 @@ class Shutdown(NamedTuple):
     all_returned: bool
 
 
+class Source(NamedTuple):
+    """The engine to claim jobs from, and the handle that ends a waiting claim."""
+
+    engine: Engine
+    handle: WaitHandle
+
+
+@dataclass(slots=True, eq=False)
 class Slot:
     """One thread of a worker.
 
@@ -78,32 +86,18 @@ class Slot:
     from these two deques. Each pop is atomic, so every job is taken exactly once.
     """
 
-    __slots__ = (
-        "began_ms",
-        "begun",
-        "current",
-        "has_claim_lock",
-        "unacked",
-        "reported",
-        "prefetched",
-        "source",
-        "thread",
-    )
-
-    def __init__(self, engine: Engine) -> None:
-        #: the engine to claim jobs from, and the handle that ends a waiting claim
-        self.source: tuple[Engine, WaitHandle] = engine, engine.wait_handle()
-        self.prefetched: deque[Job] = deque()
-        self.unacked: deque[tuple[Job, bytes | None]] = deque()
-        self.current: Job | None = None
-        #: the prefetched job that started last; set only by the slot's thread
-        self.begun: Job | None = None
-        #: the value of `begun` that the heartbeat thread has last reported to the engine
-        self.reported: Job | None = None
-        #: when the slot claimed its jobs
-        self.began_ms = 0
-        self.has_claim_lock = False
-        self.thread: threading.Thread | None = None
+    source: Source
+    prefetched: deque[Job] = field(default_factory=deque)
+    unacked: deque[Finished] = field(default_factory=deque)
+    current: Job | None = None
+    #: the prefetched job that started last; set only by the slot's thread
+    begun: Job | None = None
+    #: the value of `begun` that the heartbeat thread has last reported to the engine
+    reported: Job | None = None
+    #: when the slot claimed its jobs
+    began_ms: int = 0
+    has_claim_lock: bool = False
+    thread: threading.Thread | None = None
 
     @property
     def has_jobs(self) -> bool:
@@ -122,12 +116,13 @@ class ExecutorStatus:
     """The metrics of one worker; see `WorkerStatus`. Other threads read them without a lock, so
     they may be slightly inconsistent."""
 
-    def __init__(self, name: str, slots: Sequence[Slot], lease_ms: int, beat_ms: int) -> None:
-        self.name = name
-        self._lease_ms = lease_ms
+    def __init__(self, setup: ExecutorSetup, slots: Sequence[Slot] = ()) -> None:
+        options = setup.options
+        self.name, self.concurrency = setup.name, options.concurrency
+        self._lease_ms = options.lease_ms
         self._slots = slots
-        self._beat_ms = min(beat_ms, MAX_SILENCE_MS)
-        self._lock = make_lock(f"status of {name}", LEAF)
+        self._beat_ms = min(options.beat_ms, MAX_SILENCE_MS)
+        self._lock = make_lock(f"status of {setup.name}", LEAF)
         #: when the executor will send the next heartbeats, timeline ms
         self.next_beat_ms = 0
         self.processed = 0
@@ -141,10 +136,6 @@ class ExecutorStatus:
         self.lost = False
         #: the worker's own rate limit
         self.window: RateWindow | None = None
-
-    @property
-    def concurrency(self) -> int:
-        return len(self._slots)
 
     @property
     def active(self) -> int:
@@ -191,48 +182,6 @@ class ExecutorStatus:
             self.failed += failed
 
 
-class AsyncExecutorStatus(ExecutorStatus):
-    """The status of an `AsyncExecutor`, which has no slots.
-
-    `count_active` returns the number of jobs whose runs have not ended, `running_jobs` the jobs of
-    each call of the handler, and `is_alive` whether the event loop may still run.
-    """
-
-    def __init__(
-        self,
-        name: str,
-        concurrency: int,
-        lease_ms: int,
-        beat_ms: int,
-        *,
-        count_active: Callable[[], int],
-        running_jobs: Callable[[], Sequence[Sequence[Job]]],
-        is_alive: Callable[[], bool],
-    ) -> None:
-        super().__init__(name, (), lease_ms, beat_ms)
-        self._concurrency = concurrency
-        self.count_active = count_active
-        self._running_jobs = running_jobs
-        self._is_alive = is_alive
-
-    @property
-    def concurrency(self) -> int:
-        return self._concurrency
-
-    @property
-    def busy(self) -> int:
-        return len(self._running_jobs())
-
-    @property
-    def alive(self) -> bool:
-        return not self.lost and self._is_alive()
-
-    def running(self) -> list[RunningHandler]:
-        return [
-            self._handler_of(job, job._started_ms) for jobs in self._running_jobs() for job in jobs
-        ]
-
-
 @dataclass(frozen=True)
 class ExecutorSetup:
     """What a worker passes to its executor.
@@ -270,10 +219,10 @@ class Executor:
         #: the lock owner of the jobs that this executor claims
         self._holder = DeliveryOwner(setup.name)
         self._holder.on_end = self._note_run_end
+        self._holder.on_progress = None
         #: the reasons, by token, of the latest runs that were ended from outside. They are kept
         #: because the engine may report such an end before the run's claim has returned
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
-        self._holder.on_progress = None
         #: set by the subclass
         self.status: ExecutorStatus
         #: the events that have listeners
@@ -316,10 +265,8 @@ class Executor:
             # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
         event = _EVENTS.get(reason)
-        if event in self.wanted_events:
-            job = self._job_of(token)
-            if job is not None:
-                self._emit(event, job)
+        if event in self.wanted_events and (job := self._job_of(token)) is not None:
+            self._emit(event, job)
         return None
 
     def _progress_reported(self, job_id: str, token: str) -> None:
@@ -532,8 +479,8 @@ class Executor:
 
     # -- heartbeats ----------------------------------------------------------------------------
 
-    def _held_jobs(self) -> list[tuple[str, str | None]]:
-        """Id and token of each job whose lock must be renewed."""
+    def _held_jobs(self) -> list[Job]:
+        """The jobs whose locks must be renewed. A job that changes hands may be listed twice."""
         raise NotImplementedError
 
     def _schedule_beat(self, now: int) -> None:
@@ -548,15 +495,16 @@ class Executor:
         held = self._held_jobs()
         return self._renew(held) if held or self._unsent else (0, None)
 
-    def _renew(self, held: Sequence[tuple[str, str | None]]) -> tuple[int, int]:
+    def _renew(self, held: list[Job]) -> tuple[int, int]:
         """Renews the locks if that is due, then sends the outcomes that `_send_or_keep` has
         kept."""
         now, renewed = self._engine.clock.timeline_ms(), 0
         if now >= self.status.next_beat_ms:
-            unsent = [(job.id, job.token) for jobs in self._unsent.copy().values() for job in jobs]
-            self._engine.renew_batch([*held, *unsent])
+            unsent = [job for jobs in self._unsent.copy().values() for job in jobs]
+            runs = list(dict.fromkeys((job.id, job.token) for job in held + unsent))
+            self._engine.renew_batch(runs)
             self.status.next_beat_ms = now + self._options.beat_ms
-            renewed = len(held) + len(unsent)
+            renewed = len(runs)
         if self._unsent:
             self._resend()
         return renewed, self.status.next_beat_ms

@@ -13,7 +13,7 @@ import sys
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, cast, get_args
+from typing import Any, NamedTuple, cast, get_args
 
 from typing_extensions import assert_never
 
@@ -90,7 +90,6 @@ class ChildProcess:
 
     @property
     def is_alive(self) -> bool:
-        """Whether the process is running."""
         try:
             return self._process.is_alive()
         except ValueError:  # closed
@@ -155,7 +154,6 @@ class ChildProcess:
             pass  # The pipe is closed already.
 
     def kill(self, reason: str) -> None:
-        """Kills the process."""
         if self.killed_for is None:
             self.killed_for = reason
         with contextlib.suppress(ValueError):  # another thread has closed it
@@ -287,6 +285,13 @@ def _lacks_freeze_support() -> bool:
     )
 
 
+class PendingKill(NamedTuple):
+    """When a process will be killed, unless the run with that token has ended."""
+
+    at_ms: int
+    token: str
+
+
 class ChildDied(Exception):
     """A slot's process has died. An argument means that it died before it received the jobs."""
 
@@ -309,7 +314,6 @@ class ProcessExecutor(ThreadExecutor):
             [_function_path(hook, "hook") for hook in options.hooks],
             applies_max_age.is_set(),
         )
-        #: `_run_in_child` for each slot
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
         self._trace_context = setup.tracing.carried
@@ -317,8 +321,7 @@ class ProcessExecutor(ThreadExecutor):
         self._close_for_error = setup.close_for_error
         self._children: dict[Slot, ChildProcess] = {}
         self._deaths = 0
-        #: by slot: when its process will be killed, unless the run with that token has ended
-        self._kill_at: dict[Slot, tuple[int, str]] = {}
+        self._kill_at: dict[Slot, PendingKill] = {}
         self._at_exit = partial(_kill_at_exit, weakref.ref(self))
 
     def start(self) -> None:
@@ -550,7 +553,7 @@ class ProcessExecutor(ThreadExecutor):
 
     def _kill_later(self, slot: Slot, token: str) -> None:
         until = self._engine.clock.timeline_ms() + CANCEL_GRACE_MS
-        self._kill_at[slot] = until, token
+        self._kill_at[slot] = PendingKill(until, token)
         self._engine.beat_at(until)
 
     # -- heartbeats ----------------------------------------------------------------------------

@@ -35,6 +35,7 @@ from bunqueue_py.workers.executor import (
     Finished,
     Shutdown,
     Slot,
+    Source,
     next_pause,
 )
 from bunqueue_py.workers.options import BatchSettings
@@ -72,7 +73,6 @@ class ClaimLock:
         self.idle_slots: set[Slot] = set()
 
     def acquire(self, slot: Slot) -> None:
-        """Waits for the lock."""
         self.idle_slots.add(slot)
         self.lock.acquire()
         self.idle_slots.discard(slot)
@@ -205,12 +205,13 @@ class ThreadExecutor(Executor):
         #: released when the executor stops. Timed waits use it, so that a stop interrupts them
         self._stop_signal = threading.Lock()
         self._stop_signal.acquire()
-        self.slots = [Slot(engine) for _ in range(options.concurrency)]
-        self.status = ExecutorStatus(self._name, self.slots, options.lease_ms, options.beat_ms)
+        self.slots = [
+            Slot(Source(engine, engine.wait_handle())) for _ in range(options.concurrency)
+        ]
+        self.status = ExecutorStatus(setup, self.slots)
         self.status.window = self._window
 
     def switch_engine(self, engine: Engine) -> None:
-        """See `Executor.switch_engine`."""
         with self._lock:
             before = [slot.source for slot in self.slots]
             super().switch_engine(engine)
@@ -229,7 +230,7 @@ class ThreadExecutor(Executor):
         claim."""
         if self._paused is None and not self.stopping:
             for slot in self.slots:
-                slot.source = self._engine, self._engine.wait_handle()
+                slot.source = Source(self._engine, self._engine.wait_handle())
 
     # -- life ----------------------------------------------------------------------------------
 
@@ -260,7 +261,6 @@ class ThreadExecutor(Executor):
         self._interrupt_claims()
 
     def resume(self) -> None:
-        """Ends a pause."""
         with self._lock:
             paused, self._paused = self._paused, None
             self.status.paused = False
@@ -470,7 +470,6 @@ class ThreadExecutor(Executor):
         return False
 
     def _run_all(self, slot: Slot, jobs: list[Job]) -> None:
-        """Runs the jobs that the slot has claimed."""
         engine = self._engine
         began = slot.began_ms = engine.clock.timeline_ms()
         self._schedule_beat(began)
@@ -601,24 +600,13 @@ class ThreadExecutor(Executor):
 
     # -- heartbeats ----------------------------------------------------------------------------
 
-    def _held_jobs(self) -> list[tuple[str, str | None]]:
-        held: list[tuple[str, str | None]] = []
-        for slot in self.slots:
-            current = slot.current
-            if current is not None:
-                held.append((current.id, current.token))
-            held += [(job.id, job.token) for job in tuple(slot.prefetched)]
-        # Remove duplicates: a job that is being acked may still be its slot's current job.
-        return list(dict.fromkeys(held + self._unacked_jobs()))
-
-    def _unacked_jobs(self) -> list[tuple[str, str | None]]:
-        """Id and token of each completed job, which needs its lock until it is acked."""
-        parts = (
-            self._shared.acks,
-            *(slot.unacked for slot in self.slots),
-            *self._acking.copy().values(),
-        )
-        return [(job.id, job.token) for part in parts for job, _ in tuple(part)]
+    def _held_jobs(self) -> list[Job]:
+        # Read the collections in the order in which jobs pass through them.
+        held = [job for slot in self.slots for job in tuple(slot.prefetched)] + self._started_jobs()
+        unacked = self._shared.acks, *(slot.unacked for slot in self.slots)
+        for finished in (*unacked, *self._acking.copy().values()):
+            held += [job for job, _ in tuple(finished)]
+        return held
 
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Also sends overdue acks, requeues prefetched jobs that have waited
@@ -732,9 +720,7 @@ class ThreadBatchExecutor(ThreadExecutor):
             begun=True,
         )
         self._count_starts(jobs)
-        unfinished = self._unfinished[slot]
-        for job in jobs:
-            unfinished[str(job.token)] = job
+        self._unfinished[slot].update({str(job.token): job for job in jobs})
         if jobs:
             self._schedule_beat(now())
         return jobs
@@ -792,9 +778,6 @@ class ThreadBatchExecutor(ThreadExecutor):
     def _take_unfinished(self, slot: Slot) -> Iterator[Job]:
         jobs = self._unfinished[slot]
         return (job for token, job in jobs.copy().items() if jobs.pop(token, None) is not None)
-
-    def _held_jobs(self) -> list[tuple[str, str | None]]:
-        return [(job.id, job.token) for job in self._started_jobs()] + self._unacked_jobs()
 
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. The additional work of `ThreadExecutor.beat` does not apply to

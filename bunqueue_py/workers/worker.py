@@ -274,13 +274,8 @@ class Worker(Emitter[WorkerEvent]):
             # Close the threads that have started, because the caller will not do so.
             self.close(force=True)
             raise
-        log(
-            _log,
-            logging.INFO,
-            "%r has started and runs up to %d jobs at once",
-            self,
-            self._executor.status.concurrency,
-        )
+        text = "%r has started and runs up to %d jobs at once"
+        log(_log, logging.INFO, text, self, self._options.concurrency)
         self._emit("ready")
         return self
 
@@ -442,9 +437,8 @@ class Worker(Emitter[WorkerEvent]):
         does not wait for itself. On the event loop that runs the handlers, this returns at once,
         and the shutdown continues in the background.
         """
-        timeout_ms = (
-            self._options.close_timeout_ms if timeout is None else to_ms(timeout, "timeout")
-        )
+        default_ms = self._options.close_timeout_ms
+        timeout_ms = default_ms if timeout is None else to_ms(timeout, "timeout")
         if force:
             timeout_ms = 0
         if self._engine.is_forked:
@@ -501,14 +495,8 @@ class Worker(Emitter[WorkerEvent]):
             unsubscribe()
         if self._started:
             status = self._executor.status
-            log(
-                _log,
-                logging.INFO,
-                "%r is closed: %s jobs completed, %s attempts failed",
-                self,
-                f"{status.processed:,}",
-                f"{status.failed:,}",
-            )
+            text = "%r is closed: %s jobs completed, %s attempts failed"
+            log(_log, logging.INFO, text, self, f"{status.processed:,}", f"{status.failed:,}")
         self._emit("closed")
         self._engine.detach(self)
         self._listeners.end()
