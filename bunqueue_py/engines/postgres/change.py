@@ -37,9 +37,8 @@ def make_queue(engine: PostgresEngine, queue: str) -> None:
 
 
 def flush(engine: PostgresEngine, timeout_ms: int | None) -> None:
-    with call_timeout(
-        engine.db.timeout_s if timeout_ms is None else min(timeout_ms / 1000, engine.db.timeout_s)
-    ):
+    timeout_s = engine.db.timeout_s
+    with call_timeout(timeout_s if timeout_ms is None else min(timeout_ms / 1000, timeout_s)):
         engine.db.change("flush")
 
 
@@ -129,11 +128,8 @@ def clean(
 
 
 def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFilter) -> int:
-    deleted = len(
-        _delete(
-            engine, matching_dead_letters(engine, queue, wanted), [JobState.FAILED], remember=True
-        )
-    )
+    jobs = matching_dead_letters(engine, queue, wanted)
+    deleted = len(_delete(engine, jobs, [JobState.FAILED], remember=True))
     if deleted:
         engine.db.change("announce_deletions", queue, "cleaned", deleted, False)
     return deleted
@@ -141,9 +137,8 @@ def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFil
 
 def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
     done, jobs = 0, scan_jobs(engine, queue, [state])
-    for ids in _batches(
-        _in_retry_order(jobs) if state is JobState.FAILED else (job.id for job in jobs)
-    ):
+    in_order = _in_retry_order(jobs) if state is JobState.FAILED else (job.id for job in jobs)
+    for ids in _batches(in_order):
         most = len(ids) if limit is None else min(len(ids), limit - done)
         if not most:
             break
@@ -174,9 +169,8 @@ def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:
 
 
 def configure_stalls(engine: PostgresEngine, queue: str, settings: StallSettings) -> None:
-    engine.db.change(
-        "configure_stalls", queue, None if settings == StallSettings() else settings._asdict()
-    )
+    fields = None if settings == StallSettings() else settings._asdict()
+    engine.db.change("configure_stalls", queue, fields)
 
 
 def configure_dead_letters(engine: PostgresEngine, queue: str, settings: DlqSettings) -> None:

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 from bunqueue_py import errors
 from bunqueue_py._util import forks
@@ -64,6 +64,10 @@ _JOB_PATH = {
 }
 """The functions whose failure is a fault, and what then cannot happen to jobs."""
 
+_STORED_ANSWER = (
+    "select jsonb_build_array(answer, null)::text from $.receipt where sent_ms = $1 and call = $2"
+)
+
 _call_timeout: ContextVar[float] = ContextVar("bunqueue_py call timeout")
 
 Note = Sequence[Any]
@@ -79,6 +83,13 @@ def call_timeout(seconds: float) -> Iterator[None]:
         yield
     finally:
         _call_timeout.reset(before)
+
+
+class Outage(NamedTuple):
+    """Since when the server has been unreachable, and the latest error."""
+
+    since_ms: int
+    error: str
 
 
 @dataclass(slots=True)
@@ -113,8 +124,7 @@ class Database:
         self.address = Address(storage._address)
         self.timeout_s = storage._timeout_ms / 1000
         self.on_notes: Callable[[Sequence[Note]], None] = lambda notes: None
-        #: during an outage: when it began, and the latest error
-        self.outage: tuple[int, str] | None = None
+        self.outage: Outage | None = None
         self.commits = 0
         self._prefix = f'"{storage.schema}".'
         self._clock = clock
@@ -204,7 +214,7 @@ class Database:
     def change(self, function: str, *values: Any, size: int = 0) -> Any:
         """Calls a function exactly once, however often it has to be sent. It gets more time for a
         batch of `size` jobs."""
-        return self._commit(_finished(function, len(values)), values, self._new_call_id(), size)
+        return self._commit(_finished(function, len(values)), values, size)
 
     def change_unless_locked(self, function: str, *values: Any, size: int) -> Any:
         """`change` for a function that an application's transaction may block. It waits in short
@@ -213,26 +223,24 @@ class Database:
         setting = f"set_config('lock_timeout', ${len(values) + 3}, true)"
         statement = f"{_finished(function, len(values))} from {setting}"
         wait_ms = round(LOCK_WAIT_S * 1000) + size
-        return self._commit(statement, (*values, wait_ms), self._new_call_id(), size)
+        return self._commit(statement, (*values, wait_ms), size)
 
     def change_directly(self, function: str, *values: Any) -> Any:
         """`change` for a function that does the work of `finish` itself."""
-        return self._commit(
-            f"select {_call(function, len(values) + 2)}", values, self._new_call_id(), 0
-        )
+        return self._commit(f"select {_call(function, len(values) + 2)}", values)
 
     def repeatable(self, function: str, *values: Any) -> Any:
         """Calls a function that changes something, and may run twice."""
-        return self._commit(_finished(function, len(values)), values, None, 0)
+        return self._commit(_finished(function, len(values)), values, once=False)
 
     def repeatable_query(self, query: str, *values: Any) -> Any:
         """`repeatable` for a query that calls functions and has one value. Its parameters begin
         with $3."""
-        return self._commit(f"select $.finish($1, $2, to_jsonb(({query})))", values, None, 0)
+        return self._commit(f"select $.finish($1, $2, to_jsonb(({query})))", values, once=False)
 
-    def _commit(self, statement: str, values: Sequence[Any], call_id: str | None, size: int) -> Any:
-        receipt = self._clock.timeline_ms(), call_id
-        rows = self._send(statement, [*receipt, *values], receipt if call_id else None, size=size)
+    def _commit(self, query: str, values: Sequence[Any], size: int = 0, once: bool = True) -> Any:
+        receipt = self._clock.timeline_ms(), self._new_call_id() if once else None
+        rows = self._send(query, [*receipt, *values], receipt if once else None, size=size)
         self.commits += 1
         answer, notes = json.loads(rows[0][0].decode())
         if notes:
@@ -245,9 +253,8 @@ class Database:
 
     def rows(self, function: str, *values: Any, if_resent: Sequence[Any] | None = None) -> Rows:
         """Calls a function that returns `sent_job`s. `if_resent`: its values in later tries."""
-        return self._send(
-            f"select * from {_call(function, len(values))}", values, if_resent=if_resent
-        )
+        statement = f"select * from {_call(function, len(values))}"
+        return self._send(statement, values, if_resent=if_resent)
 
     def select(self, query: str, *values: Any) -> Rows:
         """The rows of a query whose columns are text or bytes."""
@@ -270,7 +277,7 @@ class Database:
     def check_fail_fast(self) -> None:
         """Raises `StorageError` if the caller wants to fail fast and an outage is known."""
         if (outage := self.outage) is not None and should_fail_fast():
-            raise StorageError(outage[1])
+            raise StorageError(outage.error)
 
     def _send(
         self,
@@ -391,14 +398,9 @@ class Database:
             if not error.code or error.code.startswith(_WRONG_SERVER):
                 connection.pgconn.finish()
                 raise Disconnected(str(error)) from None
-            query = (
-                "select jsonb_build_array(answer, null)::text from $.receipt "
-                "where sent_ms = $1 and call = $2"
-            )
-            rows = (
-                [] if receipt is None else self._try(connection, query, receipt, None, should_abort)
-            )
-            if not rows:
+            if receipt is None:
+                raise
+            if not (rows := self._try(connection, _STORED_ANSWER, receipt, None, should_abort)):
                 raise
         if self.outage is not None:
             self.outage, self._has_given_up, self._outage_at = None, False, self._lost_at
@@ -468,7 +470,8 @@ class Database:
         else:
             self._has_given_up = self._closing_since < inf
             text = f"{self.address}: {self.address.explain(call.problem)}"
-            self.outage = (self.outage or (self._clock.timeline_ms(),))[0], text
+            before = self.outage
+            self.outage = Outage(before.since_ms if before else self._clock.timeline_ms(), text)
         return StorageError(f"{text}. The call may have taken effect" if may_be_done else text)
 
 

@@ -311,9 +311,8 @@ class PostgresEngine(EngineBase, PostgresOperations):
         begun: bool = False,
     ) -> list[Job]:
         assert isinstance(handle, Waiter)
-        return wait.take(
-            self, Claim(queue, limit, lease_ms, owner, ANY, not begun), handle, timeout_ms
-        )
+        claim = Claim(queue, limit, lease_ms, owner, ANY, not begun)
+        return wait.take(self, claim, handle, timeout_ms)
 
     async def claim_async(
         self,

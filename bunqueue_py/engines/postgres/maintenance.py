@@ -22,6 +22,7 @@ from bunqueue_py.engines.rules.schedules import LATE_MS
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult
 from bunqueue_py.errors import CronError, StorageError, ValidationError
+from bunqueue_py.model.minutes import HOUR_MS
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
@@ -35,7 +36,6 @@ GAP_MS = 3_000
 jumped."""
 BATCH_SIZE = 256
 STEPS_PER_PASS = 8
-_HOUR_MS = 3_600_000
 
 
 class ServerClock:
@@ -175,9 +175,8 @@ class Maintenance:
         )
 
     def _time_to_act(self, due_in_ms: int) -> int:
-        return self._context.now() + max(
-            0, due_in_ms + (0 if self.is_leader else FOLLOWER_DELAY_MS)
-        )
+        delay_ms = 0 if self.is_leader else FOLLOWER_DELAY_MS
+        return self._context.now() + max(0, due_in_ms + delay_ms)
 
     def _result(self, done: int, column: str, table: str) -> PassResult:
         """Returns a task's result with its next due time. If nothing was done, work that is still
@@ -274,13 +273,10 @@ class Maintenance:
         if self._engine.runs_threads:
             self._check_sequences()
         yield db.repeatable("sum_tallies", config.completed_metrics_days)
-        bound = (
-            None
-            if config.keep_completed is None
-            else db.read("completed_bound", config.keep_completed, config.max_completed_bytes)
-        )
-        while bound is not None and db.repeatable("delete_completed", bound):
-            yield None
+        if config.keep_completed is not None:
+            bound = db.read("completed_bound", config.keep_completed, config.max_completed_bytes)
+            while bound is not None and db.repeatable("delete_completed", bound):
+                yield None
         # events whose listener has died
         while db.repeatable("number_events") or db.repeatable(
             "delete_expired", config.keep_results
@@ -289,6 +285,6 @@ class Maintenance:
         for queue in db.read("untidy_queues", empty_after):
             yield db.repeatable("tidy_queue", queue, empty_after)
         if self._context.now() >= self._next_hourly:
-            self._next_hourly = self._context.now() + _HOUR_MS
+            self._next_hourly = self._context.now() + HOUR_MS
             yield db.repeatable("delete_old_logs", config.keep_logs_jobs)
             yield db.repeatable("delete_old_minutes", config.completed_metrics_days)

@@ -4,11 +4,11 @@ maintenance tasks cover only this process."""
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres import reasons
-from bunqueue_py.engines.postgres.database import call_timeout
+from bunqueue_py.engines.postgres.database import Outage, call_timeout
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
 from bunqueue_py.engines.rules import health
 from bunqueue_py.engines.rules.stats import RATE_WEIGHT, latency_of, listener_stats, summed
@@ -64,10 +64,7 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
         totals=total.totals,
         throughput=total.throughput,
         queues=queues,
-        times={
-            name: latency_of(distribution)
-            for name, distribution in engine.runs.distributions().items()
-        },
+        times={name: latency_of(each) for name, each in engine.runs.distributions().items()},
         storage=StorageStats(0.0, 0, db.commits, 0, 0, None),
         memory=dict.fromkeys(_COLLECTIONS, 0) | {"workers": len(engine.context.workers)} | hooks[0],
         listeners=listener_stats(engine.context),
@@ -80,11 +77,6 @@ def read_metrics(engine: PostgresEngine) -> MetricsSnapshot:
     return MetricsSnapshot(
         manager_stats(engine), times, context.tasks.all(), len(context.workers), []
     )
-
-
-def _minutes(engine: PostgresEngine, queue: str | None, since_ms: int) -> list[list[Any]]:
-    """Queue, start of the minute, completed and failed jobs; oldest first."""
-    return list(engine.db.read("count_by_minute", queue, since_ms))
 
 
 def hour_counts(engine: PostgresEngine, first: int, hours: int) -> list[list[int]]:
@@ -100,18 +92,15 @@ def hour_counts(engine: PostgresEngine, first: int, hours: int) -> list[list[int
 
 def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[MinuteCount]:
     days = engine.context.config.completed_metrics_days
-    since_ms = (engine.context.now() // 3_600_000 - days * 24) * 3_600_000
-    return [
-        MinuteCount(ms_to_datetime(at_ms), ended[which])
-        for _, at_ms, *ended in (_minutes(engine, queue, since_ms) if days else ())
-        if ended[which]
-    ]
+    since_ms = (engine.context.now() // HOUR_MS - days * 24) * HOUR_MS
+    rows = engine.db.read("count_by_minute", queue, since_ms) if days else ()
+    return [MinuteCount(ms_to_datetime(at), ended[which]) for _, at, *ended in rows if ended[which]]
 
 
 def overview(engine: PostgresEngine) -> list[QueueOverview]:
     first = engine.context.now() // MINUTE_MS - 59
     minutes: dict[str, list[int]] = defaultdict(lambda: [0] * 120)
-    for queue, at_ms, *ended in _minutes(engine, None, first * MINUTE_MS):
+    for queue, at_ms, *ended in engine.db.read("count_by_minute", None, first * MINUTE_MS):
         at = 2 * (at_ms // MINUTE_MS - first)
         minutes[queue][at : at + 2] = ended
     workers = reasons.workers_by_queue(engine)
@@ -166,12 +155,10 @@ def health_report(engine: PostgresEngine) -> HealthReport:
             with call_timeout(HEALTH_S):
                 workers, outage = worker_infos(engine), None
         except StorageError as error:
-            outage = engine.db.outage or (context.now(), str(error))
-    storage = (
-        StorageStatus(True)
-        if outage is None
-        else StorageStatus(True, ms_to_datetime(outage[0]), outage[1])
-    )
+            outage = engine.db.outage or Outage(context.now(), str(error))
+    storage = StorageStatus(True)
+    if outage is not None:
+        storage = StorageStatus(True, ms_to_datetime(outage.since_ms), outage.error)
     engine.db.forget_old_failures()
     problems = [*engine.checks.problems(), *engine.maintenance.schedule_problems.values()]
     behind_ms = engine.loop.behind_ms(context.now()) if engine.runs_threads else 0

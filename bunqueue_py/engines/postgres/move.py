@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.locations import absolute
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.clock import Clock, SystemClock, SystemIds, elapsed
+from bunqueue_py.clock import Clock, SystemClock, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects
@@ -28,10 +28,11 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State, build_state
-from bunqueue_py.engines.postgres.connection import Address, Connection, Disconnected, ServerError
+from bunqueue_py.engines.postgres.connection import Address, Disconnected, ServerError
 from bunqueue_py.engines.postgres.database import BEGIN
 from bunqueue_py.engines.postgres.maintenance import ServerClock
 from bunqueue_py.engines.postgres.schema import prepare
+from bunqueue_py.engines.postgres.upgrade import SchemaConnection
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
 from bunqueue_py.model.codec import extras_parts, options_text
 from bunqueue_py.model.job import JobRecord, extras_row, links_of
@@ -95,7 +96,7 @@ def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) 
         place = f"schema {storage.schema!r} of {address}"
         outcome = f"nothing was moved to {place}"
         with closing(address.connect()) as connection:
-            target = _Target(connection, storage.schema)
+            target = _Target(connection, address, storage)
             try:
                 target.begin(state.now() if virtual else None)
                 _send_all(target, state, file)
@@ -201,26 +202,19 @@ class _Copy:
 # -- the database ----------------------------------------------------------------------------------
 
 
-class _Target:
+class _Target(SchemaConnection):
     """The transaction of the move. No statement is retried: if the connection ends, the server
     rolls everything back."""
 
-    def __init__(self, connection: Connection, schema: str) -> None:
-        self._connection, self._schema = connection, schema
-
     def begin(self, virtual_now: int | None) -> None:
+        self.statement_timeout_s = TIMEOUT_S
         self.run(f"{BEGIN}; set local idle_in_transaction_session_timeout = '{TIMEOUT_S}s'")
         if virtual_now is not None:
             self.run(f"set local bunqueue.now = {virtual_now:d}")
 
-    def run(self, statement: str, *values: Any) -> Any:
-        end = elapsed.monotonic() + TIMEOUT_S
-        return self._connection.run(statement, values or None, lambda: elapsed.monotonic() > end)
-
     def call(self, function: str, *values: Any) -> Any:
         marks = ", ".join(f"${i + 1}" for i in range(len(values)))
-        rows = self.run(f'select to_json("{self._schema}".{function}({marks}))::text', *values)
-        return json.loads(rows[0][0] or "null")
+        return self.value(f"{self.quoted}.{function}({marks})", *values)
 
     def send(self, function: str, rows: Iterable[Row], *more: Any) -> None:
         batch, size = [], 0
@@ -327,6 +321,8 @@ def _job(record: JobRecord, now: int) -> Row:
     if record.extras is not None and (steps := record.extras.steps) is not None:
         extras["step_totals"] = len(steps.rows), steps.size
     timeline = extras.get("timeline")
+    # A file may keep older completed jobs of the same custom id.
+    has_custom_id = queue.custom_ids.get(record.custom_id or "") is record
     return {
         "id": record.id,
         "queue": queue.name,
@@ -342,10 +338,7 @@ def _job(record: JobRecord, now: int) -> Row:
             _DEFAULTS.max_timeline, len(timeline) if isinstance(timeline, tuple) else 0
         ),
         "has_edges": links is not None and bool(links.edges),
-        # a file may keep older completed jobs of the same custom id
-        "custom_id": record.custom_id
-        if queue.custom_ids.get(record.custom_id or "") is record
-        else None,
+        "custom_id": record.custom_id if has_custom_id else None,
         "name": record.name,
         "options": _options(record.options),
         "terms": None if key is None else (*dedup_row(key, record.dedup_policy)[:-1], None),

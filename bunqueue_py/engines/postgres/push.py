@@ -303,8 +303,7 @@ class TransactionAdder(Adder):
         identity = probe(connection, _identity_of)
         if identity != engine.server.identity:  # the server may have restarted or failed over
             engine.check_open()
-            engine.server = engine.server._replace(identity=engine.db.value(IDENTITY))
-            if identity != engine.server.identity:
+            if identity != engine.step_database(refresh=True).identity:
                 raise ValidationError(
                     "the connection is to a different database or server than that of the queues, "
                     f"{engine.db.address}"

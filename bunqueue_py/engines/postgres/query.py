@@ -129,14 +129,10 @@ def get_jobs(
     newest_first: bool,
     with_data: bool,
 ) -> list[Job]:
-    return _page(
-        engine, queue, states, newest_first, offset, limit, ALL_DATA if with_data else None
-    )
-
-
-def _page(engine: PostgresEngine, queue: str, *args: Any) -> list[Job]:
     _begin_listing(engine, queue)
-    return jobs_from(engine.context, engine.db.rows("list_jobs", queue, *args))
+    data_bytes = ALL_DATA if with_data else None
+    rows = engine.db.rows("list_jobs", queue, states, newest_first, offset, limit, data_bytes)
+    return jobs_from(engine.context, rows)
 
 
 # Each queue and state is read from the end of its index. Delayed jobs that are due are listed as
@@ -251,9 +247,8 @@ def queue_names(engine: PostgresEngine) -> list[str]:
 
 
 def get_stall_settings(engine: PostgresEngine, queue: str) -> StallSettings:
-    return StallSettings(
-        **engine.db.value("select stalls from $.queue where name = $1", queue) or {}
-    )
+    fields = engine.db.value("select stalls from $.queue where name = $1", queue)
+    return StallSettings(**fields or {})
 
 
 def get_dlq_settings(engine: PostgresEngine, queue: str) -> DlqSettings:
@@ -287,16 +282,14 @@ def list_dead_letters(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, offset: int, limit: int
 ) -> list[Job]:
     if wanted == ALL_DEAD_LETTERS:
-        return _page(engine, queue, [JobState.FAILED], False, offset, limit, ALL_DATA)
+        states = [JobState.FAILED]
+        return get_jobs(engine, queue, states, offset, limit, newest_first=False, with_data=True)
     return list(islice(matching_dead_letters(engine, queue, wanted), offset, offset + limit))
 
 
 def count_dead_letters(engine: PostgresEngine, queue: str) -> int:
-    return int(
-        engine.db.value(
-            "select count(*) from $.listed where queue = $1 and state = 'failed'", queue
-        )
-    )
+    query = "select count(*) from $.listed where queue = $1 and state = 'failed'"
+    return int(engine.db.value(query, queue))
 
 
 def dead_letter_stats(engine: PostgresEngine, queue: str) -> DeadLetterStats:
@@ -349,9 +342,8 @@ def _dependencies(
     offset: int = 0,
     limit: int | None = None,
 ) -> Iterator[_Dependency]:
-    for other, standing, data, fields in engine.db.rows(
-        "list_dependencies", job_id, results, offset, limit
-    ):
+    rows = engine.db.rows("list_dependencies", job_id, results, offset, limit)
+    for other, standing, data, fields in rows:
         yield _Dependency(other.decode(), standing.decode(), data, *json.loads(fields))
 
 

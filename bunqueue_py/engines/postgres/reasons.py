@@ -81,9 +81,8 @@ def job_obstacles(engine: PostgresEngine, job: Job) -> list[str]:
     row, group = _read_queue(engine, job.queue), None
     if job.group is not None:
         limit = _limit(query.limits_of(engine, job.queue, job.group), row["group_concurrency"])
-        group = explain.GroupFacts(
-            job.group, query.group_of(engine, job.queue, job.group).paused, limit
-        )
+        paused = query.group_of(engine, job.queue, job.group).paused
+        group = explain.GroupFacts(job.group, paused, limit)
     facts = _facts(engine, row, workers_by_queue(engine)[job.queue])
     return explain.job_obstacles(job.state, facts, group)
 

@@ -228,11 +228,8 @@ class Runs:
         if planned is None:
             return None
         record, per_job = planned
-        return Units().add(
-            job.queue,
-            record,
-            per_job._replace(run_at_wall_ms=per_job.run_at_wall_ms or now + per_job.delay_ms),
-        )
+        run_at_ms = per_job.run_at_wall_ms or now + per_job.delay_ms
+        return Units().add(job.queue, record, per_job._replace(run_at_wall_ms=run_at_ms))
 
     # -- ends --------------------------------------------------------------------------------
 

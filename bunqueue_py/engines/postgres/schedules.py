@@ -97,9 +97,8 @@ def read_schedules(engine: PostgresEngine, clauses: str, *values: Any) -> list[S
 
 
 def _find(engine: PostgresEngine, queue: str, schedule_id: str) -> Stored | None:
-    return next(
-        iter(read_schedules(engine, "where queue = $1 and id = $2", queue, schedule_id)), None
-    )
+    found = read_schedules(engine, "where queue = $1 and id = $2", queue, schedule_id)
+    return found[0] if found else None
 
 
 def upsert_schedule(
@@ -153,10 +152,8 @@ def get_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> Schedu
 
 
 def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -> list[Scheduler]:
-    views = []
-    for stored in read_schedules(
-        engine, "where $1::text is null or queue = $1 order by queue, id", queue
-    ):
+    views, clauses = [], "where $1::text is null or queue = $1 order by queue, id"
+    for stored in read_schedules(engine, clauses, queue):
         try:
             views.append(stored.view(engine, with_data))
         except SerializationError as error:

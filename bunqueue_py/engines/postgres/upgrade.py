@@ -122,13 +122,11 @@ class SchemaConnection:
 
     def is_renamed(self) -> bool:
         """Whether the functions look for their tables in a schema of another name."""
-        return bool(
-            self.value(
-                "select format('search_path=%I, pg_temp', $1::text) <> all(proconfig) from pg_proc "
-                "where pronamespace = quote_ident($1)::regnamespace and proname = 'add_ready_job'",
-                self.name,
-            )
+        query = (
+            "select format('search_path=%I, pg_temp', $1::text) <> all(proconfig) from pg_proc "
+            "where pronamespace = quote_ident($1)::regnamespace and proname = 'add_ready_job'"
         )
+        return bool(self.value(query, self.name))
 
 
 class Upgrade:

@@ -220,9 +220,8 @@ def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None)
 
     if _bounded(engine, poll, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
         return
-    held_up = reasons.held_up(
-        engine, explain.Caller.here(engine.context, blocking=True), queue, None
-    )
+    caller = explain.Caller.here(engine.context, blocking=True)
+    held_up = reasons.held_up(engine, caller, queue, None)
     _warn(engine, held_up)
     if _wait(engine, poll, ("empty", queue), Waiter(), timeout_ms):
         return
