@@ -122,9 +122,8 @@ def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:
 
 
 def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
-    return _checked(
-        read_text() if args.data == "-" else "null" if args.data is None else args.data, task
-    )
+    text = "null" if args.data is None else args.data
+    return _checked(read_text() if text == "-" else text, task)
 
 
 def _read_lines(args: Namespace, task: Task[..., Any] | None) -> dict[int, Any]:

@@ -81,18 +81,14 @@ def _parser() -> ArgumentParser:
         option("--yes", "-y", action="store_true", help="do not ask for confirmation")
 
     time = {"type": seconds, "metavar": "TIME"}
+    count = {"type": number, "metavar": "N"}
     job_help = "an id, its last 8 characters, or QUEUE/CUSTOM-ID"
 
     option = command("status", monitoring.show_status, "show one line for each queue")
     option("queues", nargs="*", metavar="QUEUE")
     option("--watch", action="store_true", help="refresh every 2 seconds, until Ctrl-C")
     option("--max-wait", **time, help="exit with 1 if a job or a schedule is later than this")
-    option(
-        "--max-failed",
-        type=number,
-        metavar="N",
-        help="exit with 1 if there are more than N dead letters",
-    )
+    option("--max-failed", **count, help="exit with 1 if there are more than N dead letters")
 
     command("health", monitoring.show_health, "print problems, and exit with 1 if there are any")
     command("workers", monitoring.show_workers, "list the running workers")
@@ -105,20 +101,8 @@ def _parser() -> ArgumentParser:
     option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
     option("--state", type=state_name, choices=STATES, metavar="STATE", help="%(choices)s")
     filters(option)
-    option(
-        "--limit",
-        type=number,
-        default=20,
-        metavar="N",
-        help="number of jobs to show (default: 20)",
-    )
-    option(
-        "--look-at",
-        type=number,
-        default=10_000,
-        metavar="N",
-        help="number of jobs to search (default: 10000)",
-    )
+    option("--limit", **count, default=20, help="number of jobs to show (default: 20)")
+    option("--look-at", **count, default=10_000, help="number of jobs to search (default: 10000)")
 
     option = command("job", commands.show_job, "show one job with its attempts, log and data")
     option("job", metavar="JOB", help=job_help)
@@ -134,7 +118,7 @@ def _parser() -> ArgumentParser:
     )
     option("--delay", **time, help="wait at least this long before running the job")
     option("--priority", type=int, metavar="N", help="jobs with a higher priority run first")
-    option("--attempts", type=number, metavar="N", help="maximum number of attempts")
+    option("--attempts", **count, help="maximum number of attempts")
     option("--custom-id", metavar="ID", help="add nothing while a job with this id is unfinished")
     option("--wait", action="store_true", help="wait for the job, and print its result instead")
     option("--timeout", **time, help="maximum time to wait")
@@ -200,7 +184,7 @@ def _parser() -> ArgumentParser:
     )
     option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
     option("--queue", action="append", help="only this queue of the Tasks; may be repeated")
-    option("--concurrency", type=number, metavar="N", help="concurrent jobs per queue (default: 1)")
+    option("--concurrency", **count, help="concurrent jobs per queue (default: 1)")
     option(
         "--executor",
         choices=("thread", "process"),
@@ -208,7 +192,7 @@ def _parser() -> ArgumentParser:
     )
 
     option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")
-    option("--port", type=number, default=0, metavar="N", help="default: a free port")
+    option("--port", **count, default=0, help="default: a free port")
     option("--hide", action="append", default=[], metavar="KEY", help="a key or pattern to hide")
     option("--read-only", action="store_true", help="allow no changes")
     return parser

@@ -26,6 +26,7 @@ from bunqueue_py.cli.output import (
     print_json,
     print_lines,
     print_table,
+    report,
     say,
 )
 from bunqueue_py.client.base_manager import BaseManager
@@ -230,9 +231,8 @@ def _search_terms(args: Namespace) -> SearchTerms:
 
 def retry_jobs(args: Namespace) -> int:
     if not _is_for_all(args):
-        return _change_each(
-            args, _named_jobs(args), partial(Job.retry, fresh=args.fresh), "retried"
-        )
+        retry = partial(Job.retry, fresh=args.fresh)
+        return _change_each(args, _named_jobs(args), retry, "retried")
     if args.fresh:
         raise ValidationError(
             "--fresh repeats finished steps, so it needs the jobs' ids, not --all"
@@ -291,12 +291,9 @@ def send_signal(args: Namespace) -> int:
     value = parse_json(read_text() if args.value == "-" else args.value)
     with find_location(args).open_for_writing() as manager:
         is_delivered = look_up(manager, args.job).signal(args.name, value)
-    if args.json:
-        print_json({"signalled": is_delivered})
-    elif is_delivered:
-        say(f"sent the signal {args.name!r}")
-    else:
-        say("too late: the job has finished, its wait has timed out, or another value came first")
+    late = "too late: the job has finished, its wait has timed out, or another value came first"
+    message = f"sent the signal {args.name!r}" if is_delivered else late
+    report(args, {"signalled": is_delivered}, message)
     return EXIT_OK if is_delivered else EXIT_NEGATIVE
 
 
@@ -337,9 +334,9 @@ def _is_for_all(args: Namespace) -> bool:
 
 
 def _named_jobs(args: Namespace) -> list[str]:
-    names = (
-        filter(None, map(str.strip, read_text().splitlines())) if args.jobs == ["-"] else args.jobs
-    )
+    names = args.jobs
+    if names == ["-"]:
+        names = filter(None, map(str.strip, read_text().splitlines()))
     return list(dict.fromkeys(names))
 
 
@@ -376,10 +373,7 @@ def _change_each(
 
 
 def _report(args: Namespace, action: str, done: int) -> int:
-    if args.json:
-        print_json({action: done})
-    else:
-        say(f"{action} {counted(done, 'job')}")
+    report(args, {action: done}, f"{action} {counted(done, 'job')}")
     return EXIT_OK if done else EXIT_NEGATIVE
 
 
@@ -400,8 +394,5 @@ def _change_queues(args: Namespace, change: Callable[[BaseManager, str], None], 
         require_queues(args.queues, known_queues(location, manager))
         for name in args.queues:
             change(manager, name)
-    if args.json:
-        print_json({action: args.queues})
-    else:
-        say(f"{action} {', '.join(args.queues)}")
+    report(args, {action: args.queues}, f"{action} {', '.join(args.queues)}")
     return EXIT_OK

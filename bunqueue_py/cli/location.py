@@ -106,15 +106,13 @@ def file_of(app: App) -> SqliteStorage:
     return app.storage
 
 
-def describe_storage(storage: object) -> str:
+def describe_storage(storage: SqliteStorage | PostgresStorage | None) -> str:
     """Says where the jobs are, without a password."""
     if isinstance(storage, PostgresStorage):
         from bunqueue_py.engines.postgres.connection import Address
 
         return f"in schema {storage.schema!r} of {Address(storage._address)}"
-    if isinstance(storage, SqliteStorage):
-        return f"in the file {storage._path}"
-    return "in memory" if storage is None else f"in {storage!r}"
+    return "in memory" if storage is None else f"in the file {storage._path}"
 
 
 def database_at(

@@ -16,6 +16,7 @@ from bunqueue_py.cli.output import (
     print_json,
     print_lines,
     print_table,
+    report,
     say,
 )
 from bunqueue_py.errors import BunqueueError, ValidationError
@@ -41,10 +42,9 @@ def manage_schedules(args: Namespace) -> int:
             print_json({"added": ids})
         else:
             print_lines(ids)
-    elif args.json:
-        print_json({f"{args.action}d": list(map(_full_name, chosen))})
     else:
-        say(f"{args.action}d {', '.join(map(_full_name, chosen))}")
+        done, names = f"{args.action}d", list(map(_full_name, chosen))
+        report(args, {done: names}, f"{done} {', '.join(names)}")
     return EXIT_OK
 
 

@@ -16,7 +16,7 @@ from bunqueue_py.cli.location import (
     find_storage,
     require_schema,
 )
-from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, confirm, print_json, say
+from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, confirm, print_json, report, say
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.postgres import PostgresStorage
@@ -35,10 +35,7 @@ def back_up(args: Namespace) -> int:
             SqliteStorage(location.path).backup(target)
         else:
             manager.backup(target)  # type: ignore[union-attr]
-    if args.json:
-        print_json({"backup": target})
-    else:
-        say(f"copied the queues to {target}")
+    report(args, {"backup": target}, f"copied the queues to {target}")
     return EXIT_OK
 
 
@@ -50,9 +47,9 @@ def restore_backup(args: Namespace) -> int:
         )
     backup, path = os.path.realpath(absolute(args.backup, "BACKUP")), usable_path(storage._path)
 
-    def agrees(report: Report) -> bool:
-        jobs = counted(report.jobs.total if report.jobs else 0, "job")
-        say(f"verified {backup}: {jobs}, schema version {report.schema_version}")
+    def agrees(verified: Report) -> bool:
+        jobs = counted(verified.jobs.total if verified.jobs else 0, "job")
+        say(f"verified {backup}: {jobs}, schema version {verified.schema_version}")
         return args.yes or confirm(f"Replace {path} with this backup?")
 
     paths = UnflushedPaths(path, storage._settings.unflushed_dir)
@@ -111,12 +108,10 @@ def move_queues(args: Namespace) -> int:
     from bunqueue_py.engines.postgres.move import move
 
     moved = move(args.file, storage)
-    if args.json:
-        print_json(moved._asdict())
-    else:
-        say(
-            f"moved {counted(moved.jobs, 'job')}, {counted(moved.schedules, 'schedule')} and "
-            f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
-        )
+    message = (
+        f"moved {counted(moved.jobs, 'job')}, {counted(moved.schedules, 'schedule')} and "
+        f"{counted(moved.webhooks, 'webhook')} of {counted(moved.queues, 'queue')}"
+    )
+    report(args, moved._asdict(), message)
     say("the file is unchanged: do not run workers on it again, or its jobs will run twice")
     return EXIT_OK

@@ -57,18 +57,7 @@ from bunqueue_py.tasks import TaskWorkers
 from bunqueue_py.workers.django_support import close_connections
 from bunqueue_py.workers.worker import Worker
 
-_OPTIONS = (
-    "path",
-    "share",
-    "config",
-    "manager",
-    "job",
-    "tasks",
-    "worker",
-    "on_commit",
-    "schedules",
-    "warn_in_tests",
-)
+_OPTIONS = "path share config manager job tasks worker on_commit schedules warn_in_tests".split()
 
 # Django knows no retries, so a task that was written for it may not be safe to repeat.
 _JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
@@ -157,9 +146,8 @@ class Backend(BaseTaskBackend):
         manager = self.manager
 
         def add() -> TaskResult:
-            result = result_of(
-                manager.push(task.queue_name, data, name=path, **options), self.alias
-            )
+            job = manager.push(task.queue_name, data, name=path, **options)
+            result = result_of(job, self.alias)
             for signal in signals_for(task, "task_enqueued"):
                 signal.send(type(self), task_result=result)
             return result

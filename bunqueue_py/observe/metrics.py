@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from bunqueue_py.observe.collector import QueueCollector
 
 
-# -- Prometheus ------------------------------------------------------------------------------------
-
 MAX_LABELLED = 100
 """Maximum number of queues with a label of their own."""
 OTHERS = "(other)"
@@ -85,29 +83,20 @@ class Metrics:
     def families(self) -> list[Family]:
         """Reads all metrics and returns them as metric families."""
         snapshot = self._read()
-        stats = snapshot.stats
-        families = [
+        stats, listeners = snapshot.stats, snapshot.stats.listeners
+        lost = "Events lost because a listener was too slow."
+        entries = "Entries per in-memory collection; bytes if its name ends in bytes."
+        sizes = [Sample("", {"collection": name}, n) for name, n in stats.memory.items()]
+        return [
             *_queue_families(stats, self._count_others(stats, snapshot.deleted)),
             *_time_families(snapshot.times),
+            _one("bunqueue_workers", "Running workers.", snapshot.workers),
+            *_storage_families(stats),
+            *_task_families(snapshot.tasks),
+            _one("bunqueue_listener_backlog", "Events to be delivered.", listeners.backlog),
+            _one("bunqueue_listener_lost_total", lost, listeners.lost, "counter"),
+            Family("bunqueue_memory_entries", "gauge", entries, sizes),
         ]
-        families.append(_one("bunqueue_workers", "Running workers.", snapshot.workers))
-        families += _storage_families(stats)
-        families += _task_families(snapshot.tasks)
-        listeners = stats.listeners
-        families.append(
-            _one("bunqueue_listener_backlog", "Events to be delivered.", listeners.backlog)
-        )
-        lost = "Events lost because a listener was too slow."
-        families.append(_one("bunqueue_listener_lost_total", lost, listeners.lost, "counter"))
-        families.append(
-            Family(
-                "bunqueue_memory_entries",
-                "gauge",
-                "Entries per in-memory collection; bytes if its name ends in bytes.",
-                [Sample("", {"collection": name}, n) for name, n in stats.memory.items()],
-            )
-        )
-        return families
 
     def _count_others(self, stats: ManagerStats, deleted: list[Totals]) -> Totals:
         """The totals of all queues without a label of their own. As counters they must never fall,

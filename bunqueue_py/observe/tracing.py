@@ -257,10 +257,8 @@ def _context_of(job: Job) -> Context:
     """The trace context in which the job was added; an empty one if that was not traced."""
     extras = job._extras
     if extras is not None and extras.trace is not None:
-        try:
+        with suppress(ValueError):  # If the file is damaged, the run is a trace of its own.
             return propagate.extract(json.loads(extras.trace), Context())
-        except ValueError:  # a file may be damaged: the run is then a trace of its own
-            pass
     return Context()
 
 
