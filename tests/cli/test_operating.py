@@ -54,6 +54,7 @@ def test_max_wait_fails_for_an_overdue_schedule_only(run, path):
     assert run("status")[0] == 0
 
 
+@pytest.mark.slow
 def test_a_command_that_changes_the_file_does_not_hide_an_overdue_schedule(run, path):
     with yesterday(path) as manager:
         manager.schedulers.upsert("q", "sync", every=60, catch_up=True)
@@ -200,6 +201,7 @@ def test_states_are_accepted_in_any_case_and_by_the_words_of_status(run, owner):
     assert run("remove", "--all", "q", "--state", "dead", "-y")[0] == 0
 
 
+@pytest.mark.slow
 def test_durations_are_accepted_as_people_and_the_command_write_them(run, owner):
     durations = {"1h30m": 5_400, "10min": 600, "2 h 12 m": 7_920, "1.5 Days": 129_600, "90": 90}
     for text, seconds in durations.items():

@@ -329,6 +329,7 @@ def use_and_close(times: int) -> None:
     assert open_descriptors() <= descriptors
 
 
+@pytest.mark.slow
 def test_opening_and_closing_managers_and_workers_leaks_no_threads_or_descriptors() -> None:
     use_and_close(200)
 
@@ -338,6 +339,7 @@ def test_a_thousand_managers_and_workers_leave_no_threads_or_descriptors(slow_ro
     use_and_close(slow_rounds(200, 1_000))
 
 
+@pytest.mark.slow
 def test_an_unreferenced_closed_manager_is_garbage_collected() -> None:
     """Neither atexit nor the fork hook may keep a closed manager alive."""
     gc.collect()

@@ -31,6 +31,7 @@ def fail(job):  # type: ignore[no-untyped-def]
     raise ConnectionError("the bank\ndid not answer")
 
 
+@pytest.mark.slow
 def test_failures_are_printed_where_logging_was_never_configured() -> None:
     code = """
 from bunqueue_py import Backoff, Queue, QueueManager, Worker
@@ -57,6 +58,7 @@ with QueueManager() as manager:
     assert "in charge" in done.stderr
 
 
+@pytest.mark.slow
 def test_an_application_that_wants_silence_attaches_a_null_handler() -> None:
     code = (
         "import logging, bunqueue_py\n"
@@ -189,6 +191,7 @@ def test_discarded_and_cancelled_jobs_are_not_logged_as_failures(
     assert messages(caplog) == []
 
 
+@pytest.mark.slow
 def test_many_similar_failures_are_summarized(h: Harness, caplog: pytest.LogCaptureFixture) -> None:
     queue = h.queue("payments")
     h.worker(queue, fail)
@@ -223,6 +226,7 @@ def test_the_summary_of_failures_is_logged_when_the_manager_closes(
     assert "2 more failures" in caplog.text
 
 
+@pytest.mark.slow
 def test_logged_retries_of_many_queues_do_not_suppress_a_final_failure(
     h: Harness, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -417,6 +417,7 @@ def test_jobs_with_equal_options_share_one_options_object(manager: QueueManager)
     assert settings(backoff=Backoff.fixed(1)) is settings(backoff=Backoff.fixed(1))
 
 
+@pytest.mark.slow
 def test_options_and_names_of_deleted_jobs_take_little_memory(
     manager: QueueManager,
 ) -> None:

@@ -329,6 +329,7 @@ def test_a_retried_run_keeps_the_changed_priority(manager: QueueManager, queue: 
     assert queue.counts_per_priority() == {8: 1}
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
 def test_a_hundred_thousand_changes_leave_no_memory_behind(
     manager: QueueManager, queue: Queue

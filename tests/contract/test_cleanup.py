@@ -423,6 +423,7 @@ def test_empty_queues_can_be_kept_forever(clock: VirtualClock) -> None:
         assert manager.queues() == ["q"]
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_a_queue_that_a_call_is_about_to_use_is_not_deleted(
     manager: QueueManager, clock: VirtualClock

@@ -80,6 +80,7 @@ def ended_by(queue: Queue, job: Job, ran: str | None, answer: Any) -> str:
     return "both" if ran is not None and state is None else "verb"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [pytest.param(150), pytest.param(1000, marks=LONG)])
 def test_a_job_is_never_both_removed_and_acked_in_a_race(queue: Queue, rounds: int) -> None:
     """Refused while active; removed before (and never run) or after (as a completed job)."""
@@ -101,6 +102,7 @@ def test_a_job_is_never_both_removed_and_acked_in_a_race(queue: Queue, rounds: i
     assert ends.total() == rounds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [pytest.param(150), pytest.param(1000, marks=LONG)])
 def test_a_job_discarded_while_it_is_pulled_either_ran_or_is_a_dead_letter(
     queue: Queue, rounds: int
@@ -115,6 +117,7 @@ def test_a_job_discarded_while_it_is_pulled_either_ran_or_is_a_dead_letter(
         queue.remove(job)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [pytest.param(150), pytest.param(1000, marks=LONG)])
 def test_a_job_cleaned_while_it_is_pulled_either_ran_or_is_deleted(
     queue: Queue, rounds: int
@@ -128,6 +131,7 @@ def test_a_job_cleaned_while_it_is_pulled_either_ran_or_is_deleted(
         assert queue.counts().total == 0
 
 
+@pytest.mark.slow
 def test_a_job_promoted_by_many_threads_is_promoted_once(queue: Queue) -> None:
     for _ in range(60):
         job = queue.add("job", delay=3600)

@@ -284,6 +284,7 @@ def test_an_entry_that_is_gone_leaves_no_timer(
     assert len(queue.dlq) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
 def test_ten_thousand_deleted_dead_letters_leave_no_memory_behind(
     manager: QueueManager, queue: Queue
@@ -429,6 +430,7 @@ def test_a_refused_automatic_retry_is_logged_and_repeated_an_interval_later(
     assert queue.counts().waiting == 1
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("file shared postgres", reason="it counts the work for thousands of jobs")
 def test_many_automatic_retries_due_at_once_happen_in_bounded_passes(
     manager: QueueManager, queue: Queue, clock: VirtualClock
@@ -460,6 +462,7 @@ def test_retry_all_resets_the_attempts_of_a_thousand_jobs_and_skips_none(
     assert {(job.attempts_made, job.stall_count) for job in again} == {(0, 0)}
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("shared", reason="Ctrl-C does not reach the owner")
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
 def test_an_interrupted_retry_all_resumes_where_it_stopped(

@@ -443,6 +443,7 @@ def test_options_set_on_a_node_after_its_creation_are_checked_too(
     assert manager.queues() == []
 
 
+@pytest.mark.slow
 def test_an_exception_while_a_flow_is_added_leaves_all_of_it_or_nothing(
     manager: QueueManager,
 ) -> None:

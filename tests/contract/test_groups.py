@@ -432,6 +432,7 @@ def records(queue: Queue) -> Any:
     return groups
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
 def test_10_000_groups_used_once_leave_no_memory_behind(
     manager: QueueManager, queue: Queue, clock: VirtualClock

@@ -300,6 +300,7 @@ def cost_of_jobs(seconds_apart: float) -> int:
         return cost
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_advancing_over_idle_time_costs_nothing() -> None:
     """No stop for each minute, for a lock that has ended, or for a beat with nothing to do: one

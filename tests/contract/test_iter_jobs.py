@@ -84,6 +84,7 @@ def ids(jobs: Any) -> list[str]:
     return sorted(job.id for job in jobs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [0, 1, PAGE - 1, PAGE, PAGE + 1, 3 * PAGE + 10])
 def test_iter_jobs_yields_every_job_once(queue: Queue, n: int) -> None:
     jobs = [*finish(queue, n), *fill(queue, n)]
@@ -212,6 +213,7 @@ def test_a_job_that_changes_its_state_after_it_was_yielded_is_not_yielded_again(
     assert max(seen.values()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["promote", "up", "later", "discard", "remove"])
 def test_a_job_that_changes_its_state_before_it_was_yielded_is_yielded_at_most_once(
     manager: QueueManager, queue: Queue, change: str
@@ -431,6 +433,7 @@ def test_a_page_of_delayed_jobs_excludes_those_that_are_due(
     assert taken[4000] <= 1.8 * taken[250]
 
 
+@pytest.mark.slow
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
     clock: VirtualClock, manager: QueueManager
 ) -> None:
@@ -443,6 +446,7 @@ def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
     assert max(pages[16_000]) <= 1.5 * max(pages[2000])
 
 
+@pytest.mark.slow
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_groups(
     manager: QueueManager, queue: Queue
 ) -> None:
@@ -475,6 +479,7 @@ def test_iter_jobs_continues_when_its_current_group_is_deleted(
     assert not set(ids(again)) & set(ids(seen))
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("file shared postgres", reason="it looks into the memory engine")
 def test_ten_thousand_deleted_groups_leave_no_memory_behind(
     manager: QueueManager, queue: Queue
@@ -610,6 +615,7 @@ def test_a_grouped_job_costs_at_most_50_percent_more_than_a_plain_job(
     assert cycles(grouped, "free") <= 1.5 * cycles(plain, None)
 
 
+@pytest.mark.slow
 def test_a_group_with_one_job_takes_less_than_two_kilobytes(manager: QueueManager) -> None:
     manager.push("q", group="first")
     specs = [JobSpec("job", group=f"g{i}") for i in range(1_000)]

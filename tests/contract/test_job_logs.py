@@ -176,6 +176,7 @@ def test_the_total_size_of_logs_is_bounded(
     assert manager.stats().memory["logged_jobs"] == 9
 
 
+@pytest.mark.slow
 def test_logs_survive_a_restart_and_continue(tmp_path: Path, clock: VirtualClock) -> None:
     path = tmp_path / "jobs.db"
     with QueueManager(path, clock=clock, background=False) as manager:

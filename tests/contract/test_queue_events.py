@@ -160,6 +160,7 @@ def test_a_slow_reader_loses_the_oldest_events_and_sees_a_gap_in_the_sequence(
     assert events.lost == 15
 
 
+@pytest.mark.slow
 def test_an_unreferenced_iterator_is_unsubscribed(queue: Queue) -> None:
     with QueueEvents(queue) as events:
         reader = iter(events)
@@ -173,6 +174,7 @@ def test_an_unreferenced_iterator_is_unsubscribed(queue: Queue) -> None:
         assert inbox not in events._inboxes
 
 
+@pytest.mark.slow
 @pytest.mark.not_on("shared", reason="it counts the subscriptions of the owner")
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_abandoned_iterators_take_no_memory_and_their_lost_events_stay_counted(

@@ -239,6 +239,7 @@ class ControlMachine(RuleBasedStateMachine):
         assert len(self.queue.dlq) == states["failed"]
 
 
+@pytest.mark.slow
 def test_counts_equal_a_full_listing_after_random_calls() -> None:
     run_state_machine_as_test(
         ControlMachine, settings=settings(max_examples=15, stateful_step_count=25)

@@ -562,6 +562,7 @@ def test_a_batch_of_heartbeats_returns_each_outcome_in_order_and_never_raises(
     assert manager.heartbeat_batch(jobs) == [True, False, False, False, False, True]
 
 
+@pytest.mark.slow
 def test_extending_a_lock_repeatedly_takes_no_memory(
     manager: QueueManager, clock: VirtualClock
 ) -> None:

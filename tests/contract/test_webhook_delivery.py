@@ -97,6 +97,7 @@ def test_the_events_of_a_job_are_sent_signed_and_as_json(
     assert manager.webhooks.remove(hook)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "tries", "error"),
     [
@@ -303,6 +304,7 @@ def test_tls_is_checked_against_the_known_certificates(
         assert len(server.requests) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.differs_on("postgres", "Webhooks", reason="deliveries wait in a table")
 def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
     server: HookServer, monkeypatch: pytest.MonkeyPatch
@@ -322,6 +324,7 @@ def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
     until(lambda: not any("webhook" in t.name for t in threading.enumerate()), "its end")
 
 
+@pytest.mark.slow
 def test_a_hanging_webhook_does_not_block_the_others(
     server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -348,6 +351,7 @@ def test_a_hanging_webhook_does_not_block_the_others(
         until(lambda: not senders._busy, "nothing is counted as under way")
 
 
+@pytest.mark.slow
 @pytest.mark.differs_on("postgres", "Webhooks", reason="deliveries wait in a table")
 def test_requests_beyond_the_bound_are_dropped_and_counted(
     server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

@@ -13,6 +13,7 @@ from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "during", "after"])
 def test_a_kill_during_a_commit_neither_splits_nor_loses_a_commit(
     tmp_path: Path, when: str

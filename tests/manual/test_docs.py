@@ -18,6 +18,7 @@ def pages() -> list[str]:
     return [path.relative_to(ROOT).as_posix() for path in paths if path.exists()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", pages())
 def test_the_code_of_a_page_runs(page: str, tmp_path: Path) -> None:
     run_page(page, (ROOT / page).read_text(encoding="utf-8"), tmp_path)
@@ -41,6 +42,7 @@ def test_a_failing_block_is_named_by_its_line_on_the_page(tmp_path: Path) -> Non
     assert "ZeroDivisionError" in str(failed.value)
 
 
+@pytest.mark.slow
 def test_a_failing_test_on_a_page_is_named_too(tmp_path: Path) -> None:
     page = "```python\ndef test_sums():\n    assert 1 + 1 == 3\n```\n"
     with pytest.raises(pytest.fail.Exception, match=r"the block from line 2, in line 3, failed"):

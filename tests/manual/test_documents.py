@@ -5,9 +5,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support import ROOT
 
 
+@pytest.mark.slow
 def test_the_document_pipeline_shows_what_each_policy_does(tmp_path: Path) -> None:
     path = tmp_path / "book.txt"
     path.write_text("three words here\n" * 100, encoding="utf-8")  # five pages

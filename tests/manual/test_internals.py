@@ -62,6 +62,7 @@ def test_a_name_cited_with_a_file_is_defined_in_that_file(page: str) -> None:
             pytest.fail(f"{name} is not in {path}.py")
 
 
+@pytest.mark.slow
 def test_every_name_on_the_pages_is_in_the_code() -> None:
     sources = [*PACKAGE.rglob("*.py"), *(ROOT / "tests").rglob("*.py"), ROOT / "pyproject.toml"]
     sources += PACKAGE.rglob("*.sql")

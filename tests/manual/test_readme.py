@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support import ROOT
 
 QUICKSTART = ROOT / "examples" / "quickstart.py"
@@ -26,6 +28,7 @@ def test_the_quickstart_fits_on_two_screens() -> None:
     assert len(QUICKSTART.read_text(encoding="utf-8").splitlines()) <= 80
 
 
+@pytest.mark.slow
 def test_the_quickstart_prints_a_table_and_runs_twice_in_one_folder(tmp_path: Path) -> None:
     for _ in range(2):
         run = subprocess.run(

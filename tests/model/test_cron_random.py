@@ -69,6 +69,7 @@ def places(draw: st.DrawFn) -> tuple[str, datetime]:
     return tz, datetime.fromtimestamp(max(0, seconds), timezone.utc)
 
 
+@pytest.mark.slow
 @settings(max_examples=10)
 @given(expressions, places())
 def test_next_runs_are_ascending_and_match_the_expression(

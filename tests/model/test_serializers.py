@@ -375,6 +375,7 @@ def test_a_cycle_is_refused_as_a_cycle(serializer: JsonSerializer) -> None:
     assert "cycle" in str(refusal(order, serializer))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [list, tuple])
 def test_nesting_is_supported_up_to_a_limit(kind: type) -> None:
     serializer = JsonSerializer()
@@ -735,6 +736,7 @@ def test_pickle_supports_values_that_json_refuses() -> None:
     assert type(again[None][0]) is Pair
 
 
+@pytest.mark.slow
 def test_an_error_of_pickle_becomes_the_cause_of_a_serialization_error() -> None:
     serializer = PickleSerializer(allow_unsafe=True)
     assert refusal(threading.Lock(), serializer).__cause__ is not None

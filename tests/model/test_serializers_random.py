@@ -112,6 +112,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(values)
 def test_every_value_is_decoded_exactly(value: Any) -> None:
     data = serializer.dumps(value)

@@ -49,6 +49,7 @@ for number, program in enumerate(sys.argv[1:]):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
 def test_a_file_from_a_release_keeps_its_contents_and_its_jobs_run(
     folder: Path, name: str, tmp_path: Path

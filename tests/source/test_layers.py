@@ -251,17 +251,20 @@ def report(complaints: list[str]) -> str:
 # -- the package keeps them ------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_modules_import_downward_only() -> None:
     sources = read_package()
     found = [line for source in sources for line in upward_imports(source, modules_of(sources))]
     assert not found, report(found)
 
 
+@pytest.mark.slow
 def test_third_party_packages_are_imported_only_where_allowed() -> None:
     found = [line for source in read_package() for line in foreign_imports(source)]
     assert not found, report(found)
 
 
+@pytest.mark.slow
 def test_clocks_and_randomness_are_read_only_in_their_two_modules() -> None:
     banned = banned_names()
     found = [line for source in read_package() for line in time_and_dice(source, banned)]

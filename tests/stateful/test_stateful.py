@@ -26,10 +26,12 @@ def agree(machine: type[RuleBasedStateMachine], runs: int, steps: int) -> None:
     )
 
 
+@pytest.mark.slow
 def test_the_memory_engine_matches_the_model() -> None:
     agree(MemoryMachine, 25, 40)
 
 
+@pytest.mark.slow
 def test_the_sqlite_engine_matches_the_model() -> None:
     agree(SqliteMachine, 8, 30)
 
@@ -46,6 +48,7 @@ def test_the_sqlite_engine_matches_the_model_in_long_runs(part: int) -> None:
     agree(SqliteMachine, 80 if SHORT else 40, 50)
 
 
+@pytest.mark.slow
 def test_schedulers_in_memory_match_the_model() -> None:
     agree(ScheduleMachine, 6, 25)
 
@@ -62,10 +65,12 @@ def test_schedulers_on_sqlite_match_the_model_in_long_runs(part: int) -> None:
     agree(SqliteScheduleMachine, 15 if SHORT else 40, 40)
 
 
+@pytest.mark.slow
 def test_flows_in_memory_match_the_model() -> None:
     agree(FlowMachine, 25, 30)
 
 
+@pytest.mark.slow
 def test_flows_on_sqlite_match_the_model() -> None:
     agree(SqliteFlowMachine, 8, 25)
 

@@ -127,6 +127,7 @@ def test_a_file_whose_lock_file_was_deleted_still_accepts_only_one_manager(path:
     assert not lock.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.posix
 def test_an_idle_manager_notices_that_another_manager_took_its_file(
     path: Path, monkeypatch: pytest.MonkeyPatch

@@ -554,6 +554,7 @@ def test_the_testing_kit_runs_committed_jobs(shop):
         assert kit.manager.get_result(job_id) == 4
 
 
+@pytest.mark.slow
 def test_a_connected_process_adds_tasks_in_a_transaction_and_leaks_no_thread(shop, tmp_path):
     with (
         QueueManager(tmp_path / "jobs.db", share=True) as owner,

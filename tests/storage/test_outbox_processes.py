@@ -98,6 +98,7 @@ def test_no_job_is_lost_or_duplicated_after_a_kill_at_any_step(tmp_path):
     assert seen == {False, True}
 
 
+@pytest.mark.slow
 def test_django(tmp_path):
     pytest.importorskip("django")
     assert run(WITH_DJANGO, tmp_path) == 0

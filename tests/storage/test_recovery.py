@@ -645,6 +645,7 @@ def test_a_subprocess_does_not_keep_the_file_locked(bench: Bench) -> None:
 # -- a disk that fails -----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_changes_are_kept_in_memory_while_the_file_is_full(bench: Bench) -> None:
     manager = bench.open()
     manager.push("q", 0)

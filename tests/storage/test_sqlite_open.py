@@ -758,6 +758,7 @@ def test_a_leaked_connection_is_never_closed_by_the_garbage_collector(path: Path
     connection.close()
 
 
+@pytest.mark.slow
 @pytest.mark.posix
 def test_a_forked_child_does_not_damage_the_log_of_a_later_owner(path: Path) -> None:
     # Closing it, without another user of the file, would remove the log of that name.

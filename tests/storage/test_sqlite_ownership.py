@@ -264,12 +264,14 @@ def test_a_file_can_be_locked_on_a_full_disk(tmp_path: Path) -> None:
 # -- fork --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: str) -> None:
     take(path)  # as when Ctrl-C comes between two steps of an opening
     gc.collect()
     take(path).release()
 
 
+@pytest.mark.slow
 @pytest.mark.posix
 def test_garbage_collection_in_a_forked_child_does_not_release_the_lock_of_the_parent(
     path: str,

@@ -175,6 +175,7 @@ def connection() -> Any:
     made.close()
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(st.lists(st.tuples(records(), moments), min_size=1, max_size=5))
 def test_a_job_is_read_back_from_sqlite_equal(
@@ -225,6 +226,7 @@ metas = st.one_of(
 cells = st.none() | st.integers(-(1 << 63), (1 << 63) - 1) | st.floats() | st.binary(max_size=9)
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.data())
 def test_arbitrary_rows_do_not_break_the_reader(data: st.DataObject) -> None:

@@ -215,6 +215,7 @@ def test_a_backup_to_a_file_opened_by_a_manager_is_refused(path: Path, target: P
     assert ids_in(target) == [job.id]
 
 
+@pytest.mark.slow
 def test_a_target_that_a_shell_has_open_is_refused(path: Path, target: Path) -> None:
     filled(path)
     ids = filled(target, 1)

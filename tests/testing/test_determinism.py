@@ -114,6 +114,7 @@ def play(story: list[dict[str, Any]], storage: Path | None, *, crashes: bool) ->
         return seen
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(stories)
 def test_the_same_actions_give_the_same_events_in_memory(story: list[dict[str, Any]]) -> None:

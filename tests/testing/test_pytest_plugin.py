@@ -80,6 +80,7 @@ def test_an_invalid_context_is_refused(arguments: dict[str, Any], text: str) -> 
         handler_context(retries=3)  # type: ignore[call-arg]
 
 
+@pytest.mark.slow
 def test_the_context_leaves_no_thread_and_no_file() -> None:
     threads = threading.active_count()
     job = handler_context([1])
@@ -118,6 +119,7 @@ def test_a_fixture_gives_a_harness_and_closes_it(name: str, tmp_path: Path) -> N
             assert manager.get_state(job) == "completed"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["bunqueue", "bunqueue_sqlite"])
 def test_a_fixture_fails_the_test_that_leaks_a_thread(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -200,6 +200,7 @@ def test_every_job_is_delivered_and_acked_exactly_once(push: str, work: str, que
     rush(QUICK, push, work, queues=queues)
 
 
+@pytest.mark.slow
 def test_five_thousand_jobs_are_delivered_and_acked_exactly_once() -> None:
     rush(10 * QUICK, "push_in_batches", "work_without_waiting")
 

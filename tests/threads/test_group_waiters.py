@@ -529,6 +529,7 @@ def test_8_threads_never_exceed_the_concurrency_of_a_group(
     assert queue.counts().completed == n
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", [None, "a"])
 def test_four_threads_never_exceed_a_rate_limit(
     manager: QueueManager, queue: Queue, group: str | None
@@ -556,6 +557,7 @@ def test_four_threads_never_exceed_a_rate_limit(
         assert sum(1 for other in moments if at <= other < at + per * 1000) <= most
 
 
+@pytest.mark.slow
 def test_limited_jobs_all_run_in_order_with_four_threads(
     manager: QueueManager, queue: Queue
 ) -> None:

@@ -73,6 +73,7 @@ def sweep(
     assert not broken, "\n".join([f"{name}:", *broken[:12], *more])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_an_exception_at_some_lines_of_a_call_loses_no_job(
     name: str, caplog: pytest.LogCaptureFixture
@@ -96,6 +97,7 @@ def test_an_exception_at_any_line_of_a_call_loses_no_job(
     sweep(name, error, step, first=1 if step == 1 or error is KeyboardInterrupt else 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "prepare", [some_neighbours, pytest.param(groups_to_spare, marks=pytest.mark.slow)]
 )
@@ -190,6 +192,7 @@ def line_between_a_newcomer_and_the_end_of_its_predecessor() -> int:
     raise AssertionError("the push never leaves two")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "step"),
     [
@@ -235,6 +238,7 @@ def test_an_exception_during_a_rebuild_keeps_every_deduplication_key(
     assert not broken, "\n".join([f"{len(broken)} in all", *broken[:12]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyboardInterrupt, MemoryError])
 def test_an_exception_while_surplus_jobs_are_deleted_does_not_disable_keep_completed(
     error: type[BaseException], caplog: pytest.LogCaptureFixture

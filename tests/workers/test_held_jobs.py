@@ -110,6 +110,7 @@ def test_heartbeats_are_sent_before_half_of_the_lock_duration_has_passed(
     assert shortest > lease * 1000 / 2
 
 
+@pytest.mark.slow
 def test_prefetched_jobs_that_wait_behind_a_long_handler_keep_their_locks(queue: Queue) -> None:
     """Their locks are renewed with that of the job that runs."""
     runs: list[int] = []

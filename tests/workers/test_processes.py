@@ -417,6 +417,7 @@ def test_a_serializer_that_a_process_cannot_create_is_refused() -> None:
         Worker("q", handlers.double, manager=manager, executor="process")
 
 
+@pytest.mark.slow
 @LONG
 def test_a_process_is_stopped_if_its_run_ended_during_the_claim(queue, monkeypatch) -> None:
     claim = queue.manager.backend.claim

@@ -22,6 +22,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(start=st.integers(0, 2 * HOUR_MS), steps=STEPS)
 def test_every_finished_job_is_counted_once_in_its_minute(
     start: int, steps: list[tuple[int, int, int]]

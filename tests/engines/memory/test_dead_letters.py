@@ -198,7 +198,7 @@ class LetterMachine(RuleBasedStateMachine):
             assert self.manager.get_state(job_id) is JobState.WAITING
 
 
-TestLetters = LetterMachine.TestCase
+TestLetters = pytest.mark.slow(LetterMachine.TestCase)
 TestLetters.settings = settings(max_examples=15, stateful_step_count=30)
 
 
@@ -281,5 +281,5 @@ class SilenceMachine(RuleBasedStateMachine):
             assert due.timestamp() * 1000 <= min(map(self.judged_at, self.runs.values()))
 
 
-TestSilence = SilenceMachine.TestCase
+TestSilence = pytest.mark.slow(SilenceMachine.TestCase)
 TestSilence.settings = settings(max_examples=15, stateful_step_count=30)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -92,6 +93,7 @@ def test_a_completed_job_is_found_among_many_of_the_same_millisecond() -> None:
     check_structure(finished)
 
 
+@pytest.mark.slow
 def test_the_newest_tombstones_are_kept() -> None:
     store = TombstoneStore()
     count = 2 * store.LIMIT

@@ -73,6 +73,7 @@ def written(manager: QueueManager) -> StorageStats:
     return found
 
 
+@pytest.mark.slow
 def test_completing_children_does_not_write_the_row_of_their_parent(tmp_path: Path) -> None:
     clock = VirtualClock()
     with QueueManager(tmp_path / "jobs.db", clock=clock, background=False) as manager:

@@ -290,6 +290,7 @@ def test_round_robin_is_fair_to_within_one_turn(sizes: list[int], batches: list[
         check(manager)
 
 
+@pytest.mark.slow
 @given(
     retried=st.lists(st.tuples(st.sampled_from(NAMES), st.integers(0, 3)), max_size=12),
 )

@@ -55,6 +55,7 @@ def fires_each_once(n: int, path: Path | None, when: dict[str, Any]) -> None:
 CRON = {"cron": "* * * * *", "tz": "Europe/Rome"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", [False, True], ids=["memory", "file"])
 def test_schedulers_beyond_the_capacity_of_one_pass_run_once_each(
     kept: bool, tmp_path: Path

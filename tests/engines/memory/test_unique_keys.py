@@ -221,7 +221,7 @@ class UniqueKeysMachine(RuleBasedStateMachine):
             assert self.queue.deduplication.owner(key) == (None if hold is None else hold.owner)
 
 
-TestUniqueKeys = UniqueKeysMachine.TestCase
+TestUniqueKeys = pytest.mark.slow(UniqueKeysMachine.TestCase)
 TestUniqueKeys.settings = settings(max_examples=15, stateful_step_count=40)
 
 

@@ -43,6 +43,7 @@ def await_notify(address, schema):
         yield lambda: until(look, "the job is announced")
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_an_add_waits_for_one_statement(manager, statements, await_notify):
     manager.push("q")
@@ -50,11 +51,13 @@ def test_an_add_waits_for_one_statement(manager, statements, await_notify):
     await_notify()
 
 
+@pytest.mark.slow
 def test_a_manager_without_threads_announces_its_jobs(manager, await_notify):
     manager.push("q")
     await_notify()
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_a_job_await_notify_if_no_thread_can_start(manager, await_notify, monkeypatch):
     def refuse(name, work):
@@ -65,6 +68,7 @@ def test_a_job_await_notify_if_no_thread_can_start(manager, await_notify, monkey
     await_notify()
 
 
+@pytest.mark.slow
 def test_closing_waits_for_a_notify_that_is_being_sent(storage, await_notify, monkeypatch):
     with QueueManager(storage) as manager:
         db, notify, begun = manager.backend.db, manager.backend.db.notify, threading.Event()
@@ -126,6 +130,7 @@ def claims(manager, monkeypatch):
     return made
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 @pytest.mark.parametrize("obstacle", ["timeout", "limit"])
 def test_threads_share_claims_while_jobs_cannot_be_prefetched(manager, queue, claims, obstacle):
@@ -138,6 +143,7 @@ def test_threads_share_claims_while_jobs_cannot_be_prefetched(manager, queue, cl
     assert max(jobs for _, jobs in claims) <= 8
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
     may_end = threading.Event()
@@ -159,6 +165,7 @@ def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
             may_end.set()
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_prefetching_resumes_after_jobs_with_a_timeout(queue, claims):
     queue.add_bulk([JobSpec("job", timeout=3600)] * 16 + [JobSpec("job")] * 100)
@@ -190,6 +197,7 @@ def test_a_group_limit_counts_what_its_batch_has_added_to_that_group(queue):
     assert queue.counts().waiting == 6
 
 
+@pytest.mark.slow
 def test_plain_adds_in_a_transaction_use_no_subtransaction(manager, queue, address, schema):
     with psycopg.connect(address) as connection:
         with manager.joining(connection):
@@ -215,6 +223,7 @@ def quick_polls(monkeypatch):
     monkeypatch.setattr("bunqueue_py.engines.postgres.maintenance.PULSE_MS", 20)
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_idle_workers_share_one_poll_and_report_with_the_pulse(quick_polls, manager, statements):
     with ExitStack() as stack:
@@ -228,6 +237,7 @@ def test_idle_workers_share_one_poll_and_report_with_the_pulse(quick_polls, mana
         assert count(statements, "claim") <= 2 * 10
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 @pytest.mark.parametrize(
     "options", [{}, {"priority": 1}, {"group": "g"}, {"delay": 0.1}], ids=lambda o: "".join(o)
@@ -254,6 +264,7 @@ def test_an_idle_worker_needs_no_notify(
         until(lambda: len(ran) == 3, "the job runs after the pause")
 
 
+@pytest.mark.slow
 def test_a_pulse_that_arrives_late_does_not_undo_a_newer_report(manager, events, monkeypatch):
     db, send = manager.backend.db, manager.backend.db.repeatable
 

@@ -29,6 +29,7 @@ def connection(address, manager):
         yield connection
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end, left", [("commit", 5), ("rollback", 0)])
 def test_jobs_of_every_kind_commit_or_roll_back_with_the_transaction(
     manager, connection, end, left
@@ -160,6 +161,7 @@ def test_sqlalchemy_sessions_and_their_savepoints(address, manager):
     assert [job.data for job in manager.get_jobs("q")] == ["kept", "also kept"]
 
 
+@pytest.mark.slow
 def test_joining_may_come_before_the_transaction_block(manager, connection):
     with manager.joining(connection), connection.transaction():
         job = manager.push("q")
@@ -185,6 +187,7 @@ def test_joining_may_come_before_the_begin_of_sqlalchemy(address, manager, kind)
     engine.dispose()
 
 
+@pytest.mark.slow
 def test_a_call_before_the_commit_names_the_commit(manager, connection):
     with manager.joining(connection):
         job = manager.push("q")
