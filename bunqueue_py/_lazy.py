@@ -3,8 +3,10 @@ them. A program that only defines tasks does not pay for these imports."""
 
 import sys
 from importlib import import_module
+from types import ModuleType
 
 from bunqueue_py._moved import FORMER_MODULES, FormerNames
+from bunqueue_py._util import forks
 
 NAMES_BY_MODULE = {
     "client.completion": "as_completed",
@@ -28,12 +30,19 @@ _package = vars(sys.modules["bunqueue_py"])
 sys.meta_path.append(FormerNames())
 
 
+def _import(module: str) -> ModuleType:
+    """Makes a fork in another thread wait. Its child would inherit a half-imported module, and wait
+    forever for that import to end."""
+    with forks.barrier:
+        return import_module(f"bunqueue_py.{module}")
+
+
 def load_name(name: str) -> object:
     """The package's `__getattr__`."""
     if name in _MODULE_OF:
-        _package[name] = getattr(import_module(f"bunqueue_py.{_MODULE_OF[name]}"), name)
+        _package[name] = getattr(_import(_MODULE_OF[name]), name)
     elif name == "steps":
-        import_module("bunqueue_py.steps")
+        _import("steps")
     elif name in _SUBMODULES:
         # The program may go on to any module inside, as in `bunqueue_py.storage.memory`.
         list_names()
@@ -45,5 +54,5 @@ def load_name(name: str) -> object:
 def list_names() -> list[str]:
     """The package's `__dir__`. Imports everything."""
     for module in ("steps", *NAMES_BY_MODULE, *FORMER_MODULES):
-        import_module(f"bunqueue_py.{module}")
+        _import(module)
     return sorted({*_package, *_MODULE_OF})

@@ -177,6 +177,34 @@ def test_names_and_former_modules_are_there_before_anything_has_loaded_them(tmp_
     run(tmp_path, f"import pickle, sys, typing, bunqueue_py\n{first_use}")
 
 
+@pytest.mark.posix
+@pytest.mark.parametrize("first_use", ["bunqueue_py.QueueManager", "bunqueue_py.Tasks().manager"])
+def test_a_fork_waits_for_the_first_use_in_another_thread(tmp_path, first_use):
+    program = f"""
+        import os, signal, sys, threading
+        import bunqueue_py
+
+        importing, forking = threading.Event(), threading.Event()
+
+        class PauseTheImport:
+            def find_spec(self, name, path, target=None):
+                if name == "bunqueue_py.engines.memory.engine":
+                    importing.set()
+                    forking.wait()
+
+        sys.meta_path.insert(0, PauseTheImport())
+        os.register_at_fork(before=forking.set)
+        threading.Thread(target=lambda: {first_use}).start()
+        importing.wait()
+        if not os.fork():
+            signal.alarm(10)
+            bunqueue_py.QueueManager().push("q")
+            os._exit(0)
+        assert os.wait()[1] == 0
+    """
+    run(tmp_path, program)
+
+
 def test_adds_work_while_asyncio_is_half_imported(tmp_path):
     program = """
         import sys, types
