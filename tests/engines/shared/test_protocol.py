@@ -15,16 +15,16 @@ PROGRAM = """
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.shared.calls import OwnerCalls
 from bunqueue_py.engines.shared.handlers import PeerRuns, PeerWorkers
-from bunqueue_py.engines.shared.protocol import Claim, Claimed, Notice, Request, RunRevoked, message
+from bunqueue_py.engines.shared.protocol import Claim, Notice, Request, RunRevoked, message
 
 
 def send(calls: OwnerCalls, claim: Claim) -> None:
-    calls.repeatable(Request(PeerRuns.claim, claim, [])).jobs.reverse()
+    calls.repeatable(Request(PeerRuns.claim, claim, []))[0].reverse()
     Request(PeerRuns.begin, "job", 1)  # error
     Request(PeerRuns.begin, "job")  # error
     Request(PeerWorkers.detach, 1, dead=True)  # error
     Request(Operations.flush, "soon")  # error
-    calls.repeatable(Request(PeerRuns.claim, claim, [])).job  # error
+    calls.repeatable(Request(PeerRuns.claim, claim, []))[0].job  # error
     calls.resent(Request(Operations.ack_batch, [])).applied  # error
     calls.once(Request(Operations.drain, "q", delayed=True)).upper()  # error
     calls.best_effort(Request(Operations.queue_names)).sort()  # error
@@ -33,9 +33,9 @@ def send(calls: OwnerCalls, claim: Claim) -> None:
 
 class Receiver:
     @message
-    def claim(self, claim: Claim) -> Claimed:
+    def claim(self, claim: Claim) -> tuple[list[str], bool]:
         claim.limit.upper()  # error
-        return [], False  # error
+        return [], None  # error
 
     @message
     def begin(self, job_id: int) -> None: ...
