@@ -71,7 +71,7 @@ def get_result(engine: PostgresEngine, job_id: str) -> Any:
 
 
 def decoded_result(engine: PostgresEngine, job_id: str, data: bytes | None) -> Any:
-    return None if data is None else decode(engine.context, data, f"the result of job {job_id}")
+    return None if data is None else decode(engine.decode, data, f"the result of job {job_id}")
 
 
 def log_page(

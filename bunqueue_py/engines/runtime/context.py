@@ -124,10 +124,10 @@ def not_bytes_error(context: Context, encoded: Any) -> SerializationError:
     return SerializationError(f"serializer {name!r} returned {shown(encoded)} instead of bytes")
 
 
-def decode(context: Context, data: bytes, what: str) -> Any:
+def decode(loads: Callable[[bytes], Any], data: bytes, what: str) -> Any:
     """Decodes the value. Any error of the serializer becomes a `SerializationError`."""
     try:
-        return context.loads(data)
+        return loads(data)
     except (SerializationError, MemoryError):
         raise
     except Exception as error:  # the application's serializer may raise anything

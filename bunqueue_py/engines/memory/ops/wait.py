@@ -223,7 +223,7 @@ def _read_outcome(state: State, job_id: str, watcher: Watcher) -> Any:
     kind, value = watcher.outcome
     if kind == "completed":
         assert value is None or isinstance(value, bytes)
-        return None if value is None else decode(state, value, f"the result of job {job_id}")
+        return None if value is None else decode(state.loads, value, f"the result of job {job_id}")
     if kind == "failed":
         assert isinstance(value, Failure)
         raise JobFailedError(job_id, str(value.reason), value.error, value.stack)
