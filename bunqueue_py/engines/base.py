@@ -19,7 +19,6 @@ from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryP
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
 from bunqueue_py.model.events import Mailbox
-from bunqueue_py.serializers import Serializer
 from bunqueue_py.types import ANY, GroupChoice
 
 _T = TypeVar("_T")
@@ -76,7 +75,7 @@ class EngineBase(EngineThreads):
         self.loop = TaskLoop("scheduler", context.clock, context.alarm, threaded=threaded)
         self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
         self._worker_ids = count(1)
-        self.decode = context.loads
+        self.serializer, self.decode = context.config.serializer, context.loads
 
     @abstractmethod
     def _run_tasks(self) -> int:
@@ -122,10 +121,6 @@ class EngineBase(EngineThreads):
         return encode(self.context, value, what)
 
     @property
-    def serializer(self) -> Serializer:
-        return self.context.config.serializer
-
-    @property
     def max_data_bytes(self) -> int:
         return self.context.max_data_bytes
 
@@ -151,14 +146,8 @@ class EngineBase(EngineThreads):
         status: WorkerStatus,
     ) -> None:
         context = self.context
-        entry = WorkerEntry(
-            f"{self.worker_id_prefix}:{next(self._worker_ids)}",
-            queue,
-            status,
-            HOST,
-            os.getpid(),
-            context.now(),
-        )
+        worker_id = f"{self.worker_id_prefix}:{next(self._worker_ids)}"
+        entry = WorkerEntry(worker_id, queue, status, HOST, os.getpid(), context.now())
         task = MaintenanceTask(
             f"beat of {entry.id}",
             lambda: PassResult(*tick()),

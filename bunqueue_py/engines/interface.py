@@ -55,10 +55,7 @@ class Engine(Operations):
     decode: Callable[[bytes], Any]
     """Decodes data or a result."""
 
-    @property
-    @abstractmethod
-    def serializer(self) -> Serializer:
-        """Encodes and decodes data and results."""
+    serializer: Serializer
 
     @property
     @abstractmethod

@@ -107,7 +107,7 @@ class WatchRules(Base):
         STATISTICS["clean-up"] += 1
         state = self.manager._state
         before = sorted(state.index)
-        task = next(task for task in self.manager._loop._tasks if task.name == "clean-up")
+        task = next(task for task in self.manager._loop.tasks if task.name == "clean-up")
         state.cleanup_due.arm(self.model.now)
         for _ in range(ROUNDS):
             task.run(self.clock, catch_all=False)

@@ -15,6 +15,7 @@ from bunqueue_py.engines.shared.links import SocketLink
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting
 from bunqueue_py.engines.shared.server import Server
 from bunqueue_py.engines.shared.takeover import Takeover
+from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import Harness
 from tests.support.checks import check, is_open
@@ -103,9 +104,9 @@ class _ConnectedEngine(SharedEngine):
         self.owner = owner
         takeover = Takeover(owner.state, [], 0)
         takeover.end()
-        self.server = Server(owner, path, "", 0, takeover)
+        self.server = Server(owner, path, takeover)
         self.server.start()
-        greeting = Greeting(PROTOCOL, "", 0, config.serializer.name, os.getpid(), 0)
+        greeting = Greeting(PROTOCOL, "", SCHEMA, config.serializer.name, os.getpid(), 0)
         self.calls.use(SocketLink(path, greeting, self.take_notice, id, TIMEOUT))
         (self.peer,) = self.server._peers.values()
 

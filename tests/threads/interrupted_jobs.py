@@ -919,7 +919,7 @@ def a_pass_with_heartbeats_behind(world: World) -> Verb:
 
 def cleaned_up(world: World) -> None:
     state = world.manager._state
-    cleanup = next(task for task in world.manager._loop._tasks if task.name == "clean-up")
+    cleanup = next(task for task in world.manager._loop.tasks if task.name == "clean-up")
     state.cleanup_due.arm(world.clock.timeline_ms())
     while state.cleanup_due.due_ms <= world.clock.timeline_ms():
         cleanup.run(world.clock, catch_all=False)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import optional_datetime
@@ -171,7 +171,7 @@ class Checks(ABC):
         self._seen: dict[str, int] = {}
         #: queues for the next round, even if nothing happens in them
         self._again: dict[str, None] = {}
-        #: since when a problem may exist, before it is published
+        #: since when a problem exists that is published only if it lasts
         self._since: dict[Problem, int] = {}
 
     # -- listeners ---------------------------------------------------------------------------
@@ -241,7 +241,8 @@ class Checks(ABC):
         for name in names:
             load = self._read_queue(name)
             if load is None:
-                self._forget_queue(name)
+                self._end("queue_idle", name)
+                self._end("queue_large", name)
                 continue
             queues[name] = load
             self._check_size(name, load)
@@ -269,11 +270,6 @@ class Checks(ABC):
     def _read_queue(self, name: str) -> QueueLoad | None:
         """Returns `None` if there is no such queue."""
 
-    def _forget_queue(self, name: str) -> None:
-        for reason in ("queue_idle", "queue_large"):
-            self._since.pop((reason, name), None)
-            self._end(reason, name)
-
     def _check_size(self, name: str, queue: QueueLoad) -> None:
         """Too many jobs are pending. Needs no next round: the number changes only with an event."""
         bound = self._context.config.queue_size_alarm
@@ -288,7 +284,6 @@ class Checks(ABC):
         to look again."""
         problem = ("queue_idle", name)
         if not queue.ready or queue.active or not queue.may_start:
-            self._since.pop(problem, None)
             self._end(*problem)
             return None
         since = max(self._since.setdefault(problem, now), queue.started_ms)
@@ -303,18 +298,15 @@ class Checks(ABC):
     def _check_workers(self, queues: dict[str, QueueLoad], now: int, soon: int) -> int | None:
         """Every slot of a worker is busy while jobs are ready. Returns when to look again."""
         due: int | None = None
-        here = set()
-        for entry in self._context.workers.entries():
+        entries = self._context.workers.entries()
+        for entry in entries:
             problem = ("worker_saturated", entry.id)
-            here.add(problem)
             queue = queues.get(entry.queue)
+            if queue is None and problem in self._since:
+                queue = self._read_queue(entry.queue)
             if queue is None:
-                if problem in self._since or problem in self.open:
-                    queue = self._read_queue(entry.queue)
-                if queue is None:
-                    continue
+                continue
             if not queue.ready or entry.status.busy < entry.status.concurrency:
-                self._since.pop(problem, None)
                 self._end(*problem)
                 continue
             since = self._since.setdefault(problem, now)
@@ -323,10 +315,7 @@ class Checks(ABC):
                 name = entry.status.name
                 text = f"worker {name!r} has no free slot, and {queue.ready:,} jobs are waiting"
                 self._begin(*problem, text, count=queue.ready)
-        tracked = self.open.keys() | self._since.keys()
-        for problem in [p for p in tracked if p[0] == "worker_saturated" and p not in here]:
-            self._since.pop(problem, None)
-            self._end(*problem)
+        self._end_all_but("worker_saturated", {entry.id for entry in entries})
         return due
 
     def _check_listeners(self, soon: int) -> int | None:
@@ -355,27 +344,26 @@ class Checks(ABC):
                     "although its run has ended"
                 )
                 self._begin("handler_overdue", job_id, text)
-        for problem in [
-            p for p in self._since if p[0] == "handler_overdue" and p[1] not in overdue
-        ]:
-            del self._since[problem]
-            self._end(*problem)
+        self._end_all_but("handler_overdue", overdue)
         return soon if overdue else None
 
     # -- events ------------------------------------------------------------------------------
 
     def _begin(self, reason: str, subject: str, text: str, **carried: Any) -> None:
-        problem = (reason, subject)
-        if problem in self.open:
-            return
-        self.open[problem] = text
-        self._publish(reason, subject, message=text, **carried)
+        if (reason, subject) not in self.open:
+            self.open[reason, subject] = text
+            self._publish(reason, subject, message=text, **carried)
 
     def _end(self, reason: str, subject: str, **carried: Any) -> None:
+        self._since.pop((reason, subject), None)
         if self.open.pop((reason, subject), None) is not None:
             self._publish(ENDS[reason], subject, **carried)
 
+    def _end_all_but(self, reason: str, subjects: Container[str]) -> None:
+        for its_reason, subject in list(self._since):
+            if its_reason == reason and subject not in subjects:
+                self._end(reason, subject)
+
     def _publish(self, reason: str, subject: str, **carried: Any) -> None:
-        context = self._context
         carried.update(reason=reason, subject=subject or None)
-        context.events.publish_health(context.now(), carried)
+        self._context.events.publish_health(self._context.now(), carried)

@@ -57,16 +57,15 @@ def next_run(
     assert plan is not None
     if plan.limit is not None and plan.run >= plan.limit:
         return None
-    wall = context.wall()
+    wall, by_wall = context.wall(), plan.timing.by_wall
     try:
-        time_ms = plan.timing.following(plan.planned_ms, wall if plan.timing.by_wall else now)
+        time_ms = plan.timing.following(plan.planned_ms, wall if by_wall else now)
     except (CronError, ValidationError) as error:
         text = f"job {record.id} no longer repeats: {error}"
         later(lambda: _log.error("%s", text))
         return None
     if time_ms is None:
         return None
-    by_wall = plan.timing.by_wall
     if plan.end_ms is not None and (time_ms if by_wall else wall + time_ms - now) > plan.end_ms:
         return None
     options = replace(record.options, repeat=plan._replace(run=plan.run + 1, planned_ms=time_ms))

@@ -56,7 +56,7 @@ def define_schedule(
         raise ValidationError(f"job must be a JobSpec, not {shown(job)}")
     try:
         name = context.options.name(job.name)
-        resolved = _resolve_options(context, job.options)
+        resolved = context.options.resolve(dict(job.options), context.wall)
         parts = option_parts(job.options)
         data = encode(context, job.data, "data", bound)
     except ValidationError as error:
@@ -68,17 +68,11 @@ def define_schedule(
 
 def template_of(context: Context, definition: Definition) -> Template:
     """The template of a stored definition."""
-    options = options_of(definition.options)
+    options = dict(options_of(definition.options))
     if "tags" in options:
-        options = {**options, "tags": StoredTags(options["tags"])}
-    resolved = _resolve_options(context, options)
+        options["tags"] = StoredTags(options["tags"])
+    resolved = context.options.resolve(options, context.wall)
     return Template(context.options.name(definition.name), definition.data, *resolved)
-
-
-def _resolve_options(
-    context: Context, options: dict[str, Any]
-) -> tuple[Options, int, PerJobOptions | None, str | None, str | None, AnyDedupPolicy]:
-    return context.options.resolve(dict(options), context.wall)
 
 
 def scheduled_record(

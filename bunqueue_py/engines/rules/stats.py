@@ -39,10 +39,7 @@ def latency_of(times: Distribution) -> Latency:
 
 
 def summed(queues: list[QueueStats]) -> QueueStats:
-    first = queues[0]
-    counts = type(first.counts)(
-        **{name: sum(getattr(q.counts, name) for q in queues) for name in COUNTED}
-    )
+    counts = JobCounts(*(sum(getattr(q.counts, name) for q in queues) for name in COUNTED))
     totals = sum_totals(*(q.totals for q in queues))
     rates = Throughput(*(sum(part) for part in zip(*(q.throughput for q in queues), strict=True)))
     return QueueStats(counts, False, totals, rates)

@@ -150,8 +150,8 @@ class TaskRegistry:
         self._tasks: dict[str, TaskStats] = {}
 
     def add(self, name: str) -> TaskStats:
-        """Adds a task. As long as its last pass succeeded, the thread that runs it may call `ran`
-        without the lock: a worker's heartbeat may run some hundred times a second."""
+        """Adds a task. The thread that runs it calls `ran` without the lock, since a worker's
+        heartbeat may run some hundred times a second."""
         with self._lock:
             stats = self._tasks[name] = TaskStats(name)
         return stats
@@ -161,34 +161,23 @@ class TaskRegistry:
         with self._lock:
             self._tasks.pop(name, None)
 
-    def succeeded(self, name: str, at_ms: int, duration_ms: float, late_ms: int) -> bool:
-        """Counts a pass that succeeded; returns whether it closed the circuit."""
+    def recovered(self, stats: TaskStats) -> bool:
+        """Notes that a pass has succeeded after failures; returns whether it closed the circuit."""
         with self._lock:
-            stats = self._tasks.get(name)
-            if stats is None:
-                return False
-            stats.ran(at_ms, duration_ms, late_ms)
-            if not stats.in_a_row:
-                return False
             was_open = stats.open_since_ms is not None
             stats.in_a_row, stats.open_since_ms = 0, None
             return was_open
 
-    def failed(
-        self, name: str, at_ms: int, duration_ms: float, late_ms: int, error: str
-    ) -> tuple[TaskStats, bool]:
-        """Counts a pass that raised; returns a copy of the statistics, and whether this failure
-        opened the circuit."""
+    def failed(self, stats: TaskStats, at_ms: int, error: str) -> bool:
+        """Notes that a pass has raised; returns whether this failure opened the circuit."""
         with self._lock:
-            stats = self._tasks.get(name) or TaskStats(name)
-            stats.ran(at_ms, duration_ms, late_ms)
             stats.failures += 1
             stats.in_a_row += 1
             stats.error = error
             opens = stats.open_since_ms is None and stats.in_a_row >= self._circuit_failures
             if opens:
                 stats.open_since_ms = at_ms
-            return copy(stats), opens
+            return opens
 
     def all(self) -> tuple[TaskStats, ...]:
         """Copies of the statistics of all tasks."""

@@ -59,15 +59,8 @@ class _HttpSocket(socket.socket):
         return super().recv_into(*args, **options)
 
 
-class _HttpsSocket(ssl.SSLSocket):
+class _HttpsSocket(_HttpSocket, ssl.SSLSocket):
     """The same for TLS. It also limits writes, which Python makes in pieces there."""
-
-    deadline: _Deadline | None = None
-
-    def recv_into(self, *args: Any, **options: Any) -> int:
-        if self.deadline is not None:
-            self.settimeout(self.deadline.left())
-        return super().recv_into(*args, **options)
 
     def send(self, *args: Any, **options: Any) -> int:
         if self.deadline is not None:
@@ -133,12 +126,6 @@ class _HttpsConnection(_CheckedConnection, HTTPSConnection):
             self.sock.deadline = self.deadline
 
 
-def _tls_context() -> ssl.SSLContext:
-    context = ssl.create_default_context()
-    context.sslsocket_class = _HttpsSocket
-    return context
-
-
 def post(
     target: Target,
     body: bytes,
@@ -154,9 +141,9 @@ def post(
     deadline = _Deadline(elapsed_ns, timeout)
     connection: Any
     if target.scheme == "https":
-        connection = _HttpsConnection(
-            target.host, target.port, timeout=timeout, ssl_context=_tls_context()
-        )
+        tls = ssl.create_default_context()
+        tls.sslsocket_class = _HttpsSocket
+        connection = _HttpsConnection(target.host, target.port, timeout=timeout, ssl_context=tls)
     else:
         connection = _HttpConnection(target.host, target.port, timeout=timeout)
     connection.resolve, connection.allow_private = resolve, allow_private

@@ -142,14 +142,13 @@ class MaintenanceTask:
                 if self.due_time is not None:
                     self.due_time.arm(now)
                 raise
-            return self._failed(error, now, clock.effort()[0] - began, late_ms)
+            self.stats.ran(now, clock.effort()[0] - began, late_ms)
+            return self._failed(error, now)
         self.not_before = 0
         if result.late_ms is not None:
             late_ms = result.late_ms
-        took_ms, stats = clock.effort()[0] - began, self.stats
-        if not stats.in_a_row:
-            stats.ran(now, took_ms, late_ms)
-        elif self._registry.succeeded(self.name, now, took_ms, late_ms):
+        self.stats.ran(now, clock.effort()[0] - began, late_ms)
+        if self.stats.in_a_row and self._registry.recovered(self.stats):
             self._retry.on_change(self.name, None)
         if self.due_time is not None and result.next_due is not None:
             self.due_time.arm(result.next_due)
@@ -159,9 +158,10 @@ class MaintenanceTask:
         """Deletes the task's statistics."""
         self._registry.remove(self.name)
 
-    def _failed(self, error: BaseException, now: int, took_ms: float, late_ms: int) -> PassResult:
+    def _failed(self, error: BaseException, now: int) -> PassResult:
         text = bounded(f"{type(error).__name__}: {_error_text(error)}", 500)
-        stats, opens = self._registry.failed(self.name, now, took_ms, late_ms, text)
+        stats = self.stats
+        opens = self._registry.failed(stats, now, text)
         delay = min(self._retry.first << min(stats.in_a_row - 1, 10), self._retry.slow)
         if stats.open_since_ms is not None:
             delay = self._retry.slow
@@ -197,7 +197,7 @@ class TaskLoop:
         self._clock = clock
         self._alarm = alarm
         self._lock = make_lock(f"loop {name}", LEAF)
-        self._tasks: tuple[MaintenanceTask, ...] = ()
+        self.tasks: tuple[MaintenanceTask, ...] = ()
         #: the tasks without a due time, which come first, and the due times of the others
         self._untimed: tuple[MaintenanceTask, ...] = ()
         self._due_times: tuple[DueTime, ...] = ()
@@ -228,23 +228,18 @@ class TaskLoop:
     def add(self, task: MaintenanceTask) -> None:
         """Adds a task; it runs from the next pass on."""
         with self._lock:
-            self._set_tasks((*self._tasks, task))
+            self._set_tasks((*self.tasks, task))
 
     def remove(self, task: MaintenanceTask) -> None:
         """Removes a task; a pass that is under way may still run it once."""
         with self._lock:
-            self._set_tasks(tuple(t for t in self._tasks if t is not task))
+            self._set_tasks(tuple(t for t in self.tasks if t is not task))
         task.end()
 
     def _set_tasks(self, tasks: tuple[MaintenanceTask, ...]) -> None:
-        self._tasks = tasks
+        self.tasks = tasks
         self._untimed = tuple(task for task in tasks if task.due_time is None)
         self._due_times = tuple(task.due_time for task in tasks if task.due_time is not None)
-
-    @property
-    def tasks(self) -> tuple[MaintenanceTask, ...]:
-        """All tasks, in the order in which they were added."""
-        return self._tasks
 
     def start(self) -> None:
         """Starts the thread if the loop has one and it does not run yet."""
@@ -269,7 +264,7 @@ class TaskLoop:
             self._pauses.begin()
         done, earliest, now = 0, NEVER, clock.timeline_ms()
         try:
-            for task in self._tasks:
+            for task in self.tasks:
                 due_time = task.due_time
                 if due_time is not None and due_time.due_ms > now:
                     if due_time.due_ms < earliest:
@@ -334,7 +329,7 @@ class TaskLoop:
                 if ahead < earliest:
                     earliest = ahead
             if first <= now:
-                for task in self._tasks:
+                for task in self.tasks:
                     if task.due_time is not None:
                         due = task.run(clock, catch_all=False).next_due
                         if due is not None:

@@ -348,8 +348,7 @@ class WebhookRegistry:
             body["url"], body["events"], body["queue"], body["secret"], body["headers"]
         )
         with self._lock:
-            hook = self._hooks[hook_id] = Hook(hook_id, spec)
-            hook.enabled = enabled is True
+            self._hooks[hook_id] = Hook(hook_id, spec, enabled=enabled is True)
 
     def remove(self, hook_id: str) -> bool:
         """Removes a webhook; returns whether there was one."""

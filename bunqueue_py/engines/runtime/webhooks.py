@@ -68,8 +68,8 @@ class Webhooks(ABC):
     covers the id as well.
     """
 
-    @abstractmethod
-    def __len__(self) -> int: ...
+    def __len__(self) -> int:
+        return len(self.list())
 
     @abstractmethod
     def add(

@@ -17,9 +17,6 @@ class RemoteWebhooks(Webhooks):
     def __init__(self, calls: OwnerCalls) -> None:
         self._calls = calls
 
-    def __len__(self) -> int:
-        return len(self.list())
-
     def add(
         self,
         url: str,
