@@ -14,6 +14,7 @@ from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from bunqueue_py._util import forks
 from bunqueue_py._util.sync import (
     LibraryThread,
     in_multiprocessing_child,
@@ -57,7 +58,8 @@ def _call_before_pools_end() -> None:
     # lacks it, `atexit` closes the managers.
     with contextlib.suppress(AttributeError, RuntimeError):
         # The pools must register first, because Python calls these functions in reverse order.
-        import_module("concurrent.futures.thread")
+        with forks.barrier:  # A forked child could never finish this import.
+            import_module("concurrent.futures.thread")
         threading._register_atexit(_before_pools_end)  # type: ignore[attr-defined]
 
 
