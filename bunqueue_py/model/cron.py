@@ -65,7 +65,6 @@ def zone_named(tz: Any) -> tzinfo:
         ) from error
 
 
-@lru_cache(maxsize=64)  # because it reads the names of all zones from the disk
 def _offset_advice(sign: str, hours: int, minutes: int) -> str:
     if not hours and not minutes:
         return "Did you mean 'UTC'?"
@@ -78,6 +77,7 @@ def _offset_advice(sign: str, hours: int, minutes: int) -> str:
     )
 
 
+@lru_cache(maxsize=64)  # because it reads the names of all zones from the disk
 def _zone_advice(tz: str) -> str:
     wanted = tz.strip().replace(" ", "_").lower()
     offset = _OFFSET.fullmatch(wanted.upper())

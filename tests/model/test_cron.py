@@ -281,6 +281,22 @@ def test_the_error_suggests_the_time_zone_that_was_probably_meant(tz: str, advic
         CronExpression("@daily", name)
 
 
+def test_a_repeated_unknown_zone_does_not_read_the_names_of_all_zones_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    reads = []
+
+    def zones() -> set[str]:
+        reads.append(1)
+        return {"Europe/Rome"}
+
+    monkeypatch.setattr("bunqueue_py.model.cron.available_timezones", zones)
+    for _ in range(2):
+        with pytest.raises(ValidationError, match="Europe/Rome"):
+            CronExpression("0 0 * * *", "Europe/Rrome")
+    assert len(reads) == 1
+
+
 def test_extensions_of_the_standard_fields_behave_as_documented() -> None:
     start = datetime(2025, 1, 1, tzinfo=timezone.utc)
     assert [m.day for m in moments("0 0 LW * *", "UTC", start, 3)] == [31, 28, 31]
