@@ -262,22 +262,6 @@ class CronExpression:
     Raises `CronError`, which names the field, and `ValidationError` for an unknown time zone.
     """
 
-    __slots__ = (
-        "_day",
-        "_every_match",
-        "_hours",
-        "_last",
-        "_minutes",
-        "_run",
-        "_seconds",
-        "_sim",
-        "_steady",
-        "_step",
-        "_zone",
-        "text",
-        "tz",
-    )
-
     def __init__(self, text: str, tz: str = "UTC") -> None:
         self._zone = zone_named(tz)
         fields, sim = parsed(text)

@@ -106,7 +106,7 @@ def admit(
         if ready:
             queue.wake(1, now)
         else:
-            _update_timer(state, queue, now)
+            queue.update_timer(now, state.wall())
     return record, job_state
 
 
@@ -134,13 +134,6 @@ def _register_links(
         failure = begin_waiting(state, record, links, done_on_file)
     mark_edges(record.queue, record, links)
     return failure
-
-
-def _update_timer(state: State, queue: QueueState, now: int) -> None:
-    """Tells the first waiter when the next job is due, which a new job may have changed."""
-    due_ms = queue.next_due(now, state.wall())
-    if due_ms is not None:
-        queue.waiters.due(due_ms)
 
 
 def grow_backlog(state: State, queue: QueueState, size: int) -> None:

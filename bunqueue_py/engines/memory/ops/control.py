@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from heapq import merge
 from itertools import chain, islice, takewhile
+from operator import itemgetter
 
 from bunqueue_py.engines.memory.ops.cleanup import (
     purge_from_file,
@@ -24,7 +25,6 @@ from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.ready_queue import Stamped
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import active_jobs_error
 from bunqueue_py.engines.values import CLEANABLE, GroupView, LimitsView
@@ -38,15 +38,13 @@ _DRAIN_BATCH = 1000
 
 def set_paused(state: State, queue_name: str, paused: bool) -> None:
     queue = ensure_queue(state, queue_name)
-    shard = queue.shard
-    with queue.lock, changing(state, shard):
+    with queue.lock, changing(state, queue.shard):
         if queue.paused is paused:
             return
         queue.paused_ms = state.now() if paused else None
         queue.paused = paused
         mark_queue(queue)
-        if state.events.any:
-            emit(state, queue, "paused" if paused else "resumed", None, state.now())
+        emit(state, queue, "paused" if paused else "resumed", None, state.now())
         if not paused:
             # at least one, which then watches for the next delayed job
             queue.waiters.wake(max(1, queue.ready_count))
@@ -77,9 +75,9 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
             gone += len(batch)
             left -= len(batch)
             done = not batch or left <= 0
-            if done and gone and state.events.any:
+            if done and gone:
                 emit(state, queue, "drained", None, now, {"count": gone})
-            if batch and not queue.active:
+            if batch:
                 notify_if_empty(state, queue, now)
         after_change(state, shard)
         if done:
@@ -123,8 +121,7 @@ def obliterate(state: State, queue_name: str, *, force: bool) -> int:
         for record in records:
             delete_record(state, queue, record, remember=False)
             notify_watchers(queue, record.id, "removed", None)
-        if state.events.any:
-            emit(state, queue, "obliterated", None, state.now(), {"count": len(records)})
+        emit(state, queue, "obliterated", None, state.now(), {"count": len(records)})
         queue.wake_if_idle()
     after_change(state, shard)
     request_cleanup(state)
@@ -161,9 +158,9 @@ def clean(state: State, queue_name: str, age_ms: int, job_state: JobState, limit
                 notify_watchers(queue, record.id, "removed", None)
             gone += ids
             done = not batch or len(gone) >= limit
-            if done and gone and state.events.any:
+            if done and gone:
                 emit(state, queue, "cleaned", None, now, {"count": len(gone)})
-            if batch and not queue.active and job_state not in CLEANABLE[3:]:
+            if batch and job_state not in CLEANABLE[3:]:
                 notify_if_empty(state, queue, now)
         after_change(state, shard)
         if done:
@@ -177,13 +174,9 @@ def _entered_before(
 ) -> list[JobRecord]:
     """Up to `limit` records that entered that state at `bound` or before, the oldest first."""
     streams = queue.streams(job_state, state.now(), state.wall(), newest_first=False)
-    old = takewhile(lambda entry: entry[0] <= bound, merge(*streams, key=_by_entry))
+    old = takewhile(lambda entry: entry[0] <= bound, merge(*streams, key=itemgetter(0, 1)))
     records = (r for _, _, r in old if r.state > ACTIVE or not has_begun(r))
     return list(islice(records, limit))
-
-
-def _by_entry(entry: Stamped) -> tuple[int, int]:
-    return entry[0], entry[1]
 
 
 # -- limits and groups -----------------------------------------------------------------------------
@@ -236,8 +229,7 @@ def set_worker_group_concurrency(
     state: State, queue_name: str, worker: object, bound: int | None
 ) -> None:
     queue = ensure_queue(state, queue_name)
-    shard = queue.shard
-    with queue.lock, changing(state, shard):
+    with queue.lock, changing(state, queue.shard):
         groups = queue.need_groups()
         now = state.now()
         if bound is None:
@@ -246,7 +238,7 @@ def set_worker_group_concurrency(
             groups.defaults[worker] = bound
         groups.update_all(now)
         queue.wake(queue.ready_count, now)
-        _set_waiters_timer(state, queue, now)
+        queue.update_timer(now, state.wall())
 
 
 def limits_of(state: State, queue_name: str) -> LimitsView:
@@ -299,15 +291,14 @@ def _change_limits(
         _change_group(state, queue_name, group, lambda entry, now: change(entry.need_limits(), now))
         return
     queue = ensure_queue(state, queue_name)
-    shard = queue.shard
-    with queue.lock, changing(state, shard):
+    with queue.lock, changing(state, queue.shard):
         now = state.now()
         limits = queue.limits or Limits()
         change(limits, now)
         queue.limits = None if limits.is_idle(now) else limits
         mark_queue(queue)
         queue.wake(queue.ready_count, now)
-        _set_waiters_timer(state, queue, now)
+        queue.update_timer(now, state.wall())
     request_cleanup_at(state, limits.ends_ms())
     wait_for_writer(state)
 
@@ -316,8 +307,7 @@ def _change_group(
     state: State, queue_name: str, name: str, change: Callable[[Group, int], None]
 ) -> None:
     queue = ensure_queue(state, queue_name)
-    shard = queue.shard
-    with queue.lock, changing(state, shard):
+    with queue.lock, changing(state, queue.shard):
         now = state.now()
         groups = queue.need_groups()
         group = groups.get(name)
@@ -325,14 +315,7 @@ def _change_group(
         mark_group(queue, group)
         groups.settings_changed(group, now)
         queue.wake(len(group.ready), now)
-        _set_waiters_timer(state, queue, now)
+        queue.update_timer(now, state.wall())
         ends = None if group.limits is None else group.limits.ends_ms()
     request_cleanup_at(state, ends)
     wait_for_writer(state)
-
-
-def _set_waiters_timer(state: State, queue: QueueState, now: int) -> None:
-    """Makes the first waiter wake up when the next job is due, if there is one."""
-    due = queue.next_due(now, state.wall())
-    if due is not None:
-        queue.waiters.due(due)

@@ -147,8 +147,7 @@ def fail_permanently(
         _keep_dead_letter(state, queue, record, failure, now)
     notify_watchers(queue, record.id, "failed", failure)
     queue.freed(now)
-    if not queue.active:
-        notify_if_empty(state, queue, now)
+    notify_if_empty(state, queue, now)
 
 
 def _keep_dead_letter(
@@ -162,8 +161,7 @@ def _keep_dead_letter(
         # The dead letter may be past its age already. An alarm in the past would be reported as a
         # late maintenance pass.
         state.alarm.set(max(due, now))
-    if state.events.any:
-        emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
+    emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
     for oldest in queue.dead.excess():
         delete_record(state, queue, oldest, remember=True)
     keep = record.options.remove_on_fail
@@ -254,9 +252,7 @@ def _remove_from_queue(state: State, queue: QueueState, record: JobRecord) -> No
     if was != COMPLETED or record.options.remove_on_complete is not False:
         drop_retention(queue, record)
     if was == COMPLETED:
-        if queue.completed.discard(record):
-            shard.finished -= 1
-            shard.finished_bytes -= finished_size(record)
+        discard_completed(queue, record)
     elif was == FAILED:
         queue.dead.records.pop(record.id, None)
     else:
@@ -270,6 +266,13 @@ def _remove_from_queue(state: State, queue: QueueState, record: JobRecord) -> No
         del queue.custom_ids[custom_id]
     if record.unique_key is not None:
         queue.unique_keys.free(record)
+
+
+def discard_completed(queue: QueueState, record: JobRecord) -> None:
+    """Takes a record out of the completed jobs and their totals, if it is among them."""
+    if queue.completed.discard(record):
+        queue.shard.finished -= 1
+        queue.shard.finished_bytes -= finished_size(record)
 
 
 def _note_outcome_in_history(state: State, record: JobRecord) -> None:
@@ -336,8 +339,7 @@ def delete_oldest_completed(state: State, queue: QueueState, limit: int) -> None
 
 
 def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
-    """Called when no job is active. Tells listeners and waiting callers if none is pending
-    either."""
+    """Tells listeners and waiting callers if all jobs of the queue have finished."""
     # This is `not queue.is_idle`, with fewer additions.
     if queue.admitted - queue.departed != queue.completed.size + len(queue.dead.records):
         return
@@ -354,8 +356,7 @@ def remove_job(state: State, queue: QueueState, record: JobRecord, now: int) -> 
     delete_record(state, queue, record, remember=not live)
     if live:
         notify_watchers(queue, record.id, "removed", None)
-    if state.events.any:
-        emit(state, queue, "removed", record.id, now)
+    emit(state, queue, "removed", record.id, now)
 
 
 def _apply_retention(

@@ -28,7 +28,7 @@ def emit(
     carried: dict[str, Any] | None = None,
 ) -> None:
     """Publishes an event to all listeners for its type, with the queue's next sequence number. Does
-    nothing if there is none. To save the call, callers test `state.events.any` first."""
+    nothing if there is none. Frequent callers test `state.events.any` first, to save the call."""
     publish = state.events.publishers.get(kind)
     if publish is not None:
         publish(queue, job_id, now, carried)

@@ -139,7 +139,7 @@ def signal(
 def _end_delay(state: State, record: JobRecord, now: int) -> None:
     if record.state == PENDING:
         make_ready(state, record.queue, record, now)
-        wake_for_job(state, record.queue, record, now, ready=True)
+        wake_for_job(state, record.queue, now, ready=True)
     elif record.state == BLOCKED:  # it was given a child while it waited
         record.run_at_ms = now
         mark(record.queue, record)

@@ -89,8 +89,7 @@ def _emit_worker_event(state: State, entry: WorkerEntry, kind: str, reason: str 
         return
     try:
         queue: QueueState = ensure_queue(state, entry.queue)
-        shard = queue.shard
-        with queue.lock, changing(state, shard):
+        with queue.lock, changing(state, queue.shard):
             emit(state, queue, kind, None, state.now(), {"subject": entry.id, "reason": reason})
     except ManagerClosedError:
         # a closed queue has no listeners
@@ -220,8 +219,7 @@ def update_progress(
         check_open(state)
         raise JobNotFoundError(f"job {job_id} is gone; its progress was not kept", job_id=job_id)
     queue = record.queue
-    shard = queue.shard
-    with queue.lock, changing(state, shard):
+    with queue.lock, changing(state, queue.shard):
         refused = check_token(record, token, late_ack=False)
         if refused is None:
             _set_progress(state, record, token, percent, message)
