@@ -140,7 +140,7 @@ def attributes(kind: type) -> set[str]:
 
 def test_every_attribute_and_call_is_in_the_manual() -> None:
     public = set(vars(Job)) | attributes(Queue) | attributes(Worker) | attributes(FlowProducer)
-    for kind in vars(bunqueue_py).values():
+    for _, kind in getmembers(bunqueue_py):
         if is_dataclass(kind) or (isinstance(kind, type) and issubclass(kind, tuple)):
             public |= set(get_annotations(kind))
     with QueueManager() as manager:
@@ -166,7 +166,7 @@ def value_of(cell: str) -> Any:
     """The default that a cell shows: a number with its unit, or what it has in code marks."""
     if cell.startswith("`"):
         text = names(cell)[0]
-        return eval(text, vars(bunqueue_py).copy()) if "(" in text else ast.literal_eval(text)
+        return eval(text, dict(getmembers(bunqueue_py))) if "(" in text else ast.literal_eval(text)
     number, _, unit = cell.partition(" ")
     return ast.literal_eval(number.replace(",", "")) * {"MiB": 2**20}.get(unit, 1)
 
