@@ -50,9 +50,9 @@ nav:
       - Overview: index.md
       - quickstart.md
       - concepts.md
-      - which_queue.md
+      - choosing_a_queue.md
       - limits.md
-      - figures.md
+      - benchmarks.md
       - install.md
   - Use:
       - tasks.md
@@ -73,13 +73,13 @@ nav:
   - Run in production:
       - production.md
       - troubleshooting.md
-      - where_to_start_workers.md
+      - deployment.md
       - desktop.md
-      - several_processes.md
+      - shared_files.md
       - postgres.md
       - durability.md
-      - reliability.md
-      - stalls.md
+      - health.md
+      - stalled_jobs.md
       - observability.md
       - dashboard.md
       - command_line.md

@@ -238,7 +238,11 @@ def settings_below(page: str, heading: str) -> dict[str, Row]:
             "## Settings",
             parameters(bunqueue_py.client.queue.DeadLetterQueue.configure),
         ),
-        ("stalls.md", "## Settings", parameters(bunqueue_py.client.queue.StallCheck.configure)),
+        (
+            "stalled_jobs.md",
+            "## Settings",
+            parameters(bunqueue_py.client.queue.StallCheck.configure),
+        ),
     ],
 )
 def test_every_setting_is_listed_with_its_default(

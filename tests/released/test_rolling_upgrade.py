@@ -1,5 +1,5 @@
 """A process of an earlier release and one of this version open the same shared file, or the same
-PostgreSQL schema. They behave as docs/several_processes.md says under "Upgrading the library", and
+PostgreSQL schema. They behave as docs/shared_files.md says under "Upgrading the library", and
 docs/postgres.md under "Upgrades"."""
 
 import os

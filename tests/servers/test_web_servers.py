@@ -1,4 +1,4 @@
-"""The programs in docs/where_to_start_workers.md, and examples/flask_app.py, under real servers.
+"""The programs in docs/deployment.md, and examples/flask_app.py, under real servers.
 
 Each block of the page that begins with the name of a file is that file.
 """
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.posix  # the servers inherit their sockets, and end on 
 @pytest.fixture
 def program(manual: Path, tmp_path: Path) -> Path:
     """A folder with the files of the page."""
-    for block in blocks_of((manual / "where_to_start_workers.md").read_text(encoding="utf-8")):
+    for block in blocks_of((manual / "deployment.md").read_text(encoding="utf-8")):
         name = re.match(r"# ([\w./]+\.py)\n", block.code)
         if name:
             file = tmp_path / name[1]

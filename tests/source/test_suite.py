@@ -12,7 +12,7 @@ from tests.support.engines import ENGINES
 
 TABLES = {
     "file": ("durability.md", "Differences from memory"),
-    "shared": ("several_processes.md", "Differences in a connected process"),
+    "shared": ("shared_files.md", "Differences in a connected process"),
     "postgres": ("postgres.md", "Differences from memory and SQLite"),
 }
 """For each engine, the page and the section of the manual with its differences."""

@@ -1,7 +1,7 @@
 """The same work with bunqueue_py and with each peer that is installed.
 
 Jobs are added one call at a time, and then one worker runs them one at a time. Each trial has a
-fresh interpreter, folder and Redis. docs/figures.md has the method and what to install.
+fresh interpreter, folder and Redis. docs/benchmarks.md has the method and what to install.
 """
 
 from __future__ import annotations
