@@ -128,7 +128,7 @@ def test_the_examples_of_the_manual_pass_the_type_checkers(checker, tmp_path):
     for module in (checker[0], "fastapi", "flask", "sqlalchemy"):
         pytest.importorskip(module)
     # these have several programs, fragments, or errors on purpose
-    mixed = {"desktop", "errors", "quickstart", "transactions", "where_to_start_workers"}
+    mixed = {"desktop", "errors", "deployment", "quickstart", "transactions"}
     pages = {path.stem for path in (ROOT / "docs").glob("*.md")} - mixed
     for page in [*pages, "with/fastapi", "with/flask"]:
         blocks = blocks_of((ROOT / "docs" / f"{page}.md").read_text("utf-8"))
