@@ -106,22 +106,17 @@ def test_an_interrupted_mark_still_wakes_the_writer() -> None:
         assert rings(coordinator._wake_up)
 
 
-class Interrupted(threading.Thread):
-    """Its start is interrupted that many times after the thread runs."""
-
-    left = 1
-
-    def start(self) -> None:
-        super().start()
-        if Interrupted.left > 0:
-            Interrupted.left -= 1
-            raise KeyboardInterrupt
-
-
 @pytest.fixture
 def interrupted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(threading, "Thread", Interrupted)
-    monkeypatch.setattr(Interrupted, "left", 1)
+    """The next start of a thread is interrupted after the thread runs."""
+    start = threading.Thread.start
+
+    def start_and_raise(thread: threading.Thread) -> None:
+        monkeypatch.setattr(threading.Thread, "start", start)
+        start(thread)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(threading.Thread, "start", start_and_raise)
 
 
 def test_a_thread_whose_start_was_interrupted_does_nothing(interrupted: None) -> None:
