@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, cast
+from typing import overload
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job, UncommittedJob
-from bunqueue_py.model.checks import checked_int, checked_iterable
+from bunqueue_py.model.checks import QueueObject, checked_int, checked_iterable, name_of_queue
 from bunqueue_py.model.limits import MAX_PER_WINDOW
-from bunqueue_py.model.options import checked_queue_name
 from bunqueue_py.types import Duration, JobState, StateName
-
-if TYPE_CHECKING:
-    from bunqueue_py.client.queue import Queue
 
 MAX_COUNT = 1 << 40
 MAX_PAGE = 1_000_000
@@ -25,10 +21,14 @@ States = JobState | StateName | Iterable[JobState | StateName] | None
 """One job state or several; `None` stands for all."""
 
 
-def name_of_queue(queue: Queue | str) -> str:
-    """Checks a queue given by name or as a `Queue`, and returns its name."""
-    # A `Job` has a name too, but no `add_bulk`.
-    return checked_queue_name(cast("Queue", queue).name if hasattr(queue, "add_bulk") else queue)
+@overload
+def name_to_look_up(queue: QueueObject | str) -> str: ...
+@overload
+def name_to_look_up(queue: None) -> None: ...
+def name_to_look_up(queue: QueueObject | str | None) -> str | None:
+    """`name_of_queue`, but any text is accepted: the engine answers for an invalid name, as for any
+    queue that does not exist."""
+    return queue if queue is None or isinstance(queue, str) else name_of_queue(queue)
 
 
 def identify(job: Job | str, token: str | None) -> tuple[str, str | None]:

@@ -23,7 +23,7 @@ from bunqueue_py.client.arguments import (
     checked_states,
     id_of_job,
     identify,
-    name_of_queue,
+    name_to_look_up,
 )
 from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.joining import BLOCKS, in_block
@@ -41,7 +41,7 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
-from bunqueue_py.model.checks import checked_log_line, read_past
+from bunqueue_py.model.checks import checked_log_line, name_of_queue, read_past
 from bunqueue_py.model.failure import bounded, describe, type_of_error
 from bunqueue_py.model.figures import ManagerStats, QueueOverview
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
@@ -579,56 +579,69 @@ class BaseManager(QueueMirrors):
     # -- changing one job: called by `Job` and `Queue` -----------------------------------------
     # With both a job and a queue, a job of another queue is not found.
 
-    def remove(self, job: Job | str, queue: str | None = None) -> bool:
+    def remove(self, job: Job | str, queue: Queue | str | None = None) -> bool:
         """See `Queue.remove`."""
-        self._engine.remove_job(id_of_job(job), queue)
+        self._engine.remove_job(id_of_job(job), name_to_look_up(queue))
         return True
 
-    def retry(self, job: Job | str, queue: str | None = None, *, fresh: bool = False) -> bool:
+    def retry(
+        self, job: Job | str, queue: Queue | str | None = None, *, fresh: bool = False
+    ) -> bool:
         """See `Queue.retry`."""
-        self._engine.retry_job(id_of_job(job), queue, checked_bool(fresh, "fresh"))
+        self._engine.retry_job(id_of_job(job), name_to_look_up(queue), checked_bool(fresh, "fresh"))
         return True
 
-    def promote(self, job: Job | str, queue: str | None = None) -> bool:
+    def promote(self, job: Job | str, queue: Queue | str | None = None) -> bool:
         """See `Queue.promote`."""
-        return self._engine.promote(id_of_job(job), queue)
+        return self._engine.promote(id_of_job(job), name_to_look_up(queue))
 
-    def discard(self, job: Job | str, queue: str | None = None) -> bool:
+    def discard(self, job: Job | str, queue: Queue | str | None = None) -> bool:
         """See `Queue.discard`."""
-        return self._engine.discard(id_of_job(job), queue)
+        return self._engine.discard(id_of_job(job), name_to_look_up(queue))
 
-    def cancel(self, job: Job | str, reason: str | None = None, queue: str | None = None) -> bool:
+    def cancel(
+        self, job: Job | str, reason: str | None = None, queue: Queue | str | None = None
+    ) -> bool:
         """Permanently fails an active job, whichever worker or process runs it; see
         `Worker.cancel`."""
         if reason is not None and not isinstance(reason, str):
             raise ValidationError(f"reason must be text, not {shown(reason)}")
-        return self._engine.cancel(id_of_job(job), queue, reason)
+        return self._engine.cancel(id_of_job(job), name_to_look_up(queue), reason)
 
     def update_data(
-        self, job: Job | str, data: Any, queue: str | None = None, *, token: str | None = None
+        self,
+        job: Job | str,
+        data: Any,
+        queue: Queue | str | None = None,
+        *,
+        token: str | None = None,
     ) -> bool:
         """See `Queue.update_data`. `token`: needed for an active job, if `job` is an id."""
         job_id, token = identify(job, token)
         self._engine.check_open()
         encoded = self._engine.encode(data, "data")
-        return self._engine.update_data(job_id, queue, token, encoded)
+        return self._engine.update_data(job_id, name_to_look_up(queue), token, encoded)
 
     def change_priority(
         self,
         job: Job | str,
         priority: int,
         lifo: bool | None = None,
-        queue: str | None = None,
+        queue: Queue | str | None = None,
     ) -> bool:
         """See `Queue.change_priority`."""
         priority = checked_int(priority, "priority", -MAX_PRIORITY, MAX_PRIORITY)
         if lifo is not None:
             checked_bool(lifo, "lifo")
-        return self._engine.change_priority(id_of_job(job), queue, priority, lifo)
+        return self._engine.change_priority(id_of_job(job), name_to_look_up(queue), priority, lifo)
 
-    def change_delay(self, job: Job | str, delay: Duration, queue: str | None = None) -> bool:
+    def change_delay(
+        self, job: Job | str, delay: Duration, queue: Queue | str | None = None
+    ) -> bool:
         """See `Queue.change_delay`."""
-        return self._engine.change_delay(id_of_job(job), queue, to_ms(delay, "delay"))
+        return self._engine.change_delay(
+            id_of_job(job), name_to_look_up(queue), to_ms(delay, "delay")
+        )
 
     @property
     def schedulers(self) -> ManagerSchedulers:
@@ -698,7 +711,7 @@ class BaseManager(QueueMirrors):
     # -- steps: called by `Job` and `bunqueue_py.steps` ----------------------------------------
 
     def signal(
-        self, job: Job | str, name: str, value: Any = None, queue: str | None = None
+        self, job: Job | str, name: str, value: Any = None, queue: Queue | str | None = None
     ) -> bool:
         """See `Job.signal`."""
         job_id, name = id_of_job(job), checked_name(name, "name")
@@ -709,9 +722,9 @@ class BaseManager(QueueMirrors):
                 "outside of joining(), after the commit"
             )
         encoded = None if value is None else self._encode(value, "the signal's value")
-        return self._engine.signal(job_id, queue, name, encoded) or has_equal_signal(
-            self, job_id, name, encoded
-        )
+        return self._engine.signal(
+            job_id, name_to_look_up(queue), name, encoded
+        ) or has_equal_signal(self, job_id, name, encoded)
 
     def step_result(self, job: Job | str, name: str, timeout: Duration | None = None) -> Any:
         """See `Job.step_result`."""

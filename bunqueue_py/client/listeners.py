@@ -16,10 +16,11 @@ from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.queue import Queue
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.model.checks import checked_choices, checked_listener
+from bunqueue_py.model.checks import checked_choices, checked_listener, name_of_queue
 from bunqueue_py.model.events import (
     EVENT_TYPES,
     EventMailbox,
@@ -28,7 +29,6 @@ from bunqueue_py.model.events import (
     LogThrottle,
     Mailbox,
 )
-from bunqueue_py.model.options import checked_queue_name
 
 ALL = "*"
 Name = TypeVar("Name", bound=str)
@@ -237,7 +237,7 @@ class EventHub:
     def subscribe(
         self,
         fn: Callable[[JobEvent], Any],
-        queue: Any = None,
+        queue: Queue | str | None = None,
         types: EventType | str | Iterable[EventType | str] | None = None,
     ) -> Callable[[], None]:
         """Calls `fn(event)` for every event of that queue (`None`: of all queues and of the manager
@@ -247,7 +247,7 @@ class EventHub:
         nothing else. Its errors are logged. With `background=False`, `run_pending()` calls it.
         """
         checked_listener(fn, "fn")
-        name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
+        name = None if queue is None else name_of_queue(queue)
         wanted = _checked_types(types)
         self._engine.check_open()
         mailbox = EventMailbox(

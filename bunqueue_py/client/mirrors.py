@@ -14,10 +14,11 @@ from bunqueue_py.client.arguments import (
     States,
     checked_concurrency,
     checked_rate_limit,
-    name_of_queue,
+    name_to_look_up,
 )
 from bunqueue_py.client.queue import DeadLetterQueue, Queue
 from bunqueue_py.job import DlqEntry, Job
+from bunqueue_py.model.checks import name_of_queue
 from bunqueue_py.model.figures import MinuteCount
 from bunqueue_py.model.options import (
     JobSpec,
@@ -52,7 +53,7 @@ class QueueMirrors:
     def _queue(self, queue: Queue | str) -> Queue:
         return Queue._without_creating(name_of_queue(queue), self._manager)
 
-    def known_queue(self, name: str) -> str:
+    def known_queue(self, name: Queue | str) -> str:
         """Creates the queue if it does not exist, and returns its name."""
         return Queue(name, self._manager).name
 
@@ -179,9 +180,9 @@ class QueueMirrors:
         """See `DeadLetterQueue.stats`."""
         return self._queue(queue).dlq.stats()
 
-    def dlq_retry(self, queue: str, job: Job | str) -> bool:
+    def dlq_retry(self, queue: Queue | str, job: Job | str) -> bool:
         """See `DeadLetterQueue.retry`."""
-        return DeadLetterQueue(self._manager, queue).retry(job)
+        return DeadLetterQueue(self._manager, name_to_look_up(queue)).retry(job)
 
     def dlq_retry_all(
         self,
@@ -199,9 +200,9 @@ class QueueMirrors:
             reason, older_than, newer_than, retriable, spread=spread, **terms
         )
 
-    def dlq_remove(self, queue: str, job: Job | str) -> bool:
+    def dlq_remove(self, queue: Queue | str, job: Job | str) -> bool:
         """See `DeadLetterQueue.remove`."""
-        return DeadLetterQueue(self._manager, queue).remove(job)
+        return DeadLetterQueue(self._manager, name_to_look_up(queue)).remove(job)
 
     def deduplication_owner(self, queue: Queue | str, key: str) -> str | None:
         """See `DeduplicationKeys.owner`."""
@@ -238,45 +239,47 @@ class QueueMirrors:
         """See `StallCheck.config`."""
         return self._queue(queue).stalls.config
 
-    def set_concurrency(self, queue: str, bound: int | None, group: str | None = None) -> None:
+    def set_concurrency(
+        self, queue: Queue | str, bound: int | None, group: str | None = None
+    ) -> None:
         """See `QueueLimits.set_concurrency` and `QueueGroup.set_concurrency`."""
-        self._engine.set_concurrency(queue, group, checked_concurrency(bound))
+        self._engine.set_concurrency(name_to_look_up(queue), group, checked_concurrency(bound))
 
     def set_rate_limit(
         self,
-        queue: str,
+        queue: Queue | str,
         max: int,
         per: Duration,
         ttl: Duration | None = None,
         group: str | None = None,
     ) -> None:
         """See `QueueLimits.set_rate_limit` and `QueueGroup.set_rate_limit`."""
-        self._engine.set_rate(queue, group, *checked_rate_limit(max, per, ttl))
+        self._engine.set_rate(name_to_look_up(queue), group, *checked_rate_limit(max, per, ttl))
 
-    def clear_rate_limit(self, queue: str, group: str | None = None) -> None:
+    def clear_rate_limit(self, queue: Queue | str, group: str | None = None) -> None:
         """See `QueueLimits.clear_rate_limit`."""
-        self._engine.clear_rate(queue, group)
+        self._engine.clear_rate(name_to_look_up(queue), group)
 
-    def cool_down(self, queue: str, duration: Duration, group: str | None = None) -> None:
+    def cool_down(self, queue: Queue | str, duration: Duration, group: str | None = None) -> None:
         """See `QueueLimits.cool_down`."""
-        self._engine.cool_down(queue, group, to_ms(duration, "duration"))
+        self._engine.cool_down(name_to_look_up(queue), group, to_ms(duration, "duration"))
 
-    def limit_status(self, queue: str) -> LimitStatus:
+    def limit_status(self, queue: Queue | str) -> LimitStatus:
         """See `QueueLimits.status`."""
-        return self._engine.limits_of(queue).status()
+        return self._engine.limits_of(name_to_look_up(queue)).status()
 
-    def pause_group(self, queue: str, group: str, paused: bool) -> None:
+    def pause_group(self, queue: Queue | str, group: str, paused: bool) -> None:
         """See `QueueGroup.pause` and `QueueGroup.resume`."""
-        self._engine.set_group_paused(queue, group, paused)
+        self._engine.set_group_paused(name_to_look_up(queue), group, paused)
 
-    def group_view(self, queue: str, group: str) -> tuple[dict[int, int], int, bool]:
+    def group_view(self, queue: Queue | str, group: str) -> tuple[dict[int, int], int, bool]:
         """Returns the group's waiting jobs by priority, its number of active jobs, and whether it
         is paused."""
-        return self._engine.group_of(queue, group)
+        return self._engine.group_of(name_to_look_up(queue), group)
 
-    def group_names(self, queue: str) -> list[str]:
+    def group_names(self, queue: Queue | str) -> list[str]:
         """Returns the names of the queue's groups that have jobs or settings, sorted."""
-        return self._engine.group_names(queue)
+        return self._engine.group_names(name_to_look_up(queue))
 
     def scheduler_upsert(
         self,

@@ -398,9 +398,10 @@ class Queue:
     """A named queue of jobs. The queue is created in the manager (by default in
     `get_default_manager()`) if needed.
 
-    `name`: 1 to 256 of the characters `A-Z a-z 0-9 _ . : -`. `defaults`: options for all jobs that
-    are added through this object, unless the call overrides them. `len(queue)` is the number of
-    pending jobs; `bool(queue)` is always True.
+    `name`: 1 to 256 of the characters `A-Z a-z 0-9 _ . : -`; or another `Queue`, whose manager is
+    then the default. `defaults`: options for all jobs that are added through this object, unless
+    the call overrides them. `len(queue)` is the number of pending jobs; `bool(queue)` is always
+    True.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:
@@ -411,8 +412,15 @@ class Queue:
     """
 
     def __init__(
-        self, name: str, manager: BaseManager | None = None, *, defaults: JobOptions | None = None
+        self,
+        name: Queue | str,
+        manager: BaseManager | None = None,
+        *,
+        defaults: JobOptions | None = None,
     ) -> None:
+        if isinstance(name, Queue):
+            manager = name.manager if manager is None else manager
+            name = name.name
         checked_queue_name(name)
         if defaults is not None and not isinstance(defaults, dict):
             raise ValidationError(f"defaults must be a dict of job options, not {shown(defaults)}")

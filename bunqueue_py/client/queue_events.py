@@ -19,6 +19,7 @@ from bunqueue_py.client.listeners import ALL, Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine, EventSubscription
 from bunqueue_py.errors import BunqueueError, ValidationError
+from bunqueue_py.model.checks import name_of_queue
 from bunqueue_py.model.events import (
     BUFFER_SIZE,
     EVENT_TYPES,
@@ -28,7 +29,6 @@ from bunqueue_py.model.events import (
     RawEvent,
     event_of,
 )
-from bunqueue_py.model.options import checked_queue_name
 
 _log = logging.getLogger("bunqueue_py.events")
 
@@ -64,7 +64,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
             if manager is not None and queue.manager is not manager:
                 raise ValidationError("manager is not the one that the queue belongs to")
             manager = queue.manager
-        name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
+        name = None if queue is None else name_of_queue(queue)
         if manager is None:
             from bunqueue_py.client.default_manager import get_default_manager
 

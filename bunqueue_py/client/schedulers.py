@@ -6,9 +6,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py.client.arguments import name_of_queue
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.model.checks import checked_bool, checked_int
+from bunqueue_py.model.checks import checked_bool, checked_int, name_of_queue
 from bunqueue_py.model.options import JobSpec, checked_name
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
 from bunqueue_py.model.timing import MAX_RUNS, checked_timing

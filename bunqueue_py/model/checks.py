@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from inspect import iscoroutinefunction
 from itertools import islice
-from typing import Any
+from typing import Any, Protocol, cast
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
@@ -100,6 +100,21 @@ def checked_queue_name(name: object) -> str:
     if not _QUEUE_CHARACTERS.issuperset(text):
         raise ValidationError(f"queue may have only A-Z a-z 0-9 _ . : - in it, not {shown(name)}")
     return text
+
+
+class QueueObject(Protocol):
+    """A `Queue`, for the modules that may not import that class."""
+
+    @property
+    def name(self) -> str: ...
+    def add_bulk(self, jobs: Any, /) -> Any: ...
+
+
+def name_of_queue(queue: QueueObject | str) -> str:
+    """Checks a queue given by name or as a `Queue`, and returns its name."""
+    # A `Job` has a name too, but no `add_bulk`.
+    is_object = hasattr(queue, "add_bulk")
+    return checked_queue_name(cast(QueueObject, queue).name if is_object else queue)
 
 
 def checked_int(value: object, option: str, low: int, high: int) -> int:

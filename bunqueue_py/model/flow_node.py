@@ -11,7 +11,7 @@ from typing_extensions import TypeVar, Unpack
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import FlowError, ValidationError
-from bunqueue_py.model.checks import checked_queue_name, read_past
+from bunqueue_py.model.checks import QueueObject, name_of_queue, read_past
 from bunqueue_py.model.links import checked_policy
 from bunqueue_py.model.options import JobOptions, check_known
 
@@ -51,16 +51,14 @@ class FlowNode(Generic[R]):
 
     def __init__(
         self,
-        queue: Any,
+        queue: QueueObject | str,
         name: str,
         data: Any = None,
         children: Iterable[FlowNode] = (),
         on_failure: str = "fail_parent",
         **options: Unpack[JobOptions],
     ) -> None:
-        if queue.__class__ is not str and hasattr(queue, "add_bulk"):
-            queue = queue.name
-        self.queue = checked_queue_name(queue)
+        self.queue = name_of_queue(queue)
         if options:
             for refused in _REFUSED:
                 if refused in options:

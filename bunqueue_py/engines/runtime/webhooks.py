@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 from bunqueue_py._util.sync import check_no_lock_held
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import QueueObject, name_of_queue
 from bunqueue_py.model.events import RawEvent
-from bunqueue_py.model.options import checked_queue_name
 from bunqueue_py.model.webhooks import (
     WEBHOOK_EVENTS,
     Webhook,
@@ -76,7 +76,7 @@ class Webhooks(ABC):
         self,
         url: str,
         events: str | Iterable[str],
-        queue: Any = None,
+        queue: QueueObject | str | None = None,
         secret: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> str:
@@ -130,14 +130,14 @@ class SendingWebhooks(Webhooks):
         self,
         url: str,
         events: str | Iterable[str],
-        queue: Any = None,
+        queue: QueueObject | str | None = None,
         secret: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> str:
         from bunqueue_py.engines.runtime import http
 
         self._check_open()
-        name = None if queue is None else checked_queue_name(getattr(queue, "name", queue))
+        name = None if queue is None else name_of_queue(queue)
         spec = checked_webhook(url, events, name, secret, headers)
         if not self._context.config.allow_private_webhooks:
             target = checked_target(url)

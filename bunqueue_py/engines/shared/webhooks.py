@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.calls import OwnerCalls
 from bunqueue_py.engines.shared.protocol import Request
+from bunqueue_py.model.checks import QueueObject, name_of_queue
 from bunqueue_py.model.webhooks import Webhook, WebhookTest
 
 
@@ -21,11 +21,11 @@ class RemoteWebhooks(Webhooks):
         self,
         url: str,
         events: str | Iterable[str],
-        queue: Any = None,
+        queue: QueueObject | str | None = None,
         secret: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> str:
-        name = getattr(queue, "name", queue)
+        name = None if queue is None else name_of_queue(queue)
         return self._calls.once(Request(Webhooks.add, url, events, name, secret, headers))
 
     def list(self) -> list[Webhook]:
