@@ -10,34 +10,34 @@ owner. If the owner exits, another process takes over. Any process can return an
 import os
 from collections import Counter
 
-from flask import Flask, request
+from flask import Flask, abort, request
 
-from bunqueue_py import Job, Queue, QueueManager, Worker
+from bunqueue_py import Tasks
 
-manager = QueueManager(os.environ.get("TEXTS_DB", "texts.db"), share=True)
-texts = Queue("texts", manager)
+app = Flask(__name__)
+tasks = Tasks(os.environ.get("TEXTS_DB", "texts.db"))
 
 
-def count_words(job: Job) -> dict[str, object]:
+@tasks.task
+def count_words(text: str) -> dict[str, object]:
     """Returns the three most frequent words, and the id of the process that counted them."""
-    words = Counter(job.data["text"].lower().split())
-    return {"words": words.most_common(3), "process": os.getpid()}
+    return {"words": Counter(text.lower().split()).most_common(3), "process": os.getpid()}
 
 
 # gunicorn imports this file in each of its processes, unless it is started with --preload
-Worker(texts, count_words).start()
-app = Flask(__name__)
+tasks.workers().start()
 
 
 @app.post("/texts")
 def add() -> dict[str, object]:
     """Adds a job and responds immediately."""
-    job = texts.add("count", {"text": request.get_data(as_text=True)})
+    job = count_words.delay(request.get_data(as_text=True))
     return {"id": job.id, "process": os.getpid()}
 
 
 @app.get("/texts/<job_id>")
 def result(job_id: str) -> dict[str, object]:
     """Waits for that job, up to ten seconds."""
-    found: dict[str, object] = manager.wait_for(job_id, timeout=10)
+    job = tasks.manager.get_job(job_id) or abort(404)
+    found: dict[str, object] = job.result(timeout=10)
     return found

@@ -1,80 +1,51 @@
-"""Counts words and links in a folder of text files: python examples/quickstart.py [FOLDER]
+"""Counts the words and links on each page of the manual: python examples/quickstart.py
 
-One job per file, four at a time. Every fifth file fails once and is retried. A file that is not
-valid UTF-8 can never succeed, so its job becomes a dead letter.
+Each file is one job. One job fails once and is retried. One file is a picture, so its job can never
+succeed and becomes a dead letter.
 """
 
-import re
-import sys
-import tempfile
+import logging
+import time
 from pathlib import Path
 
-import bunqueue_py as bq
-from bunqueue_py import Backoff, Job, Queue, QueueManager, Worker
+from bunqueue_py import QueueManager, Tasks, UnrecoverableError, as_completed, current_job
 
-ROOT = Path(__file__).resolve().parents[1]
-SUFFIXES = {".md", ".py", ".rst", ".txt"}
-LINK = re.compile(r"https?://[^\s<>()\"'`]+|\]\([^)\s]+\.md[^)\s]*\)")  # addresses, other pages
-TERMINAL = sys.stdout.isatty()
+DOCS = Path(__file__).resolve().parents[1] / "docs"
+
+tasks = Tasks(QueueManager())  # in memory; Tasks("jobs.db") keeps jobs across restarts
 
 
-def text_files(folders: list[Path]) -> list[Path]:
-    return sorted(p for f in folders for p in f.rglob("*") if p.suffix in SUFFIXES and p.is_file())
-
-
-def read(job: Job) -> dict[str, int]:
-    """The handler. Its return value is the job's result; an exception fails the attempt."""
-    if job.data["number"] % 5 == 0 and job.attempt == 1:
-        raise ConnectionError("the drive did not answer")  # retried after the back-off
+@tasks.task(attempts=3)  # retried with exponential back-off
+def count(name: str) -> tuple[int, int]:
+    time.sleep(0.2)  # stands for a slow network drive, which also fails once
+    if name == "jobs.md" and current_job(required=True).attempt == 1:
+        raise ConnectionError("the drive did not answer")
     try:
-        text = Path(job.data["path"]).read_text(encoding="utf-8")
-    except UnicodeDecodeError as error:
-        # another attempt would read the same bytes: fail permanently
-        raise bq.UnrecoverableError(f"not UTF-8, {error.reason} at byte {error.start}") from error
-    return {"words": len(text.split()), "links": len(set(LINK.findall(text)))}
-
-
-def show_progress(files: Queue, total: int) -> None:
-    """Waits until the queue is empty, and prints the progress four times per second."""
-    empty = False
-    while not empty:
-        try:
-            files.wait_until_empty(timeout=0.25)
-            empty = True
-        except bq.WaitTimeoutError:
-            pass
-        now = files.counts()
-        ended = now.completed + now.failed
-        line = f"{ended} of {total} files done, {now.delayed} waiting for a retry"
-        print(f"\r{line:<60}" if TERMINAL else line, end="" if TERMINAL else "\n", flush=True)
-    print()
-
-
-def main(folders: list[Path]) -> None:
-    paths = text_files(folders)
-    if not paths:
-        sys.exit(f"no {' '.join(sorted(SUFFIXES))} files in {', '.join(map(str, folders))}")
-    # keep every result, even beyond the default limit of 10,000
-    config = bq.ManagerConfig(keep_results=1_000_000, keep_completed=None)
-    with tempfile.TemporaryDirectory() as scratch, QueueManager(config=config) as manager:
-        broken = Path(scratch, "broken.txt")
-        broken.write_bytes(b"caf\xe9 au lait")  # Latin-1, not UTF-8
-        files = Queue("files", manager, defaults={"attempts": 3, "backoff": Backoff.fixed(0.5)})
-        for number, path in enumerate([*paths, broken], start=1):
-            files.add("read", {"number": number, "path": str(path)})
-        with Worker(files, read, concurrency=4):
-            show_progress(files, total=len(paths) + 1)
-
-        done = files.get_jobs("completed", limit=1_000_000)
-        done.sort(key=lambda job: -job.return_value["words"])
-        print(f"{'file':<40}  {'words':>7}  {'links':>5}  {'attempts':>8}")
-        for job in done[:12]:
-            name, found = "/".join(Path(job.data["path"]).parts[-2:]), job.return_value
-            print(f"{name:<40}  {found['words']:>7}  {found['links']:>5}  {job.attempt:>8}")
-        print(f"... {len(done)} files in total; dead letters: {len(files.dlq)}")
-        for entry in files.dlq.entries():
-            print(f"{Path(entry.job.data['path']).name:<40}  {entry.reason}  {entry.error}")
+        text = (DOCS / name).read_text(encoding="utf-8")
+    except UnicodeDecodeError:
+        raise UnrecoverableError("not a text file") from None  # a retry would not help
+    return len(text.split()), text.count("](")
 
 
 if __name__ == "__main__":
-    main([Path(sys.argv[1])] if len(sys.argv) > 1 else [ROOT / "docs", ROOT / "bunqueue_py"])
+    logging.disable(logging.ERROR)  # without this line, the failures are logged as they happen
+    names = ["pictures/queues.png", *sorted(path.name for path in DOCS.glob("*.md"))]
+    jobs = [count.delay(name) for name in names]  # enqueue a job for each file
+
+    with tasks.workers(concurrency=4):
+        for done, _ in enumerate(as_completed(jobs), start=1):
+            print(f"[{'#' * done:.<{len(jobs)}}] {done} of {len(jobs)} files", end="\r", flush=True)
+
+    jobs = [job.refresh() for job in jobs]
+    completed = [job for job in jobs if job.state == "completed"]
+    completed.sort(key=lambda job: job.result(), reverse=True)
+    print(f"\n\n{'longest pages':<20}  {'words':>6}  {'links':>5}  {'attempts':>8}")
+    for job in completed[:8]:
+        words, links = job.result()
+        print(f"{job.data['name']:<20}  {words:>6,}  {links:>5}  {job.attempt:>8}")
+    print(f"... and {len(completed) - 8} more\n")
+
+    for job in jobs:
+        outcome = "dead letter" if job.state == "failed" else "retried"
+        for attempt in job.failed_attempts:
+            print(f"{outcome}: {job.data['name']} ({attempt.error})")

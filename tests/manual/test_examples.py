@@ -1,9 +1,10 @@
-"""The examples of workers run as a reader would run them."""
+"""The examples run as a reader would run them."""
 
 import asyncio
 import importlib.util
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from bunqueue_py import QueueManager
 from tests.support import ROOT
 
 EXAMPLES = ROOT / "examples"
@@ -31,6 +33,15 @@ def run(name: str, folder: Path, *arguments: str) -> str:
     assert made.returncode == 0, made.stdout + made.stderr
     assert made.stderr == ""
     return made.stdout
+
+
+def test_the_readme_of_the_examples_lists_each_one_once() -> None:
+    readme = (EXAMPLES / "README.md").read_text(encoding="utf-8")
+    rows = re.findall(r"^\| \[(\S+)\]\(\1\) \| (.+?) \|", readme, re.M)
+    assert sorted(name for name, _ in rows) == sorted(path.name for path in EXAMPLES.glob("*.py"))
+    for name, written_with in rows:
+        source = (EXAMPLES / name).read_text(encoding="utf-8")
+        assert ("Tasks(" in source) == (written_with == "`Tasks`"), name
 
 
 @pytest.mark.slow
@@ -93,12 +104,12 @@ def test_the_web_app_adds_a_job_and_waits_for_it() -> None:
     async def main() -> Any:
         async with module.lifespan(module.app):
             status, made = await call(module.app, "POST", "/images", {"image": "cat.png"})
+            assert (await call(module.app, "GET", "/images/unknown"))[0] == 404
             return status, await call(module.app, "GET", f"/images/{made['id']}")
 
-    assert asyncio.run(asyncio.wait_for(main(), 30)) == (
-        202,
-        (200, {"image": "cat.png", "width": 80}),
-    )
+    with QueueManager() as manager, module.tasks.on(manager):
+        answers = asyncio.run(asyncio.wait_for(main(), 30))
+    assert answers == (202, (200, {"image": "cat.png", "width": 80}))
 
 
 async def call(app: Any, method: str, path: str, body: Any = None) -> tuple[int, Any]:

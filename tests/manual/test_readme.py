@@ -41,10 +41,13 @@ def test_the_quickstart_prints_a_table_and_runs_twice_in_one_folder(tmp_path: Pa
             timeout=60,
         )
         assert run.returncode == 0, run.stdout + run.stderr
-        assert "ConnectionError: the drive did not answer; runs again in" in run.stderr
-        assert run.stderr.count("failed permanently") == 1
+        assert run.stderr == ""
         rows = [line for line in run.stdout.splitlines() if len(columns(line)) >= 2]
         assert len(rows) >= 3, f"no table of three rows or more in:\n{run.stdout}"
+        assert re.search(r"\[#+\] (\d+) of \1 files", run.stdout)
+        assert "retried: jobs.md (ConnectionError: the drive did not answer)" in run.stdout
+        assert re.search(r"^dead letter: pictures/queues.png .*not a text file", run.stdout, re.M)
+        assert list(tmp_path.iterdir()) == []
 
 
 def columns(line: str) -> list[str]:
