@@ -24,8 +24,15 @@ def test_readme_has_both_commands_and_ci_runs_them() -> None:
         assert command in ci
 
 
-def test_the_quickstart_fits_on_two_screens() -> None:
-    assert len(QUICKSTART.read_text(encoding="utf-8").splitlines()) <= 80
+def test_the_quickstart_fits_on_one_screen() -> None:
+    assert len(QUICKSTART.read_text(encoding="utf-8").splitlines()) <= 55
+
+
+def test_the_changelog_fits_on_one_screen() -> None:
+    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    newest = "## ".join(changelog.split("\n## ")[:2])
+    assert len(newest.splitlines()) <= 40
+    assert len(newest.split()) <= 300
 
 
 @pytest.mark.slow
