@@ -32,7 +32,7 @@ plugins:
           options:
             extensions: [docstrings.py]
             docstring_style: null
-            filters: ["!^_", "!_ms$", "!^(backend|of|origin|periods|shard_count)$"] # for the library itself
+            filters: ["!^_", "!_ms$", "!^(backend|detach|of|origin|periods|shard_count)$"] # for the library itself
             inherited_members: true
             members_order: source
             merge_init_into_class: true
@@ -101,20 +101,19 @@ nav:
       - bunqueue: coming_from/bunqueue.md
   - Reference:
       - api.md
-      - API reference:
-          - reference/tasks.md
+      - reference/essentials.md
+      - Queues, workers and operating:
           - reference/queue.md
-          - reference/job.md
+          - reference/job_options.md
           - reference/worker.md
           - reference/manager.md
           - reference/flows.md
-          - reference/steps.md
           - reference/schedules.md
           - reference/storage.md
-          - reference/observing.md
-          - reference/dashboard.md
+          - reference/monitoring.md
           - reference/testing.md
-          - reference/errors.md
+          - reference/exceptions.md
+      - reference/return_types.md
       - settings.md
       - errors.md
       - repository/CHANGELOG.md

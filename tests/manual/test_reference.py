@@ -114,6 +114,16 @@ def test_the_api_reference_has_every_public_name() -> None:
     assert public - set(re.findall(r"^::: bunqueue_py\.(.+)$", text, flags=re.M)) == set()
 
 
+def test_a_member_of_the_manager_is_in_the_reference_or_in_the_table_of_mirrors() -> None:
+    members = re.search(r"members:\s+\[(.*?)\]", text_of(DOCS / "reference/manager.md"), re.S)
+    own = members[1].replace(",", " ").split()
+    assert sorted(own) == sorted(listed("api.md", "member"))
+    unlisted = ["add_flows", "backend", "decode", "group_view", "known_queue", "wait_for_async"]
+    with QueueManager() as manager:
+        public = [name for name in dir(manager) if name[0] != "_"]
+    assert sorted([*own, *listed("api.md", "on the manager"), *unlisted]) == public
+
+
 def test_every_public_name_is_listed_once() -> None:
     found = [
         name.removesuffix("()")
