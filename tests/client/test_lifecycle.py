@@ -287,6 +287,7 @@ def race_pushes_against_close(push: Callable[[QueueManager, int], int]) -> None:
     assert refused == [1] * 8
 
 
+@pytest.mark.slow
 def test_a_push_that_races_with_close_either_raises_or_is_counted() -> None:
     """No push slips past the last flush, and none that returned is forgotten."""
 
@@ -654,6 +655,7 @@ def test_a_forked_child_may_open_a_manager_of_its_own() -> None:
         assert job.data == "parents"
 
 
+@pytest.mark.slow
 @pytest.mark.posix
 def test_a_fork_while_other_threads_hold_locks_does_not_deadlock() -> None:
     """Eight threads push and pull all the time, so some lock is always taken."""

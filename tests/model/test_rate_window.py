@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -92,6 +93,7 @@ def test_no_time_window_exceeds_the_limit_when_settings_change(acts: list[tuple]
         check_structure(limits)
 
 
+@pytest.mark.slow
 @given(
     most=st.integers(1, 4),
     per=st.integers(1, 20),

@@ -368,6 +368,7 @@ def test_a_restart_changes_nothing_visible(house: House, life: Callable[[House],
         assert picture(house) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("life", LIVES, ids=lambda life: life.__name__)
 def test_a_queue_behaves_the_same_with_and_without_a_restart(
     house: House, life: Callable[[House], None]

@@ -12,6 +12,7 @@ import json
 import subprocess
 import sys
 from collections import Counter
+from itertools import zip_longest
 from pathlib import Path
 
 import pytest
@@ -33,13 +34,15 @@ def pytest_collection_modifyitems(config, items):
         items[:] = [item for item in items if item.nodeid in over]
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session):
-    for item in session.items if session.config.option.measure_again else ():
+    if not session.config.option.measure_again:
+        return None
+    for item, following in zip_longest(session.items, session.items[1:]):
         # Naming the parent as the next item keeps the fixtures of the module and the session.
-        item.ihook.pytest_runtest_protocol(item=item, nextitem=item.parent)
-        item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
-    return (yield)
+        for next_item in (item.parent, item.parent, following):
+            item.ihook.pytest_runtest_protocol(item=item, nextitem=next_item)
+    return True
 
 
 def pytest_runtest_logreport(report):
