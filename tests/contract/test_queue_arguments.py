@@ -127,3 +127,16 @@ def test_constructors_and_the_testing_kit_take_queue_objects(h):
     job = handler_context(queue=mail)
     names = [job.queue, FlowNode(mail, "send").queue, h.queue(mail).name]
     assert [*names, h.manager.known_queue(mail)] == ["mail"] * 4
+
+
+def test_tasks_use_the_manager_of_their_queue_and_refuse_that_of_another(queue, tmp_path):
+    def send(): ...
+
+    Tasks(queue=queue).task(send).delay()
+    assert len(queue) == 1
+    with pytest.raises(ValidationError, match="another manager"):
+        Tasks(tmp_path / "other.db", queue=queue)
+    with QueueManager(background=False) as other:
+        for tasks in (Tasks(), Tasks(other)):
+            with pytest.raises(ValidationError, match="another manager"):
+                tasks.task(queue=queue)(send)
