@@ -34,7 +34,8 @@ if __name__ == "__main__":
 
     with tasks.workers(concurrency=4):
         for done, _ in enumerate(as_completed(jobs), start=1):
-            print(f"[{'#' * done:.<{len(jobs)}}] {done} of {len(jobs)} files", end="\r", flush=True)
+            bar = ("#" * done).ljust(len(jobs), ".")
+            print(f"[{bar}] {done} of {len(jobs)} files", end="\r", flush=True)
 
     jobs = [job.refresh() for job in jobs]
     completed = [job for job in jobs if job.state == "completed"]

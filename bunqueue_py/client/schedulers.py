@@ -84,7 +84,7 @@ class QueueSchedulers:
         the next run; the run count and the jobs that were already added are kept.
 
         - `every`: the time between two runs. `cron`: five fields, six with seconds, or a name like
-          `@daily`, in the time zone `tz` (needs `pip install bunqueue-py[cron]`). Give one of them.
+          `@daily`, in the time zone `tz` (needs the extra `cron`). Give one of them.
         - `limit`: the maximum number of runs.
         - `immediately`: also run at once when the scheduler, or its timing, is new. If the next
           scheduled run is less than half a period away, this run replaces it.

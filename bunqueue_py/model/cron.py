@@ -136,7 +136,7 @@ def parsed(text: str) -> tuple[list[str], CronSim]:
         from cronsim import CronSim, CronSimError
     except ImportError as error:
         raise CronExtraError(
-            "cron expressions need the extra 'cron': pip install bunqueue-py[cron]. every= needs "
+            "cron expressions need the extra 'cron': pip install 'bunqueue-py[cron]'. every= needs "
             "no extra",
             field="cron",
         ) from error

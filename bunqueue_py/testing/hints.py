@@ -207,9 +207,8 @@ def next_step(sim: Simulation, job: Job) -> str:
         return f"{queue!r} is paused: resume() it first"
     if not executors:
         return (
-            f"No worker runs for {queue!r}: give it a worker with worker({queue!r}, handler) "
-            "or tasks.workers(), "
-            f"and then {_until_due(sim, job)}"
+            f"No worker runs for {queue!r}: start one with tasks.workers() or "
+            f"worker({queue!r}, handler), and then {_until_due(sim, job)}"
         )
     if job.state is JobState.DELAYED:
         return f"{_until_due(sim, job)} runs it"

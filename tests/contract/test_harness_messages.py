@@ -105,7 +105,8 @@ WAYS_OUT = [
     (delayed, r"delayed, due in 3 days, 2:00:01\.5.*advance\(days=3, hours=2, seconds=1\.5\)"),
     (
         nobody,
-        r"No worker runs for 'mail'.*worker\('mail', handler\), and then run_until_idle\(\)",
+        r"No worker runs for 'mail'.*tasks.workers\(\) or worker\('mail', handler\), "
+        r"and then run_until_idle\(\)",
     ),
     (nobody_later, r"No worker runs for 'mail'.*and then advance\(minutes=1, seconds=30\)"),
     (paused, r"'mail' is paused: resume\(\)"),
