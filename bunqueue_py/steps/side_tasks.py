@@ -69,8 +69,8 @@ def is_in_race() -> bool:
 
 
 def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
-    """Called by the task that has ended the run. As soon as that task is done, the handler is
-    cancelled, unless the task's exception is going to reach the handler anyway."""
+    """Called by the asyncio task whose step has ended the run. As soon as that task is done,
+    cancels the handler, unless the task's exception is going to reach the handler anyway."""
     task = _current_task()
     if task is None or (handler := _handler_on_loop_of(task)) is task:
         return
@@ -79,7 +79,7 @@ def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
     awaited = getattr(handler, "_fut_waiter", None)
 
     def stop(_: object) -> None:
-        # `is_in_race` checks only the handler's task, because searching all tasks is slow.
+        # Search all tasks for a race. `is_in_race` checks only the handler, as this search is slow.
         to_cancel = [other for other in asyncio.all_tasks() if _races(other, task)]
         if to_cancel and isinstance(run.ending, Suspension):
             run.ending = race_error(run.ending.args[1])

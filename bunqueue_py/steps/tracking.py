@@ -12,16 +12,16 @@ effect after a step that originally followed it:
 
 Breaking a rule is misuse. Misuse makes the job a dead letter, and is never stored as a step.
 
-A stored failure raises `StepFailedError` and enters `failed`. If that error makes the job a dead
-letter, a retry runs the steps in `failed` again. But if the handler calls another step, that step
-may compensate for the failures, so they move to `handled` and stay stored.
+A stored failure raises `StepFailedError`, and its step is added to `failed`. If that error makes
+the job a dead letter, a retry runs the steps in `failed` again. But if the handler calls another
+step, that step may compensate for the failures, so they move to `handled` and stay stored.
 
-`ending` is the first wait, misuse or interruption of the run. The worker reports it whatever the
-handler does afterwards, and no step begins after it. `is_unwinding` is set when a call first raises
-because of `ending`, so that the handler's task is cancelled at most once.
+`ending` is the first wait, misuse or interruption of the run. The worker reports `ending` as the
+outcome whatever the handler does afterwards, and no further step begins. `is_unwinding` is set when
+a call first raises because of `ending`, so that the handler's task is cancelled at most once.
 
 `on_idle` is set when a coroutine handler has raised. The steps `in_progress` may then finish, but
-only they and the hooks may call further steps.
+only those steps and the hooks may call further steps.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ class Children(NamedTuple):
 
 
 class StepRun(RunNote):
-    """The steps of one run. The module's docstring has the rules for these fields."""
+    """The steps of one run. The module's docstring explains how these fields are used."""
 
     def __init__(self) -> None:
         #: the job's stored steps; `None` until the first step call has read them
@@ -135,7 +135,7 @@ class StepRun(RunNote):
         import asyncio
 
         if self.on_idle is not None:
-            return  # The steps were awaited already, inside the hooks.
+            return  # With hooks, this is called twice, and the first call has waited already.
         loop, idle = asyncio.get_running_loop(), asyncio.Event()
         self.on_idle = lambda: loop.is_closed() or loop.call_soon_threadsafe(idle.set)
         if self.in_progress:
@@ -195,7 +195,7 @@ class StepCall:
     def _check_running(self) -> None:
         if self.run.ending is not None:
             self.end_run(self.run.ending)
-        # The hooks run in the handler's task, and may still call steps.
+        # After the handler has raised, only running steps and hooks (in its task) may call steps.
         if self.run.on_idle is not None and not (self._enclosing or self._is_in_handler):
             raise RunEnded("the handler has ended")
 
@@ -250,7 +250,8 @@ class StepCall:
             self._refuse_wait("inside", self._enclosing[-1])
 
     def _register(self) -> None:
-        """Notes that this step was called. `Child.result` only reads, so it may be repeated."""
+        """Notes this call, and refuses a name that was used before in this run. `Child.result` only
+        reads, so it may be repeated."""
         run = self.run
         if self.key[0] != "result":
             if run.called.setdefault(self.key, self) is not self:
@@ -260,7 +261,7 @@ class StepCall:
                 )
             # This step may compensate for the failed steps, so a retry must not repeat them.
             run.handled.update(run.failed)
-            run.failed.clear()  # The errors that were raised refer to this list.
+            run.failed.clear()  # Errors raised earlier share this list; see `steps_to_redo`.
             run.failed = []
         for call in self._enclosing:
             call._nested.append(self.key)
@@ -291,7 +292,7 @@ class StepCall:
     def _note_outcome(self, error: BaseException | None) -> None:
         _UNSTORED.set(None if error is None else self)
         run = self.run
-        # If this call was another try, the exception of the previous try no longer matters.
+        # If this call was a retry of the step, forget the exception of the previous try.
         for key in run.steps_that_raised(run.unstored.get(self.key)):
             run.unstored.pop(key, None)
         if error is not None:
@@ -311,7 +312,7 @@ class StepCall:
                 side_tasks.stop_handler(self.run, lambda: bool(self.run.running_steps()))
 
     def end_run(self, ending: BaseException) -> NoReturn:
-        """Sets the run's `ending` unless it has one, and raises to unwind the handler."""
+        """Sets `run.ending` unless it is set already, and raises to unwind the handler."""
         if self.run.ending is None:
             self.run.ending = ending
         for call in (self, *self._enclosing):
@@ -346,14 +347,14 @@ class StepCall:
     # -- the row -------------------------------------------------------------------------------
 
     def with_retries(self, ask: Callable[..., _T], *args: Any) -> _T:
-        """Repeats a call of the storage until it succeeds. An outage is not the handler's fault, so
-        it must neither count as an attempt nor discard a step's result."""
+        """Repeats a storage call until it succeeds or the run is interrupted. An outage is not the
+        handler's fault, so it must neither count as an attempt nor discard a step's result."""
         pause = _FIRST_PAUSE_SECONDS
         while True:
             try:
                 return ask(*args)
             except (StorageCorruptError, SchemaVersionError):
-                raise  # These errors do not pass with time.
+                raise  # Waiting does not fix these errors.
             except StorageError as error:
                 if pause == _FIRST_PAUSE_SECONDS:
                     text = "step %r of job %s waits for the storage: %s"
@@ -367,8 +368,8 @@ class StepCall:
         try:
             self.job.cancelled.wait(seconds)
         except BunqueueError:
-            # The run cannot wait here: the clock of a test is frozen, or the storage failed before
-            # the first step, when `job.cancelled` had not been read.
+            # This run cannot wait, so delay the job. Either a test has frozen the clock, or the
+            # first read of `job.cancelled` needs the storage, which is unavailable.
             self.end_run(DelayJob(_LAST_PAUSE_SECONDS))
         return self.job.cancelled.reason
 
@@ -397,7 +398,7 @@ class StepCall:
         return self.row is not None and self.row.status != "open"
 
     def check_may_begin(self) -> None:
-        """Called before a new step, and before each turn of a loop."""
+        """Ends the run if a new step, or the next iteration of a loop, must not begin."""
         self._check_running()
         if (reason := self.job.cancelled.reason) is not None:
             self.end_run(JobInterrupted(reason))
@@ -444,8 +445,8 @@ class StepCall:
         return start if self.row is None else self.value()
 
     def after_turn(self, following: Any, start: Any) -> tuple[StepStatus, bytes | None]:
-        """Returns what to save after a turn of a loop. The last turn saves the stored cursor again,
-        not the cursor object, because the function may have changed that object."""
+        """Returns what to save after an iteration of a loop. The last iteration saves the stored
+        cursor again, not the cursor object, because the function may have changed that object."""
         if following is not None:
             return "open", self.encoded(following)
         return "done", self.encoded(start) if self.row is None else self.row.value
@@ -468,7 +469,8 @@ class StepCall:
         return failure_value(bounded(str(error)), self.run.failed, self.row and self.row.value)
 
     def value(self) -> Any:
-        """The stored value. Raises `StepFailedError`, so call it outside of the `with` block."""
+        """Returns the stored value, or raises `StepFailedError`. Call this after the `with` block,
+        which would treat that error as one that is not stored."""
         row = self._rows[self.key]
         if row.status != "failed":
             return value_of(row, self.manager.decode)
@@ -490,7 +492,7 @@ class _InFunction:
     def __enter__(self) -> None:
         call = self._call
         _ENCLOSING.set((*call._enclosing, call))
-        _UNSTORED.set(None)  # This may be another try, so forget the exception of the previous one.
+        _UNSTORED.set(None)  # If this is a retry, the earlier error must not block nested steps.
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         _ENCLOSING.set(self._call._enclosing)

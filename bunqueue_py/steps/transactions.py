@@ -55,7 +55,7 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
     step = await call.manager._call_async(
         partial(_TransactionStep, call, connection, is_async=True)
     )
-    # Worker processes have no engine, and always use threads.
+    # A worker process has no engine and so no `runs_threads`, but it can always start threads.
     in_lockstep = not getattr(call.manager.backend, "runs_threads", True)
     bridge, adders = ConnectionBridge(connection, in_lockstep=in_lockstep), list[AsyncTransaction]()
 
@@ -66,7 +66,7 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
     async def end_adders() -> None:
         import asyncio
 
-        await asyncio.sleep(0)  # Let new tasks start, since their adds have not registered yet.
+        await asyncio.sleep(0)  # Let tasks that `fn` has just created begin their adds.
         for adder in adders:
             await adder.end()
 
@@ -91,8 +91,8 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
 
 
 class _TransactionStep:
-    """The parts of `run` and `run_async` that are the same. The methods that query the database
-    take the application's connection, or its `ConnectionBridge`."""
+    """The parts that `run` and `run_async` share. The methods that query the database take the
+    application's connection, or its `ConnectionBridge`."""
 
     def __init__(self, call: StepCall, connection: Any, *, is_async: bool) -> None:
         self._call, self._connection = call, connection
@@ -142,7 +142,7 @@ class _TransactionStep:
         return json.loads(ask(connection, f"({query})::text", *values))
 
     def begin(self, connection: Any) -> None:
-        """Checks the database, and prevents a commit without the step."""
+        """Checks that this is the queues' database, and makes a commit before `store` fail."""
         from bunqueue_py.engines.postgres.schema import IDENTITY
 
         with self._refusing():
@@ -200,7 +200,8 @@ class _TransactionStep:
             if getattr(cause, "sqlstate", None) == _COMMIT_REFUSED:
                 self._refuse_ended_transaction()
         if self._error is not None:
-            # Not `error`: psycopg swallows its `Rollback`, and a failed rollback raises anew.
+            # Raise the original error. `error` may be `None`, because psycopg swallows its
+            # `Rollback`, or it may be the error of a rollback that has failed.
             raise self._error
         if error is None:
             call.keep("done", self._value)
@@ -218,7 +219,7 @@ class _TransactionStep:
 
 
 class _JoinedAdds:
-    """The `Transaction` of one manager. It checks the connection only if a job is added."""
+    """Stands in for a manager's `Transaction`, and checks the connection at the first add."""
 
     def __init__(self, connection: Any, manager: BaseManager) -> None:
         self._connection, self._manager = connection, manager

@@ -27,7 +27,7 @@ def pass_time(call: StepCall, until: Duration | datetime) -> None:
     if call.is_finished:
         return
     call.check_may_begin()
-    # `save` lets the engine compare the times. The row stays open if the wait is not over yet.
+    # The engine decides in `save` whether the wait is over. If it is not, the row stays open.
     may_be_due = call.row is not None or delay_ms < 0
     if may_be_due and call.key[0] == "sleep":
         call.save("done", None)

@@ -203,7 +203,7 @@ def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
 
 
 def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any], bytes]:
-    """Packs an exception into the values that `unpack_error` names. The blob has the whole
+    """Packs an exception into values and a blob for `unpack_error`. The blob has the whole
     exception, if the serializer can encode it."""
     text, stack = describe(error)
     classes = [
@@ -211,7 +211,7 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any],
     ]
     blob = NO_BLOB
     if not isinstance(serializer, JsonSerializer):
-        with suppress(BaseException):  # The class names, text and traceback must suffice then.
+        with suppress(BaseException):  # Without a blob, the parent uses the values below.
             blob = serializer.dumps(error)
     return [
         _valid_unicode(text),
@@ -306,7 +306,6 @@ def pack_value(value: Any, serializer: Serializer) -> tuple[list[Any], bytes]:
 
 
 def unpack_value(packed: Sequence[Any], blob: bytes, serializer: Serializer) -> Any:
-    """Unpacks the value of `pack_value`."""
     values, sizes = packed
     blobs = [blob[start:end] for start, end in pairwise([0, *accumulate(sizes)])]
     return Codec(None, None, serializer.loads).unpack(values, blobs)[0]
@@ -318,7 +317,6 @@ def unpack_value(packed: Sequence[Any], blob: bytes, serializer: Serializer) -> 
 def pack_outcomes(
     outcomes: Sequence[RunOutcome], serializer: Serializer
 ) -> tuple[list[Any], bytes]:
-    """Packs the outcomes of runs into the values and the blob of a message."""
     values: list[Any] = []
     blobs = []
     for outcome in outcomes:
@@ -333,7 +331,6 @@ def pack_outcomes(
 
 
 def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) -> list[RunOutcome]:
-    """Unpacks the outcomes of `pack_outcomes`."""
     outcomes: list[RunOutcome] = []
     offset = 0
     for flag, size, *error in values:
@@ -379,7 +376,6 @@ def pack_serializer(serializer: Serializer) -> list[Any]:
 
 
 def unpack_serializer(packed: list[Any]) -> Serializer:
-    """Creates the serializer that `pack_serializer` has described."""
     kind, details = packed
     if kind == "pickle":
         return PickleSerializer(allow_unsafe=True)
@@ -401,7 +397,7 @@ PROGRESS_MS = 100
 class ProcessSettings(NamedTuple):
     """The arguments of a new process. `handler`: an import path, or a list of (job name, path).
     `instrument`: the path of a function that wraps the handler, for tracing; or `None`.
-    `hooks`: their import paths. `applies_max_age`: see `django_support.py`."""
+    `hooks`: the import paths of the hooks. `applies_max_age`: see `django_support.py`."""
 
     handler: str | list[tuple[str, str]]
     serializer: list[Any]
@@ -456,7 +452,7 @@ def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callab
 
 @dataclass(slots=True)
 class ChildRun:
-    """A run in this process. `progress` was reported by the handler, but not sent yet."""
+    """A run in this process. `progress` is the handler's latest report if it is not sent yet."""
 
     token: str
     cancellation: Cancellation
@@ -486,7 +482,7 @@ class HandlerProcess:
         self._replies: SimpleQueue[Message] = SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.clock: Clock = SystemClock()
-        #: by token; the reading thread adds them, the main thread removes them
+        #: the runs by token. The thread of `_read` adds them, and the main thread removes them
         self.runs: dict[str, ChildRun] = {}
 
     def serve(self) -> None:
@@ -562,7 +558,7 @@ class HandlerProcess:
             try:
                 message = receive(self._pipe)
             except (EOFError, OSError):
-                # the parent has ended, or has closed the pipe, so results are not wanted any more
+                # The parent has ended or has closed the pipe, so nobody would receive the results.
                 os._exit(0)
             if message.kind == "cancel":
                 token, reason = message.values
@@ -628,8 +624,8 @@ class HandlerProcess:
 
 
 async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
-    # If the handler forks, the fork must exit here. It must not return to the event loop, whose
-    # selector it shares with this process.
+    # If the handler forks, the forked process must exit here. It must not return to the event loop,
+    # whose selector it shares with this process.
     with ExitForkedChild():
         return await finishing_steps(handler)
 
@@ -647,8 +643,8 @@ class ChildManager:
         return ms_to_datetime(self._process.clock.timeline_ms())
 
     def update_progress(self, job: Job, percent: float, message: str | None) -> None:
-        """See `QueueManager.update_progress`. Does not wait for the parent, so a lost lock is only
-        reported if this process knows of it."""
+        """See `QueueManager.update_progress`. Does not wait for the parent, so it raises
+        `LockError` only if this process already knows that the lock is lost."""
         if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
             raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
         if message is not None and not isinstance(message, str):
@@ -657,8 +653,7 @@ class ChildManager:
         self._process.update_progress(run, percent, message)
 
     def add_log(self, job: Job, text: str, level: str) -> None:
-        """See `QueueManager.add_log`. Does not wait for the parent, so a lost lock is only reported
-        if this process knows of it."""
+        """See `QueueManager.add_log`. Like `update_progress`, does not wait for the parent."""
         line = checked_log_line(text, level)
         run = self._locked_run(job, "its log was not kept")
         self._process.send("add_log", [run.token, *line])

@@ -333,7 +333,7 @@ class AsyncExecutor(Executor):
             if self._unsent and self._is_open:
                 await self._off_loop(self._resend_at_close)
         except asyncio.CancelledError:
-            # The whole loop shuts down. Cancel the handlers, so that their jobs are requeued.
+            # The whole loop is shutting down. Cancel the handlers, so that their jobs are requeued.
             self.stopping = True
             self._cancel_all()
             while self._running_calls:
@@ -396,7 +396,7 @@ class AsyncExecutor(Executor):
         if batch is None:
             jobs = await self._claim(min(capacity, MAX_CLAIM))
             if jobs and self.status.paused:
-                # The jobs may have been added after `pause` returned, so they must not start.
+                # These jobs may have been added after `pause()` returned, so they must not start.
                 self._release_unstarted(jobs)
                 return
             calls = [HandlerCall([job]) for job in jobs]
@@ -407,14 +407,14 @@ class AsyncExecutor(Executor):
         for call in calls:
             self._launch(call)
         if calls:
-            # The loop calls this after it has given each new task its first turn.
+            # The loop calls `_check_begun` after each new task has had its chance to start.
             assert self._loop is not None
             self._loop.call_soon(self._check_begun, calls)
 
     async def _claim(self, limit: int, timeout_ms: int | None = None) -> list[Job]:
         engine, handle = self._source
         if handle.cancelled or engine is not self._engine:
-            # the worker was paused and resumed, or has another engine
+            # Get a new handle: a pause has cancelled the old one, or the engine was replaced.
             engine = self._engine
             handle = engine.async_handle()
             self._source = Source(engine, handle)
@@ -482,7 +482,7 @@ class AsyncExecutor(Executor):
     async def _run(self, call: HandlerCall) -> None:
         assert self._loop is not None
         call.begun, collected = True, False
-        # `_launch` sets this too, but an eager task runs before `create_task` returns.
+        # `_launch` sets `call.task` too, but an eager task runs before `create_task` returns.
         call.task = asyncio.current_task()
         try:
             with ExitForkedChild():
@@ -504,9 +504,9 @@ class AsyncExecutor(Executor):
             if not collected:
                 await self._returned(call, result)
         finally:
-            # A task that is garbage-collected with its loop must do nothing here: that can happen
-            # at any time, on any thread, even while a lock is held. Its jobs are requeued when the
-            # heartbeat or a close finds the loop closed.
+            # A task that is garbage-collected with its loop must not clean up, because collection
+            # can happen at any time, on any thread, even while a lock is held. Its jobs are
+            # requeued when `beat` or `shut_down` finds the loop closed.
             if not collected:
                 for token in list(call.unfinished):
                     self._take_unfinished(call, token)
@@ -619,7 +619,7 @@ class AsyncExecutor(Executor):
     def _flush(self) -> None:
         batch, self._unacked = self._unacked, []
         if batch:
-            # A full journal must not block the loop, so the next claim waits for it instead.
+            # The loop must not block if the journal is full. The next claim waits for room instead.
             with without_waiting():
                 self._ack(batch)
             self._changed.set()
@@ -653,7 +653,7 @@ class AsyncExecutor(Executor):
         while self._interrupts:
             token, reason = self._interrupts.popleft()
             call = self._calls.get(token)
-            # a batch handler continues while other jobs of the batch are unfinished
+            # Cancel a batch handler only when the runs of all its jobs have ended.
             if call is not None and self._take_unfinished(call, token) and not call.unfinished:
                 self._cancel(call, reason)
 
@@ -670,7 +670,6 @@ class AsyncExecutor(Executor):
     # -- heartbeats ----------------------------------------------------------------------------
 
     def _unfinished_jobs(self) -> list[Job]:
-        """The jobs whose runs have not ended."""
         calls = self._calls.copy().items()
         return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
 
@@ -679,7 +678,7 @@ class AsyncExecutor(Executor):
 
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Does not need the event loop, so jobs keep their locks while a
-        handler blocks it."""
+        handler blocks the loop."""
         loop = self._loop
         if loop is not None and loop.is_closed():
             if self._held_jobs() or self._unsent:

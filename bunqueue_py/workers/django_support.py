@@ -24,8 +24,8 @@ from bunqueue_py.model.import_path import Handler
 SETTINGS = "DJANGO_SETTINGS_MODULE"
 
 applies_max_age = threading.Event()
-"""Set by `manage.py bunqueue`. Other workers ignore `CONN_MAX_AGE`, because with its default of 0
-they would connect again for each job."""
+"""Set by `manage.py bunqueue`, whose workers honor `CONN_MAX_AGE`. Other workers ignore that
+setting, because with its default of 0 they would connect again for each job."""
 
 #: one object for each running coroutine handler. They all share the connections of one thread,
 #: because `sync_to_async` runs their queries there
@@ -75,11 +75,11 @@ def closing_connections(handler: Any, coroutines: bool = True) -> Any:
 
 
 def _around_coroutine(handler: Handler) -> Handler:
-    #: the connections of the thread of `sync_to_async`; `None` until that thread was first asked
+    #: the connections of the thread of `sync_to_async`; `None` until `close_on_thread` has run
     known: list[Any] | None = None
 
     def by_age() -> bool:
-        # Another run may be between two fetches from a cursor, so its connection must stay open.
+        # Close by age only if no other run is active, as that run may be reading from a cursor.
         return applies_max_age.is_set() and len(_async_runs) == 1
 
     def close_on_thread() -> None:
@@ -104,7 +104,7 @@ def _around_coroutine(handler: Handler) -> Handler:
             await close()
             try:
                 result = await handler(job)
-            except Exception:  # A cancelled run must end at once, so the next run closes for it.
+            except Exception:  # A cancelled run must end at once; the next run closes connections.
                 await close()
                 raise
             await close()

@@ -159,7 +159,8 @@ class ExecutorStatus:
 
     @property
     def last_seen_ms(self) -> int:
-        # The last heartbeat, or later if heartbeats are so rare that the worker would seem stale.
+        # This is the time of the last heartbeat. If heartbeats are more than `MAX_SILENCE_MS`
+        # apart, it is a later time, or a healthy worker would seem stale.
         return self.next_beat_ms - self._beat_ms
 
     def running(self) -> list[RunningHandler]:
@@ -210,7 +211,7 @@ class Executor:
         self._queue = setup.queue
         self._name = setup.name
         self._options = setup.options
-        #: returns the rules that replace the worker's for jobs of that name, if there are any
+        #: returns the retry rules for a job name, or `None` if the worker's own rules apply
         self.retry_rules_of: Callable[[str], RetryRules | None] = lambda name: None
         self._window = None if setup.options.rate is None else RateWindow(*setup.options.rate)
         self._emit = setup.emit
@@ -220,8 +221,8 @@ class Executor:
         self._holder = DeliveryOwner(setup.name)
         self._holder.on_end = self._note_run_end
         self._holder.on_progress = None
-        #: the reasons, by token, of the latest runs that were ended from outside. They are kept
-        #: because the engine may report such an end before the run's claim has returned
+        #: why recent runs were ended from outside (as by a timeout), by token. The engine may
+        #: report such an end before the claim has returned, so a starting run looks here
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
         #: set by the subclass
         self.status: ExecutorStatus
@@ -253,14 +254,15 @@ class Executor:
 
     def _note_run_end(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         """See `DeliveryOwner.on_end`."""
-        # Store the reason first. A handler that starts now either sees it, or is stopped below.
+        # Store the reason first. A run that is just starting then either finds the reason, or is
+        # stopped by `_run_ended`.
         self._end_reasons[token] = reason
         if len(self._end_reasons) > MAX_END_REASONS:
             self._end_reasons.popitem(last=False)
         return self._run_ended(job_id, token, reason)
 
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
-        """Counts and reports the end. Subclasses also stop the handler."""
+        """Counts the ended run and emits its event. Subclasses also stop the handler."""
         if reason in (STALLED, TIMEOUT):
             # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
@@ -275,7 +277,7 @@ class Executor:
             self._emit("progress", job)
 
     def _job_of(self, token: str) -> Job | None:
-        """The running job with that token. Called under the shard's lock."""
+        """The running job with that token. Called under a shard lock; see `DeliveryOwner`."""
         raise NotImplementedError
 
     # -- the start and end of runs -------------------------------------------------------------
@@ -377,8 +379,7 @@ class Executor:
         self._send(lambda engine: engine.release(job.id, job.token, delay_ms))
 
     def _send(self, call: Callable[[Engine], object]) -> None:
-        """Makes a call on the current engine. A `StorageError` with `accepted` counts as
-        success."""
+        """Calls the current engine. A `StorageError` with `accepted` is reported, not raised."""
         try:
             call(self._engine)
         except StorageError as problem:
@@ -422,7 +423,7 @@ class Executor:
         except StorageError as problem:
             if not problem.accepted:
                 raise
-            # The engine has accepted the failure without a reply, so work the reply out here.
+            # The engine has applied the failure, but raised instead of replying. Derive the reply.
             is_final = unrecoverable or undecodable_of(error) == job.id
             outcome = APPLIED
             will_retry = not is_final and job.attempts_made + 1 < job.max_attempts
@@ -435,7 +436,7 @@ class Executor:
         """Postpones the job if the error asks for that. Returns whether it was postponed."""
         # `isinstance` could call the user's code, because `__class__` can be a property.
         cls = type(error)
-        # The attribute is missing if a subclass does not call our `__init__`.
+        # `delay_ms` is missing if the user's subclass does not call the base class's `__init__`.
         delay_ms = plain_attribute(error, "delay_ms")
         if issubclass(cls, DelayJob) and delay_ms is not None:
             self._release_run(job, delay_ms)
@@ -480,7 +481,8 @@ class Executor:
     # -- heartbeats ----------------------------------------------------------------------------
 
     def _held_jobs(self) -> list[Job]:
-        """The jobs whose locks must be renewed. A job that changes hands may be listed twice."""
+        """The jobs whose locks must be renewed. A job that moves from one collection to another
+        during the call may be listed twice."""
         raise NotImplementedError
 
     def _schedule_beat(self, now: int) -> None:
@@ -496,8 +498,7 @@ class Executor:
         return self._renew(held) if held or self._unsent else (0, None)
 
     def _renew(self, held: list[Job]) -> tuple[int, int]:
-        """Renews the locks if that is due, then sends the outcomes that `_send_or_keep` has
-        kept."""
+        """Renews the locks if a heartbeat is due, then sends the outcomes in `_unsent` again."""
         now, renewed = self._engine.clock.timeline_ms(), 0
         if now >= self.status.next_beat_ms:
             unsent = [job for jobs in self._unsent.copy().values() for job in jobs]

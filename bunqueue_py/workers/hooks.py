@@ -76,7 +76,7 @@ class _Returned:
 
 
 class _HookRun:
-    """Like `contextmanager`, but the hook cannot swallow an exception, and its errors name it."""
+    """Like `contextmanager`, but a hook cannot swallow an exception, and errors name the hook."""
 
     def __init__(self, hook: Hook, job: Job | list[Job], returned: _Returned) -> None:
         self._hook, self._returned = hook, returned

@@ -111,8 +111,7 @@ class HandlersByName:
         return len(set(map(_is_coroutine_function, self._functions.values()))) > 1
 
     def on_threads(self, threads: ThreadPool) -> HandlersByName:
-        """Returns the same handlers as coroutine functions. Plain functions run on those
-        threads."""
+        """Returns these handlers as coroutine functions. Plain functions will run on `threads`."""
         return HandlersByName(
             {
                 name: fn if _is_coroutine_function(fn) else _on_thread(fn, threads)
@@ -123,7 +122,7 @@ class HandlersByName:
 
 def _on_thread(fn: Handler, threads: ThreadPool) -> Handler:
     """Returns a coroutine function that calls `fn` on a thread, with the same context variables. It
-    ignores cancellation while `fn` runs, so the job counts against `concurrency` until then."""
+    ignores cancellation until `fn` returns, so the job keeps counting against `concurrency`."""
 
     import asyncio
 
@@ -222,7 +221,7 @@ MAX_PREFETCH = 1_000
 @dataclass(frozen=True)
 class WorkerOptions:
     """The checked arguments of a `Worker`, with durations in milliseconds. `prefetch` is `None` for
-    "auto", `rate` the number and the milliseconds of a `RateLimit`."""
+    "auto". `rate` is a `RateLimit` as (number of jobs, milliseconds)."""
 
     concurrency: int
     executor: str

@@ -67,7 +67,7 @@ def _coroutine_error(result: Any) -> TypeError | None:
 
 async def finishing_steps(handler: Awaitable[Any]) -> Any:
     """Awaits a handler. If it raises, lets the steps in its other asyncio tasks finish first."""
-    asyncio = sys.modules["asyncio"]  # This module must not import it for plain handlers.
+    asyncio = sys.modules["asyncio"]  # Not imported above, as plain handlers do not need it.
     HANDLER_TASK.set(task := asyncio.current_task())
     try:
         return await handler

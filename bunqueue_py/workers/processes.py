@@ -61,8 +61,7 @@ _JOIN_STEP_S = 0.05
 
 
 class ChildProcess:
-    """A worker process, as seen by the parent. `killed_for`: why it was killed; `None` if it was
-    not."""
+    """A worker process, as seen by the parent. `killed_for`: why it was killed, or `None`."""
 
     def __init__(self, name: str, settings: ProcessSettings) -> None:
         context = multiprocessing.get_context("spawn")
@@ -109,8 +108,8 @@ class ChildProcess:
         self.needs_recycling = is_too_large or (max_runs is not None and self.runs >= max_runs)
 
     def send(self, kind: str, values: list[Any], blob: bytes = b"") -> bool:
-        """Sends a message. Returns False if the process has died; the next `receive` raises
-        then."""
+        """Sends a message. If the process has died, returns False, and the next `receive`
+        raises."""
         try:
             with self._lock:
                 send(self._pipe, kind, values, blob)
@@ -201,7 +200,7 @@ def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Re
         return _call_manager(engine, job, kind, arguments, message.blob)
     except BunqueueError as error:
         if kind in get_args(Notification):
-            return None  # the run has ended, which the process learns from another message
+            return None  # The process learns from another message that its run has ended.
         return [False, type(error).__name__, str(error)], NO_BLOB
 
 
@@ -293,12 +292,12 @@ class PendingKill(NamedTuple):
 
 
 class ChildDied(Exception):
-    """A slot's process has died. An argument means that it died before it received the jobs."""
+    """A slot's process has died. The error has an argument if the process never got the jobs."""
 
 
 class ProcessExecutor(ThreadExecutor):
     """An executor with a process for each slot. The slot's thread sends jobs to the process and
-    receives their outcomes; only the parent knows tokens and locks."""
+    receives their outcomes. Only the parent talks to the engine and renews locks."""
 
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
@@ -377,13 +376,13 @@ class ProcessExecutor(ThreadExecutor):
             atexit.unregister(self._at_exit)
 
     def _ensure_child(self, slot: Slot) -> bool:
-        """Starts a process for the slot if it has none. Returns whether the slot has a process that
-        is ready."""
+        """Starts a process for the slot if it has none, or if its process was killed or must be
+        recycled. Returns whether the slot has a process that is ready."""
         child = self._children.get(slot)
         if child is None:
             return self._start_child(slot)
         if child.killed_for is not None:
-            # The process was killed because of its previous run, just as that run ended.
+            # The process was killed to stop its previous run, but that run finished first.
             self._remove_child(slot, child)
         elif child.needs_recycling:
             del self._children[slot]
@@ -438,7 +437,7 @@ class ProcessExecutor(ThreadExecutor):
     def _run(self, slot: Slot, job: Job) -> None:
         slot.current = job
         try:
-            if not self._ensure_child(slot):  # the process has died between two jobs
+            if not self._ensure_child(slot):  # A replacement process did not become ready.
                 self._requeue([job])
                 return
             child = self._children[slot]
@@ -470,14 +469,14 @@ class ProcessExecutor(ThreadExecutor):
             if reason := self._end_reasons.get(token):
                 self._interrupt(slot, token, reason)
         message = self._await_outcomes(child, {str(job.token): job for job in jobs})
-        # from now on `_interrupt` must not kill the process for these runs
+        # The handler has returned, so `_interrupt` must no longer kill the process for these runs.
         slot.current = None
         self._kill_at.pop(slot, None)
         mib, *values = message.values
         child.count_runs(len(jobs), mib, self._recycle)
         outcomes = unpack_outcomes(values, message.blob, self._engine.serializer)
         if len(outcomes) == 1 and isinstance(outcomes[0], RunError):
-            # raised, so that tracing sees it as an error of the handler
+            # Raise the error instead of returning it, so that tracing records it.
             child.work_done = outcomes[0].work_done
             raise outcomes[0].error
         child.work_done = False
@@ -508,13 +507,13 @@ class ProcessExecutor(ThreadExecutor):
     def _child_died(
         self, slot: Slot, child: ChildProcess, jobs: Sequence[Job], death: ChildDied
     ) -> None:
-        """Fails the jobs of a process that has died by itself, or requeues them if it was
-        killed."""
+        """Fails the jobs of a process that has died by itself. Requeues them instead if the worker
+        has killed the process, or if the process died before it received them."""
         code = child.exit_code
         self._remove_child(slot, child)
         if child.killed_for is not None or death.args:
-            # Usually the run has ended already, and the release does nothing. But the process may
-            # have been killed because of the previous run, or of another job in the batch.
+            # Usually the run has ended already, and the requeue does nothing. It is needed if the
+            # process was killed because of the previous run, or of another job in the batch.
             self._requeue(jobs)
             return
         cause = f"signal {-code}" if code is not None and code < 0 else f"exit code {code}"
@@ -620,7 +619,7 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
     """A `ProcessExecutor` whose processes run one batch at a time.
 
     If a process is killed because of one job, the other jobs of its batch are requeued;
-    that does not count as an attempt. A cancelled job ends with its batch.
+    that does not count as an attempt. A cancelled job's handler runs until its batch ends.
     """
 
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:

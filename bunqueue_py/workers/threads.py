@@ -48,14 +48,14 @@ KEEP_CLAIM_LOCK_AT = 16
 """If a thread takes at least this many jobs at once, they are so short that a second thread would
 only compete for the GIL."""
 PROBE_EVERY = 64
-"""Threads run side by side while short handlers wait for I/O. In every 64th round, one thread runs
-its jobs alone to measure whether the handlers still wait."""
+"""If short handlers wait for I/O, their threads run in parallel. In every 64th round, one thread
+keeps the claim lock anyway, to measure whether the handlers still wait."""
 
 _set_current_job = CURRENT_JOB.set
 
 
 class ClaimLock:
-    """Decides which slot may claim jobs. The others wait without using the CPU.
+    """Decides which slot (thread) may claim jobs. The other slots wait without using the CPU.
 
     A slot releases the lock before it runs its jobs. If jobs are very short, it keeps the lock
     while it runs them, because a second thread would only compete for the GIL. If such a handler
@@ -79,7 +79,6 @@ class ClaimLock:
         slot.has_claim_lock = True
 
     def release(self, slot: Slot) -> None:
-        """Lets the next slot claim jobs."""
         slot.has_claim_lock = False
         self.lock.release()
 
@@ -113,7 +112,7 @@ class PrefetchTuner:
     share one `PrefetchTuner` without a lock: the worst effect is a bad guess."""
 
     def __init__(self, fixed: int | None, batch_ms: int) -> None:
-        #: how long the jobs taken at once should run
+        #: the target for the total duration of the jobs that a slot claims at once
         self.batch_ms = batch_ms
         self.is_adaptive = fixed is None
         self.jobs_at_once = 1 if fixed is None else fixed
@@ -137,8 +136,8 @@ class PrefetchTuner:
         elif ran >= self.jobs_at_once and took_ms * 2 <= self.batch_ms:
             self.jobs_at_once = min(AUTO_PREFETCH, self.jobs_at_once * 2)
         if alone:
-            # Handlers count as waiting if they use the CPU for less than a third of the time. A
-            # handler that never waits still gets half of the time beside one other busy thread.
+            # Handlers count as waiting for I/O if they use the CPU less than a third of the time.
+            # Half would be too strict: a busy handler gets only half beside one other busy thread.
             self._handlers_wait = cpu_ms * 3 < took_ms
 
 
@@ -166,12 +165,13 @@ class SharedClaims:
         if prefetch > 1 and self._claims_left <= 0:
             jobs = claim_jobs(prefetch)
             if len(jobs) == 1 and self._slots > 1:
-                # Prefetching may be forbidden. This try got one job where a shared claim would
-                # have got `_last_size`, so the larger that size, the later the next try.
+                # Only one job came back, so prefetching may be forbidden. A shared claim would have
+                # got about `_last_size` jobs. Make that many shared claims before trying again.
                 self._claims_left = max(1, self._last_size)
             return jobs
         if len(self._idle_slots) + 1 < self._last_size:
-            self._yield_cpu()  # Jobs that began together often end together, so wait for the rest.
+            # Jobs that began together often end together, so let the other slots become idle.
+            self._yield_cpu()
         jobs = claim_jobs(1 + len(self._idle_slots), begun=True)
         self._last_size = len(jobs)
         self._claims_left = min(self._claims_left, len(jobs)) - 1
@@ -182,8 +182,8 @@ class SharedClaims:
 class ThreadExecutor(Executor):
     """Runs the jobs of one worker on threads, one in each slot.
 
-    Outcomes and unstarted jobs are kept in the slot for some milliseconds, so that several jobs
-    need one call. The heartbeat thread makes sure that this does not take longer; see `beat`.
+    A slot holds outcomes and unstarted jobs for some milliseconds, so that one call to the engine
+    serves several jobs. The heartbeat thread limits that delay; see `beat`.
     """
 
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
@@ -195,7 +195,7 @@ class ThreadExecutor(Executor):
         self._claim_lock = ClaimLock()
         idle_slots = self._claim_lock.idle_slots
         self._shared = SharedClaims(options.concurrency, idle_slots, self._let_others_run)
-        #: the acks that are being sent, by the id of their list
+        #: the lists of acks that are being sent, by `id()`, so that heartbeats still cover them
         self._acking: dict[int, list[Finished]] = {}
         self._watched = engine.watched(self._queue)
         self._contended = engine.contended(self._queue)
@@ -235,7 +235,6 @@ class ThreadExecutor(Executor):
     # -- life ----------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Starts a thread for each slot."""
         # Hold the claim lock, or the jobs of the first threads would delay the start of the others.
         with self._claim_lock.lock:
             for i, slot in enumerate(self.slots):
@@ -331,7 +330,7 @@ class ThreadExecutor(Executor):
         self._resend_at_close()
         self._flush(slot)
         job = slot.current
-        # After a takeover of a shared file, the new owner refuses the token of a timed-out run.
+        # If another process has taken over a shared file, it refuses the token of a timed-out run.
         with suppress(LockError):
             if job is not None and self._engine.release(job.id, job.token, 0):
                 return [job.id]
@@ -459,8 +458,7 @@ class ThreadExecutor(Executor):
         self._engine.clock.wait(self._stop_signal, LET_OTHERS_RUN_MS)
 
     def _await_window(self, window: RateWindow) -> bool:
-        """Waits until the worker's own rate limit allows another start. Returns False if the worker
-        stops. Only the slot that has the claim lock calls this."""
+        """Waits until the worker's rate limit allows a start. Returns False if the worker stops."""
         clock = self._engine.clock
         while not self.stopping:
             now = clock.timeline_ms()
@@ -478,7 +476,7 @@ class ThreadExecutor(Executor):
         else:
             prefetched = slot.prefetched
             prefetched.extend(jobs)
-            # `beat` must then send the waiting acks, and check on the prefetched jobs.
+            # Schedule `beat` early, to send delayed acks and to requeue jobs that wait too long.
             engine.beat_at(began + engine.batch_ms)
             first = True
             while prefetched and not self.stopping:
@@ -545,8 +543,8 @@ class ThreadExecutor(Executor):
 
     def _flush_shared(self, slot: Slot) -> None:
         """Like `_flush`, but also sends the acks of `_share_ack`. A slot calls this before it
-        claims, pauses or ends. The lock makes the slot wait for acks that are being sent; otherwise
-        a worker could have more active jobs than slots."""
+        claims, pauses or ends. The lock makes the slot wait for acks that another thread is
+        sending; otherwise the engine could see more active jobs than the worker has slots."""
         with self._shared.acks_lock:
             for _ in range(len(self._shared.acks)):
                 slot.unacked.append(self._shared.acks.popleft())
@@ -579,8 +577,8 @@ class ThreadExecutor(Executor):
         self._after_ack(batch, outcomes, problem)
 
     def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
-        """Requeues the jobs that the slot has not started. It uses one call, so that no other
-        worker gets a later job before an earlier one is back."""
+        """Requeues the jobs that the slot has not started. All are released in one call, so that no
+        other worker gets a later job before an earlier one is back in the queue."""
         unstarted = []
         with suppress(IndexError):  # The slot's thread may take the last job.
             while slot.prefetched:
@@ -601,7 +599,7 @@ class ThreadExecutor(Executor):
     # -- heartbeats ----------------------------------------------------------------------------
 
     def _held_jobs(self) -> list[Job]:
-        # Read the collections in the order in which jobs pass through them.
+        # Read the collections in the order that jobs pass through them, so that none is missed.
         held = [job for slot in self.slots for job in tuple(slot.prefetched)] + self._started_jobs()
         unacked = self._shared.acks, *(slot.unacked for slot in self.slots)
         for finished in (*unacked, *self._acking.copy().values()):
@@ -623,15 +621,15 @@ class ThreadExecutor(Executor):
                 self._engine.mark_begun(begun)
             if self._shared.acks:
                 self._flush_shared(self.slots[0])
-        finally:  # an ack that keeps failing must not cost the running jobs their locks
+        finally:  # Renew the locks even if an ack keeps failing, or the running jobs lose them.
             renewed, due = self._renew(self._held_jobs())
         if self._claim_lock.is_kept or any(slot.has_deferred_work for slot in busy):
             due = min(now + self._engine.batch_ms, due)
         return renewed, due
 
     def _check_slot(self, slot: Slot, now: int) -> list[tuple[str, str | None]]:
-        """Does the additional work of `beat` for one slot. Returns the running job, if
-        `Engine.mark_begun` must be called for it."""
+        """Does the additional work of `beat` for one slot. Returns a list with the id and token of
+        the running job if `Engine.mark_begun` must be called for it, otherwise an empty list."""
         elapsed, started = now - slot.began_ms, []
         if slot.unacked and (elapsed >= self._engine.batch_ms or self._has_awaited_outcome(slot)):
             self._flush(slot)
@@ -643,7 +641,8 @@ class ThreadExecutor(Executor):
                     started.append((begun.id, begun.token))
                 slot.reported = begun
         if elapsed >= self._engine.return_after_ms:
-            # other threads cannot run prefetched jobs, and priorities and pauses do not affect them
+            # Requeue these jobs, because no other thread can run them while they are prefetched,
+            # and neither priorities nor a pause of the queue apply to them.
             self._requeue_prefetched(slot)
         return started
 
@@ -743,7 +742,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         self._finish_batch(slot, jobs, outcomes)
 
     def _finish_batch(self, slot: Slot, jobs: Sequence[Job], outcomes: list[RunOutcome]) -> None:
-        """Reports the outcomes, except for runs that something else has ended already."""
+        """Reports the outcomes, except for runs that have ended already, as by a timeout."""
         unfinished = self._unfinished[slot]
         completed: list[Finished] = []
         for job, outcome in zip(jobs, outcomes, strict=True):
@@ -780,6 +779,5 @@ class ThreadBatchExecutor(ThreadExecutor):
         return (job for token, job in jobs.copy().items() if jobs.pop(token, None) is not None)
 
     def beat(self) -> tuple[int, int | None]:
-        """See `Executor.beat`. The additional work of `ThreadExecutor.beat` does not apply to
-        batches."""
+        """See `Executor.beat`. Batches do not need the additional work of `ThreadExecutor.beat`."""
         return Executor.beat(self)

@@ -256,7 +256,8 @@ class Worker(Emitter[WorkerEvent]):
 
     def _start(self, start: Callable[[], None]) -> Self:
         if self._engine.is_inert:
-            # A worker process has imported the module that starts the worker. It must not start it.
+            # This is a worker process that has imported the module which starts the worker. Only
+            # the parent may run the worker.
             return self
         check_process(self._engine)
         with self._lock:
@@ -271,7 +272,7 @@ class Worker(Emitter[WorkerEvent]):
             self._attach_to(self._engine)
             start()
         except BaseException:
-            # Close the threads that have started, because the caller will not do so.
+            # Stop the threads that have started, because a caller whose `start` fails will not.
             self.close(force=True)
             raise
         text = "%r has started and runs up to %d jobs at once"
@@ -454,7 +455,7 @@ class Worker(Emitter[WorkerEvent]):
         with fail_fast():
             returned = self._note_unfinished(self._executor.shut_down(deadline))
         if returned and not self._executor.runs_caller:
-            # While a handler runs, it needs heartbeats. Its thread then calls `_finish` later.
+            # `_finish` stops the heartbeats. If a handler still runs, the executor calls it later.
             self._finish()
             remaining = None if deadline is None else max(0, deadline - now()) / 1000
             self._listeners.close(remaining)
@@ -468,7 +469,7 @@ class Worker(Emitter[WorkerEvent]):
         return self.close(0 if timeout is None and self._close_timed_out else timeout)
 
     def _set_stopping(self) -> bool:
-        """Returns whether the worker was started."""
+        """Marks the worker as stopping, and returns whether it was ever started."""
         with self._lock:
             self._stopping = True
             return self._started
@@ -549,9 +550,10 @@ def _make_executor(
     """Returns an executor for that handler. Raises `ValidationError` for incompatible options."""
     options, harness_executor = setup.options, setup.engine.executor_class
     _check_combination(options, checked, in_harness=harness_executor is not None)
-    # A worker process adds the hooks itself. Adding them here too refuses unsuitable ones early.
+    # A worker process adds the hooks itself. Adding them here too rejects invalid ones early.
     wrapped = with_hooks(handler, options.hooks)
-    # The virtual clock of the Harness would advance while a coroutine waits for Django's thread.
+    # In the Harness, coroutines do not close Django's connections, because the virtual clock would
+    # advance while they wait for Django's thread.
     wrapped = closing_connections(wrapped, coroutines=harness_executor is None)
     if options.executor == "process":
         from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
@@ -608,7 +610,8 @@ SIGNALS = [signal.SIGINT, signal.SIGTERM]
 if sys.platform == "win32":
     SIGNALS.append(signal.SIGBREAK)  # Ctrl-Break: the only one that can be sent to one program
 _ENDED, _ONE_ENDED = 0, 255
-"""The bytes that report the end of all workers, and of one. A signal is reported by its number."""
+"""The bytes that tell `_run_until_signal` that all workers, or one, have ended. Any other byte is
+the number of a signal."""
 
 
 def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
@@ -657,7 +660,7 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
         except BunqueueError:
             pass  # the manager is closed, and has closed the worker
         finally:
-            # a handler that does not return would keep the worker from reporting its end
+            # Report the end here too, because a worker whose handler hangs may never report it.
             report(_ENDED)
 
     # Catch signals before the workers start, because the first handler may already send one.
