@@ -37,7 +37,7 @@ class PipeAddress(NamedTuple):
 
     @property
     def pipe(self) -> str:
-        """The full name. The file holds only a part, so it cannot point to another machine."""
+        """The pipe's path. The key file holds only its end, so it cannot name another machine."""
         return rf"\\.\pipe\bunqueue-{self.name}"
 
 
@@ -81,7 +81,8 @@ def delete_address(path: str) -> None:
 
 
 def _retried(call: Callable[[], _T], retries: int) -> _T:
-    """Windows cannot delete a file that is being read, or open one that is being deleted."""
+    """Retries the call after an `OSError`, because Windows cannot delete a file that is being read,
+    or open one that is being deleted."""
     for _ in range(retries):
         try:
             return call()

@@ -1,7 +1,7 @@
 -- Helpers for all other functions. Python calls only the functions without a leading underscore,
 -- and `upgrade.py` gives those their search path and planner settings. In all files, `j` is a job,
--- `q` a queue and `l` a lane. Parameters keep their names, because PostgreSQL cannot rename them in
--- place.
+-- `q` a queue and `l` a lane. Do not rename a parameter: `create or replace function` refuses to
+-- change its name.
 
 create or replace function _now() returns bigint language sql stable as $$
   select coalesce(
@@ -15,7 +15,7 @@ create or replace function _read_clock() returns text language sql as $$
   from bunqueue_schema where not virtual_clock
 $$;
 
--- The commit of this call does not wait for the disk. If it is lost, a job runs again.
+-- Lets this call commit without waiting for the disk. If a crash loses the commit, a job runs again.
 create or replace function _commit_lazily() returns text language sql as $$
   select set_config('synchronous_commit', 'off', true)
 $$;
@@ -58,8 +58,8 @@ begin
   return array(select jsonb_array_elements_text(items));
 end $$;
 
--- Adds a note to the current call, unless the call has that note already. `_settle` reads the notes
--- at the end of the call, and Python reads them after the commit.
+-- Adds the note [kind, subject] to the current call, unless the call has it already. A note asks for
+-- later work: `_settle` reads the notes at the end of the call, and Python reads them after the commit.
 create or replace function _note(kind text, subject anyelement) returns void language plpgsql as $$
 declare
   notes text := coalesce(current_setting('bunqueue.notes', true), '');
@@ -155,8 +155,8 @@ begin
   return _notes();
 end $$;
 
--- Wraps a call that changes something: stores its reply as a receipt, and settles its notes. A call
--- that is safe to repeat has no `call_id` and gets no receipt.
+-- Wraps a call that changes something, and returns [reply, notes]. Stores the reply in `receipt`, so
+-- that a resent call cannot take effect twice. A call that is safe to repeat has no `call_id`.
 create or replace function finish(sent bigint, call_id text, reply jsonb) returns text language plpgsql as $$
 begin
   if call_id is not null then
@@ -165,7 +165,7 @@ begin
   return jsonb_build_array(reply, _settle());
 end $$;
 
--- Writing this call's receipt flushes all earlier commits to disk.
+-- `finish` writes a receipt for this call, and committing it durably flushes all earlier commits too.
 create or replace function flush() returns text language sql as $$
   select _commit_durably()
 $$;

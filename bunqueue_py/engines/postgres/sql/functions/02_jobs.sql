@@ -1,5 +1,5 @@
--- One job: its row, its deadline, and the changes of state that several calls share. A call locks
--- the row, changes a copy of it, and passes that to `_save`, which derives the other columns.
+-- Helpers for a single job: its row, its deadline, and its changes of state. A call locks the row,
+-- changes a copy of it, and passes the copy to `_save`, which computes the derived columns.
 
 select _define_view('listed', $$select * from job where arrival > 0$$);
 
@@ -15,7 +15,7 @@ create or replace function _pending_state(priority int, delayed boolean) returns
   select case when delayed then 'delayed'::job_state when priority > 0 then 'prioritized' else 'waiting' end
 $$;
 
--- A delayed job counts as ready from its time on, also before a claim has moved it.
+-- The state that callers see: a delayed job is ready once it is due, even before its row is updated.
 create or replace function _seen_state(state job_state, priority int, run_at bigint)
 returns job_state language sql stable as $$
   select case when state = 'delayed' then _pending_state(priority, run_at > _now()) else state end
@@ -107,7 +107,7 @@ begin
   return j;
 end $$;
 
--- Adds a step to the timeline, if the job keeps one. See `JobExtras` for jobs that do not.
+-- Adds an entry (`step`) to the timeline, if the job stores one. See `JobExtras` for jobs that do not.
 create or replace function _with_step(extras jsonb, step text, most int) returns jsonb language plpgsql stable as $$
 begin
   if jsonb_typeof(extras->'timeline') = 'array' then
@@ -116,8 +116,8 @@ begin
   return extras;
 end $$;
 
--- Adds a step that cannot be derived from the job's timestamps, so the job keeps a timeline from
--- now on.
+-- Adds a timeline entry that cannot be derived from the job's timestamps. If the job stores no
+-- timeline yet, first builds one from those timestamps.
 create or replace function _add_step(j job, step text) returns job language plpgsql as $$
 declare
   steps jsonb := j.extras->'timeline';
@@ -218,11 +218,10 @@ begin
 end $$;
 
 -- Every job that fails permanently ends here. If the job ran, the caller has counted the attempt
--- and retired the run.
+-- and ended the run with `_retire`.
 create or replace function _fail_for_good(j job, failure jsonb) returns void language plpgsql as $$
 begin
-  -- The caller may hold a weaker lock, which would still let other jobs begin to depend on this
-  -- job.
+  -- The caller may hold only a weaker lock, under which other calls could still add dependents.
   perform from job where id = j.id for update;
   j := _with_letter(_enter(_add_step(_with_failure(j, failure, null), 'failed'), 'failed'));
   perform _save(j), _free_key(j.id, j.queue, j.terms), _note_loss(j.id, j.queue), _note('left', j.queue);
@@ -255,8 +254,7 @@ begin
     order by entered_ms desc, arrival desc offset most));
 end $$;
 
--- Deletes finished jobs, and returns how many. Skips jobs that another call is deleting or
--- retrying.
+-- Deletes finished jobs, and returns how many. Skips jobs that another call has locked.
 create or replace function _delete_finished(ids text[]) returns int language plpgsql as $$
 begin
   if ids = '{}' then

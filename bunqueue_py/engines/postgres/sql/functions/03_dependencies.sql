@@ -1,4 +1,5 @@
--- Jobs that wait for others. The edges of a job are changed under the lock of its row.
+-- Jobs that wait for others. An edge links a dependent to a dependency. A call changes an edge only
+-- under the lock of the dependent's row.
 --
 -- A call that adds a dependent locks the dependencies FOR KEY SHARE before it reads their states. A
 -- call that ends a job locks that job FOR UPDATE before it looks for dependents. These locks
@@ -15,7 +16,7 @@ create or replace function _policies() returns text[] language sql immutable as 
   select '{fail,continue,ignore,remove,wait}'::text[]
 $$;
 
--- `edges` is [[id, code], ...].
+-- `edges` is [[id of a dependency, 64 * is_child + 8 * policy + status], ...].
 create or replace function _add_edges(job_id text, edges jsonb) returns void language plpgsql as $$
 begin
   insert into edge (job, other, is_child, policy, status)
@@ -31,8 +32,8 @@ begin
     from listed_edge where job = job_id order by number));
 end $$;
 
--- The state of a job as its dependents see it. `kind` is live, done, dead or gone. `deleted` means
--- that the job's row is gone, so no retry can change `kind` any more.
+-- The state of a job as its dependents see it. `kind` is live (unfinished), done (completed), dead
+-- (failed) or gone (no row and no tombstone). `deleted` means no row, so no retry can change `kind`.
 create or replace function _standing(job_id text, out kind text, out queue text, out error text, out deleted boolean)
 language plpgsql stable as $$
 begin
@@ -92,8 +93,8 @@ begin
   return null;
 end $$;
 
--- Calls `_review_edge` for all open edges of a job. Pass `locking` if other calls cannot see these
--- edges yet: a dependency could otherwise end unnoticed.
+-- Calls `_review_edge` for the job's unmet and skipped edges. Pass `locking` if other calls cannot
+-- see these edges yet: a dependency could otherwise end without updating its edge.
 create or replace function _review(job_id text, locking boolean default false) returns jsonb language plpgsql as $$
 declare
   others text[] := array(
@@ -165,7 +166,7 @@ begin
   end if;
 end $$;
 
--- Updates the dependents of the jobs in `loss`. Returns whether there were any.
+-- Updates the dependents of the failed and deleted jobs in `loss`. Returns whether `loss` had rows.
 create or replace function _apply_losses() returns boolean language plpgsql as $$
 declare
   lost loss;

@@ -1,7 +1,7 @@
 -- Reading jobs and counts.
 
--- `rows.py` builds a `JobRow` from `fields`. Jobs that were added together have the same text
--- there.
+-- `rows.py` builds a `JobRow` from `fields`. Jobs that were added together have equal `fields`, so
+-- it parses that text only once.
 select _define_view('shown', $$
 select *, json_build_array(
   queue, _seen_state(state, priority, run_at_ms), priority, run_at_ms, entered_ms, created_ms, started_ms,
@@ -50,7 +50,7 @@ begin
   ) using queue_name, _texts(states), skipped, most, data_bytes, past, newest;
 end $$;
 
--- Returns those of the `most` newest jobs that have edges. An id begins with the job's creation
+-- Looks at the `most` newest jobs, and returns those with edges. An id begins with the job's creation
 -- time, so ids sort by age.
 create or replace function recent_dependents(most int) returns setof sent_job language sql as $$
   select id, null, case when octet_length(data) <= 4096 then data end, fields from shown
@@ -112,8 +112,7 @@ create or replace function queue_stats(factor float8) returns jsonb[] language s
     from queue q left join recent r on r.queue = name order by number)
 $$;
 
--- Returns [[queue, start of a minute, completed, failed], ...]. A null `queue_name` means all
--- queues.
+-- Returns [[queue, start of a minute, completed, failed], ...], of all queues if `queue_name` is null.
 create or replace function count_by_minute(queue_name text, since bigint) returns jsonb[] language sql stable as $$
   select array(
     select jsonb_build_array(queue, at_ms, sum(completed), sum(failed)) from (
@@ -125,7 +124,7 @@ create or replace function count_by_minute(queue_name text, since bigint) return
     ) parts group by queue, at_ms order by at_ms)
 $$;
 
--- The tag is 'completed', with the result as data; 'failed', with the failure; or 'live'.
+-- The row's `tag` is 'completed' (`data` is the result), 'failed' (`fields` is the failure) or 'live'.
 create or replace function get_outcome(job_id text) returns setof sent_job language plpgsql stable as $$
 begin
   return query
@@ -142,8 +141,7 @@ create or replace function await_outcome(job_id text) returns setof sent_job lan
 begin
   if (select state <= 'active' and not awaited from job where id = job_id) then
     perform _commit_lazily();
-    -- Make claims wait until this call ends. Otherwise they would skip the job while it is locked
-    -- here.
+    -- Make claims wait until this call ends. Otherwise they would skip the job that it locks.
     perform pg_advisory_xact_lock(_lock_id('settings', queue)) from job where id = job_id and state < 'active';
     update job set awaited = true where id = (select id from job where id = job_id for no key update skip locked);
     if not found then

@@ -1,8 +1,8 @@
 -- Adding jobs. They arrive in units: JSON objects with one or more jobs and their common options,
 -- as `push.py` describes.
 --
--- Two calls that take the same custom id or key at once collide in a unique index. The second is
--- then repeated, and finds the job of the first.
+-- Two calls that take the same custom id or deduplication key at once collide in a unique index. The
+-- second call is then repeated, and finds the job of the first.
 
 -- Frees the deduplication key of a job that has ended. `terms` is the deduplication policy: [key,
 -- ttl, mode, held, ...]. The modes 0, 1 and 2 are skip, extend and replace.
@@ -25,7 +25,7 @@ begin
   return (k.until_ms > _now()) is not false and (k.held or (select state from job where id = k.job) <= 'active') is true;
 end $$;
 
--- Takes a key that is free, or that belongs to `prior`.
+-- Gives the job its deduplication key. The key must be free, or belong to the job `prior`.
 create or replace function _take_key(job_id text, queue_name text, terms jsonb, prior text)
 returns void language plpgsql as $$
 begin
@@ -153,8 +153,7 @@ begin
   end if;
 end $$;
 
--- Describes a job for a call's answer. Long data is left out, since the answer is stored in the
--- receipt.
+-- Describes a job for a call's reply. Long data is left out, because `receipt` stores the reply.
 create or replace function _described(job_id text) returns jsonb language plpgsql as $$
 begin
   return jsonb_build_object('id', job_id) || coalesce((
@@ -381,7 +380,7 @@ create or replace function _refuse_flow(unit jsonb, error jsonb) returns void la
   select _raise(error || jsonb_build_object('message', concat(unit->>'path', ': ', error->>'message')))
 $$;
 
--- Python cannot signal the workers after the commit of an application, so this sends the NOTIFY.
+-- Python cannot wake the workers after the application's own commit, so this function sends a NOTIFY.
 create or replace function _add_and_notify(units jsonb, payloads bytea, flow jsonb, channel text)
 returns jsonb language plpgsql as $$
 declare
@@ -402,8 +401,8 @@ begin
   perform set_config('bunqueue.notes', '', true), set_config('bunqueue.now', virtual_now, true);
   if flow->'parent' is null and not exists (
       select from jsonb_array_elements(units) u where u ?| '{custom_id,terms,group_limit,edges}') then
-    -- Nothing can refuse these jobs. The block below is a subtransaction, and more than 64 of them
-    -- in one transaction slow down all sessions of the server.
+    -- Nothing can refuse these jobs, so skip the exception block below. That block is a subtransaction,
+    -- and more than 64 subtransactions in one transaction slow down all sessions of the server.
     return _add_and_notify(units, payloads, flow, channel);
   end if;
   for tries in 1 .. 100 loop

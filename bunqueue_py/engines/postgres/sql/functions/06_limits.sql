@@ -1,8 +1,8 @@
 -- Groups and limits. A lane is a limit scope: one group, or the whole queue if its name is ''.
 -- Claims on a queue with groups or limits run one at a time, and all other claims run concurrently.
 
--- Notes that the jobs of these groups have changed. The next `_lock_lanes` updates the groups'
--- turns.
+-- Notes that the jobs of these groups have changed. The next `_lock_lanes` updates each group's
+-- `turn`, which is its position in the round-robin.
 create or replace function _touch_lanes(queue_name text, names text[]) returns void language plpgsql as $$
 begin
   insert into lane_change (queue, lane) select queue_name, unnest(names);
@@ -69,8 +69,7 @@ begin
   return greatest(window_opens, case when l.cool_until_ms > _now() then l.cool_until_ms end);
 end $$;
 
--- Records starts for the rate limits. `names` has a lane's name once for each job that has started
--- in it.
+-- Records starts for the rate limits. `names` has the name of the lane for each started job.
 create or replace function _count_starts(queue_name text, names text[]) returns void language plpgsql as $$
 declare
   counts jsonb := (select jsonb_object_agg(name, n) from (select name, count(*) n from unnest(names) name group by 1) c);
@@ -120,7 +119,7 @@ begin
     select name::text from lane where queue = q.name and opens_ms <= _now() order by opens_ms));
 end $$;
 
--- Waits for the claims that are under way, so that none uses the old settings after this call.
+-- Locks the queue's settings. Waits for claims in progress, so that none uses the old settings later.
 create or replace function _lock_settings(queue_name text) returns queue language plpgsql as $$
 begin
   perform pg_advisory_xact_lock(_lock_id('settings', queue_name)), _note('ready', queue_name);

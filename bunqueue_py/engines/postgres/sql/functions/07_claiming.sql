@@ -28,7 +28,7 @@ create or replace function prepare_listing(queue_name text) returns bigint langu
   select case when _promote_due(queue_name, 5000) < 5000 then nextval('positions') end
 $$;
 
--- Each job with its `candidate`: id, group, `seq` if it is in line, whether its ttl has expired,
+-- Each job with its `candidate`: id, group, `seq` if it is `in_line`, whether its ttl has expired,
 -- and whether it has a deadline and so must not be prefetched.
 select _define_view('claimable', $$
 select queue, grp, state, in_line, rank, place, seq, (
@@ -176,8 +176,8 @@ begin
   end loop;
   if ids <> '{}' then
     if grouped or q.limited then
-      -- These jobs may use the place of a run that ended after the clock was last read. With the old
-      -- time, the runs would seem to overlap and exceed the limit.
+      -- These jobs may take the slot of a run that ended after the clock was last read. With the old
+      -- time as their start, they would seem to overlap that run and exceed the concurrency limit.
       perform _read_clock();
     end if;
     perform _start(q.name, ids, cardinality(c.started_ids), c.token_prefix, c.lease_ms, c.holder, c.prefetch);
@@ -299,8 +299,8 @@ begin
     end if;
   end if;
   if taken <> '{}' then
-    -- The commit comes after the reply. A reply that does not fit the socket's buffer would keep
-    -- the locks while its reader is frozen, so long jobs are read separately.
+    -- The server commits only after it has sent the reply. If the reply exceeded the socket's buffer, a
+    -- frozen client would keep the locks held. So large jobs are left out, and Python reads them later.
     return query select id::text, token, case when fits then data end, case when fits then fields end
     from (select id, token, data, fields from shown where id = any(taken) order by arrival offset 0) j,
       lateral (select octet_length(data) + octet_length(fields) <= 98304 / cardinality(taken) fits) size;

@@ -161,7 +161,7 @@ begin
     if j.retention = 'true' then
       unwanted := unwanted || j.id::text;
     elsif j.retention->>0 is not null then
-      -- One trim to this number has the same effect as a trim after each job.
+      -- One `_keep_newest` with `kept`, below, has the same effect as one after each job would.
       kept := least(kept + 1, _kept_count(j.retention));
     end if;
   end loop;
@@ -171,8 +171,7 @@ begin
   perform _delete_finished(unwanted), _keep_newest(queue_name, kept);
 end $$;
 
--- Counts the attempt of an active job, and schedules a retry or fails the job. Returns whether it
--- runs again.
+-- Counts the attempt of an active job. Schedules a retry and returns true, or fails the job.
 create or replace function _fail_run(j job, failure jsonb, wait bigint, error_type text default null, lost boolean default false)
 returns boolean language plpgsql as $$
 declare
@@ -314,7 +313,8 @@ begin
   return j;
 end $$;
 
--- Returns whether an event is emitted, which happens at most ten times a second.
+-- Stores the progress, and returns whether it emitted an event. It emits at most ten a second, plus
+-- one when the job reaches 100 percent.
 create or replace function update_progress(job_id text, run_token text, percent numeric, message text)
 returns boolean language plpgsql as $$
 declare

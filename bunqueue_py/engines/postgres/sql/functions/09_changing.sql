@@ -95,7 +95,7 @@ begin
     order by number limit 1);
 end $$;
 
--- Requeues a finished job. An `automatic` retry counts towards the maximum of its queue.
+-- Requeues a finished job. An `automatic` retry counts towards the queue's dead-letter `max_retries`.
 create or replace function _revive(j job, delay bigint default 0, automatic boolean default false, fresh boolean default false)
 returns void language plpgsql as $$
 declare
@@ -158,8 +158,8 @@ begin
   perform _revive(j, fresh => fresh);
 end $$;
 
--- Retries the listed jobs that are still in the state `wanted`. Each retry uses one of the delays,
--- so their number is the limit. Returns how many jobs were retried.
+-- Retries the listed jobs that are still in the state `wanted`. Each retry uses the next of `delays`,
+-- and the function stops when none is left. Returns how many jobs were retried.
 create or replace function retry_jobs(listed_ids jsonb, wanted job_state, delays jsonb, announce_skips boolean)
 returns int language plpgsql as $$
 declare
@@ -185,8 +185,8 @@ begin
   return done;
 end $$;
 
--- Schedules a pending job to run `delay` from now, and moves the end of the sleep or signal that it
--- awaits. Returns whether that changes anything.
+-- Schedules a pending job to run `delay` from now. If the job waits in a step (a sleep, or for a
+-- signal), that wait ends at the new time too. Returns whether anything has changed.
 create or replace function _reschedule(j job, delay bigint) returns boolean language plpgsql as $$
 begin
   if j.run_at_ms = _now() + delay or (delay = 0 and _seen_state(j.state, j.priority, j.run_at_ms) <> 'delayed') then

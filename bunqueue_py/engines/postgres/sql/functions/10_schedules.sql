@@ -2,7 +2,7 @@
 -- the row still has that version. So one scheduled time gives one job, however many processes try.
 
 -- Stores a scheduler. `seen` is the version that Python has read, or null for a new scheduler.
--- Returns false if another call was faster.
+-- Returns false if another call has created, changed or removed the scheduler meanwhile.
 create or replace function put_schedule(queue_name text, schedule_id text, seen bigint, defined text, reached jsonb)
 returns boolean language plpgsql as $$
 declare
@@ -56,8 +56,8 @@ begin
   if (firing->'needs_worker')::boolean and not exists (select from worker where queue = s.queue and not stale) then
     return 'no_worker';
   end if;
-  -- The new job would overlap if the last scheduled job is unfinished, or a job that a user has
-  -- triggered since then.
+  -- The new job would overlap an unfinished one: either the last scheduled job, or a job that a user
+  -- has triggered since then.
   if (firing->'prevent_overlap')::boolean and ((_standing(last_id)).kind = 'live' or exists (
       select from scheduled_job where queue = s.queue and schedule = s.id and (_standing(job)).kind = 'live'
         and number > coalesce((select number from scheduled_job where job = last_id), 0))) then

@@ -7,8 +7,7 @@ create or replace function _set_interests(listener_id text, wanted jsonb) return
   insert into interest select pair->>0, pair->>1, listener_id from jsonb_array_elements(wanted) pair;
 $$;
 
--- Numbers new events, and creates their webhook deliveries. Returns whether more events may be
--- waiting.
+-- Numbers new events, and creates their webhook deliveries. Returns whether more may be waiting.
 create or replace function number_events() returns boolean language plpgsql as $$
 declare
   base bigint;
@@ -72,8 +71,7 @@ create or replace function enable_webhook(hook_id text, enable boolean) returns 
 declare
   w webhook;
 begin
-  -- Without this lock, `number_events` could create new deliveries after the old ones are deleted
-  -- here.
+  -- Without this lock, `number_events` could create new deliveries after the delete below.
   perform pg_advisory_xact_lock(_lock_id('counters', ''));
   delete from delivery where webhook = hook_id and not enable;
   select * into w from webhook where id = hook_id for update;

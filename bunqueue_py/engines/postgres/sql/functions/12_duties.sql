@@ -127,9 +127,9 @@ create or replace function _overdue(j job) returns jsonb language sql stable as 
       'the lock%s expired: no heartbeat for %s s', ' of ' || j.owner, j.lease_ms::float8 / 1000)) end
 $$;
 
--- Returns [id, token, attempts that count, options, error] for the jobs whose deadlines have
--- passed. Python needs these values to compute the back-off of a run. `sparing` leaves out runs
--- that only lack heartbeats.
+-- Returns [id, token, attempts not forgiven, options, error] for the jobs whose deadlines have
+-- passed. Python needs these values to compute the back-off of a run. With `sparing`, a run that is
+-- overdue only because its heartbeats stopped is left out.
 create or replace function due_jobs(most int, sparing boolean) returns jsonb[] language sql stable as $$
   select array(
     select jsonb_build_array(
@@ -155,8 +155,8 @@ begin
   end if;
 end $$;
 
--- Retries a job that has a deduplication key. If another transaction holds that key, gives up after
--- 100 ms and returns the obstacle, because all other deadlines would have to wait too.
+-- Retries a job that has a deduplication key. If another transaction has locked that key, gives up
+-- after 100 ms and returns the reason. Waiting longer would delay the deadlines of all other jobs.
 create or replace function _revive_with_key(j job) returns text language plpgsql set lock_timeout = 100 as $$
 begin
   perform _revive(j, automatic => true);
@@ -196,8 +196,8 @@ begin
     continue when (j.due_ms <= _now()) is not true or j.token is distinct from plan->>1;
     done := done + 1;
     if j.state <= 'active' then
-      -- This job may fail now, which trims the finished jobs to a count. Delete the jobs that are
-      -- too old first, so that they are not counted.
+      -- If this job fails now, the finished jobs beyond its `remove_on_fail` count are deleted. Delete
+      -- the jobs that are too old first, so that they do not count towards that limit.
       perform _delete_finished(too_old);
       too_old := '{}';
     end if;

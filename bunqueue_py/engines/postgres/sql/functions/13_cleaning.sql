@@ -1,8 +1,8 @@
 -- Deleting what is no longer needed. A function that returns a boolean deletes one batch, and
 -- returns whether more may be left.
 
--- Returns [entered_ms, arrival] of the newest completed job that exceeds the number or the bytes to
--- keep, or null if there is none.
+-- Counts completed jobs from the newest down, and returns [entered_ms, arrival] of the first job that
+-- exceeds `kept` jobs or `kept_bytes`. Returns null if all fit.
 create or replace function completed_bound(kept bigint, kept_bytes bigint)
 returns text language sql stable as $$
   select array[entered_ms, arrival]::text from (
@@ -38,9 +38,9 @@ begin
   end loop;
 end $$;
 
--- Deletes old outcomes, receipts, keys and events. A receipt is kept for longer than any call's
--- `timeout`, so that a repeated call finds it. An outcome is kept for at least a minute, so that a
--- waiting caller finds it.
+-- Deletes old tombstones (`outcome`), receipts, deduplication keys and events. A receipt is kept for
+-- longer than any call's `timeout`, so that a repeated call finds it. A tombstone is kept for at least
+-- a minute, so that a waiting caller finds it.
 create or replace function delete_expired(kept_outcomes bigint) returns boolean language plpgsql as $$
 declare
   now bigint := _now();
