@@ -34,7 +34,7 @@ CHECKPOINT_COMMITS = 80
 """A checkpoint is also made after this many commits. SQLite then overwrites the log from its
 beginning, and syncing that is faster than syncing a log that grows."""
 LOG_BOUND_BYTES = 32 * _MIB
-"""A longer log is emptied, even if that has to wait for readers."""
+"""The writer empties a log that is longer than this, even if it has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
 """More unused space than this is returned to the file system."""
 
@@ -82,7 +82,7 @@ class Committer:
         self.connection = connection
         self._statements = Statements(variable_limit(connection))
         self._page_size: int = connection.execute("PRAGMA page_size").fetchone()[0]
-        # When SQLite starts to overwrite a longer log, it first cuts it to this length.
+        # Before SQLite reuses the log from its beginning, it truncates the log to this limit.
         connection.execute(f"PRAGMA journal_size_limit = {LOG_BOUND_BYTES}").fetchone()
 
     # -- writing changes ---------------------------------------------------------------------
@@ -94,7 +94,7 @@ class Committer:
             self._reconnect()
         try:
             if self.connection.in_transaction:
-                # One signal has interrupted the last commit, and a second one its rollback.
+                # A signal interrupted the last commit, and another interrupted its rollback.
                 self.connection.execute("ROLLBACK")
             self._write(self._statements_for(marks))
         except sqlite3.Error as error:
@@ -205,7 +205,7 @@ class Committer:
     def _truncate(self, size: int) -> None:
         execute = self.connection.execute
         (timeout,) = execute("PRAGMA busy_timeout").fetchone()
-        # Only current readers matter. Those that begin from now on do not need the log.
+        # The writer waits only for readers that have begun. New readers do not need the log.
         wait_ms = READER_WAIT_MS * min(MAX_READER_WAIT_FACTOR, max(1, size // LOG_BOUND_BYTES))
         # Make several attempts that do not wait. With a busy_timeout, SQLite would wait for one
         # reader's slot in the log's index, and later readers can keep that slot occupied.
@@ -222,7 +222,7 @@ class Committer:
             self.log_bytes = self._checked_log_bytes = self._warned_at_bytes = 0
             self._truncate_at_bytes = LOG_BOUND_BYTES
             return
-        # A reader may go on for hours, so wait for it again only when the log has grown further.
+        # A reader may stay for hours, so the writer tries again only after the log has grown more.
         self._truncate_at_bytes = size + max(LOG_BOUND_BYTES, size) // 4
         if size >= max(LOG_BOUND_BYTES, 2 * self._warned_at_bytes):
             self._warned_at_bytes = size
@@ -234,7 +234,7 @@ class Committer:
 
     def _free_space(self) -> bool:
         """Removes some unused pages from the file if it has many. The file gets shorter with the
-        next checkpoint. Returns whether there are more."""
+        next checkpoint. Returns whether another call would remove more pages."""
         before = self._unused_bytes()
         if before <= FREE_BOUND_BYTES:
             return False
@@ -249,7 +249,7 @@ class Committer:
 
 
 def _estimated_size(marks: Marks) -> int:
-    """Estimates the number of bytes from a sample of up to 64 jobs."""
+    """Estimates how many bytes these changes write. Of the job rows, it samples up to 64."""
     step = 1 + len(marks.jobs) // 64
     sample = [row for row in islice(marks.jobs.values(), 0, None, step) if row is not None]
     size = step * sum(map(_row_size, sample))

@@ -1,4 +1,4 @@
-"""Verifies, backs up and upgrades a database file. The first two work while its owner uses it."""
+"""Verifies, backs up and upgrades a database file. Only an upgrade needs the file to be closed."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def _check_pages(connection: Connection) -> list[str]:
     try:
         rows = connection.execute(f"PRAGMA integrity_check({MAX_PROBLEMS})").fetchall()
     except sqlite3.DatabaseError:
-        # Damage can make the check itself fail. It then still reports the first problem.
+        # Damage can make the full check fail. A check that stops at the first problem still works.
         rows = connection.execute("PRAGMA integrity_check(1)").fetchall()
     return [] if rows == [("ok",)] else [str(text) for (text,) in rows]
 
@@ -131,8 +131,8 @@ def _check_consistency(connection: Connection) -> Iterator[str]:
 
 
 def _check_indexes(connection: Connection) -> Iterator[str]:
-    """Checks that each partial index has one entry for each of its jobs. From 3.46 on, SQLite's own
-    check does not count them."""
+    """Checks that each partial index has one entry for each of its jobs. From SQLite 3.46 on,
+    `integrity_check` does not count these entries."""
     for index, state in (("completed", COMPLETED), ("failed", FAILED)):
         counts = []
         for clause in (f"INDEXED BY {index}", "NOT INDEXED"):
@@ -217,10 +217,10 @@ def _check_replaceable(real: str) -> None:
 
 
 def remove_log(real: str) -> None:
-    """Writes the log into the database and deletes it, so that SQLite cannot apply it to another
-    file of that name. Raises `StorageError` if another program has the database open."""
+    """Writes the write-ahead log into the database and deletes the log, so that SQLite cannot apply
+    it to a later file of that name. Raises `StorageError` if another program has the file open."""
     with closing(open_connection(real, "mode=rw", busy_seconds=0.5)) as connection:
-        # In this mode the checkpoint fails if another program has the database open, even idly.
+        # In this mode, even another program's idle connection makes the checkpoint fail.
         connection.execute("PRAGMA locking_mode = EXCLUSIVE").fetchall()
         try:
             connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
@@ -228,7 +228,7 @@ def remove_log(real: str) -> None:
             if code_of(error) != BUSY:
                 raise
             raise StorageError("another program has it open") from error
-    # Apple's SQLite keeps the emptied files.
+    # Apple's SQLite leaves the empty log files behind when the connection is closed.
     for name in log_files(real):
         remove_file(name)
 

@@ -41,8 +41,8 @@ class FileLock:
                 self._descriptor = _open(self._path)
                 _control(self._descriptor, fcntl.F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
             except OSError as error:
-                # Only EAGAIN means another owner. SQLite will report a file that cannot be opened,
-                # and on a file system without these locks the lock file still protects it.
+                # Only EAGAIN means another owner. If the file cannot be opened, SQLite reports that
+                # later. If the file system lacks these locks, the `.lock` file still applies.
                 return error.errno != errno.EAGAIN
         return True
 
@@ -85,7 +85,7 @@ def _open(path: str) -> int:
 if sys.platform == "linux":
 
     def _control(descriptor: int, command: int, kind: int, span: tuple[int, int]) -> int:
-        """Makes one request about a lock. Returns the kind of lock in the answer."""
+        """Sets or tests a lock with `fcntl`. Returns the type of lock in the answer."""
         answer = fcntl.fcntl(descriptor, command, struct.pack("hhqqi4x", kind, 0, *span, 0))
         return int(struct.unpack_from("h", answer)[0])
 
@@ -97,8 +97,8 @@ if sys.platform == "linux":
 
 
 def _close_inherited() -> None:
-    """Called in a forked child, which would otherwise share the parent's later locks on these
-    descriptors."""
+    """Closes the unused descriptors in a forked child. Otherwise, if the parent reused one of them
+    for a lock, the child would hold that lock too."""
     while _unclosed:
         os.close(_unclosed.popitem()[0])
 

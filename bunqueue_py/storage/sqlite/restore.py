@@ -44,8 +44,8 @@ _PLACEHOLDER = b"This database was damaged, and its restore was interrupted. Res
 
 
 class Restored(NamedTuple):
-    """`report`: about the backup. `set_aside`: the new name of the replaced file, or `None` if
-    there was nothing to set aside."""
+    """`report` is the result of verifying the backup. `set_aside` is the new name of the replaced
+    file, or `None` if there was nothing to set aside."""
 
     report: Report
     set_aside: str | None
@@ -77,7 +77,8 @@ def restore(
 
 
 def _refuse_other_application(path: str) -> None:
-    """A file that is missing or unreadable may be replaced, since that is why people restore."""
+    """Refuses to replace the database of another application. A missing or unreadable file may be
+    replaced, since that is why people restore."""
     with suppress(*SQLITE_ERRORS), closing(connect_immutable(path)) as connection:
         header = read_header(connection)
         if header.application_id != database.APPLICATION_ID and not header.blank:
@@ -98,7 +99,7 @@ def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str 
     finally:
         with suppress(OSError):  # Do not hide the first error. The next restore deletes the file.
             remove_database(staged)
-    # After `outdate_unflushed`, no manager would apply these files, even if a kill left them here.
+    # A kill here does no harm: `_stage` has made sure that no manager applies these old files.
     remove_file(path + journal.SUFFIX)
     unflushed.set_aside(paths, aside)
     return aside if _files_of(aside) else None
@@ -122,8 +123,8 @@ def _stage(backup: str, staged: str, clock: Clock) -> None:
 
 
 def _copy_aside(path: str, aside: str) -> None:
-    """Copies bytes, because SQLite may be unable to read the files. No connection of this process
-    is open, so closing the files ends none of SQLite's locks."""
+    """Copies the old files byte by byte, because SQLite may be unable to read them. No connection
+    of this process is open, so closing the files ends none of SQLite's locks."""
     try:
         # The database comes last, so that an interrupted copy never lacks its log.
         for name in filter(os.path.exists, (*log_files(path), path + journal.SUFFIX, path)):
@@ -157,7 +158,8 @@ def _detach_log(path: str, aside: str) -> None:
             _remove_copy(aside)
             raise StorageError(f"{shown(path)} was not replaced: {error}") from error
     if os.path.exists(path) and has_log(path):
-        # Without its log, a damaged file might open and show a state that never existed.
+        # Overwrite the header, so that the file is still refused. Without its log, a damaged file
+        # might open and show a state that never existed.
         with open(path, "r+b") as file:
             file.write(_PLACEHOLDER)
         sync_file(path)

@@ -180,7 +180,7 @@ def _apply_per_job_options(
     if per_job.run_at_wall_ms is not None:
         late_ms = state.wall() - per_job.run_at_wall_ms
         if late_ms >= 0:
-            # a time that has already passed is converted from the wall clock to the timeline
+            # A time that has passed is converted to the timeline, the clock of the engine.
             record.run_at_ms = max(0, now - late_ms)
         else:
             record.run_at_ms = per_job.run_at_wall_ms
@@ -346,7 +346,7 @@ def complete_and_repeat(
     state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
 ) -> None:
     """Completes a job with `repeat`, and admits its next run."""
-    # first, because a job that completes may be deleted at once, with its payload
+    # Build the next run first, because `complete` may delete the job and its payload.
     following = next_run(state, record, now, queue.shard.after.append)
     complete(state, queue, record, data, now)
     if following is not None:
@@ -385,13 +385,13 @@ def release_key(state: State, queue_name: str, key: str) -> bool:
 
 
 def take_key(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
-    """Makes the record, which is in the index, the holder of its deduplication key. A pending
-    holder is deleted only after that: an exception in between leaves two jobs, of which the rebuild
-    deletes the older, and never none."""
+    """Makes the record, which is in the index, the holder of its deduplication key. A replaced job
+    is deleted only afterwards. An exception in between then leaves both jobs, and the rebuild
+    deletes the older one. In the other order, both jobs could be lost."""
     prior = queue.unique_keys.holders.get(key_of(record))
     replaced = queue.unique_keys.take(record, now)
     if prior is not None and prior.state == ACTIVE and prior is not record:
-        # it goes on running without its key
+        # The previous holder keeps running, and the file must know that it has lost its key.
         mark(queue, prior)
     if replaced is not None:
         remove_job(state, queue, replaced, now)

@@ -46,7 +46,7 @@ def set_paused(state: State, queue_name: str, paused: bool) -> None:
         mark_queue(queue)
         emit(state, queue, "paused" if paused else "resumed", None, state.now())
         if not paused:
-            # at least one, which then watches for the next delayed job
+            # Wake at least one waiter, which then sets the timer for the next delayed job.
             queue.waiters.wake(max(1, queue.ready_count))
     wait_for_writer(state)
 

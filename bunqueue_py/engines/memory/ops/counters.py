@@ -34,9 +34,9 @@ def keep_counters(queue: QueueState) -> None:
 
 
 def record_minute(state: State, queue: QueueState, now: int) -> None:
-    """Called before a job is counted as ended, for the first one since `queue.counters_due_ms`.
-    Assigns the jobs that were counted since the last call to their minute, and schedules the next
-    mark for the file."""
+    """Called before the first job that ends after `queue.counters_due_ms` is counted. Assigns the
+    jobs that were counted since the last call to their minute, and schedules `mark_counts`, which
+    marks the counts for the file."""
     counters, shard = queue.counters, queue.shard
     if counters is None:
         counters = queue.counters = MinuteCounters(totals_of(queue), now)
@@ -56,7 +56,7 @@ def record_minute(state: State, queue: QueueState, now: int) -> None:
 def _store_past_hour(
     state: State, queue: QueueState, counters: MinuteCounters, over: int, now: int
 ) -> None:
-    """That hour is over: marks its counts for the file, and deletes those that are too old."""
+    """Marks the counts of the hour `over`, which has ended, and deletes those that are too old."""
     days = state.config.completed_metrics_days
     if days and over in counters.closed:
         _mark_hour(queue, over, counters.closed[over])
@@ -65,8 +65,8 @@ def _store_past_hour(
 
 
 def mark_counts(state: State, queue: QueueState, now: int) -> int | None:
-    """Marks the queue's counts for the file if their second is over. Otherwise returns when it will
-    be."""
+    """Marks the queue's counts for the file if their next update is due. Otherwise returns when it
+    will be."""
     counters = queue.counters
     if counters is not None:
         if now < counters.next_ms:
@@ -74,7 +74,7 @@ def mark_counts(state: State, queue: QueueState, now: int) -> int | None:
         over = counters.update(totals_of(queue), now)
         if over is not None:
             _store_past_hour(state, queue, counters, over, now)
-        # the next job that ends comes to `record_minute` again, since `counters_due_ms` has passed
+        # `counters_due_ms` has passed, so the next job that ends schedules this function again.
         _mark_open_hour(queue, counters)
     return None
 

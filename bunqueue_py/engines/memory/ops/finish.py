@@ -178,8 +178,8 @@ def log_failure(
     attempt_row: AttemptRow | None,
     wait_ms: int | None = None,
 ) -> None:
-    """Logs the failure once the shard's lock is released. `wait_ms`: until the next attempt; `None`
-    if there is none."""
+    """Logs the failure once the shard's lock is released. `wait_ms` is the time until the next
+    attempt, or `None` if there is none."""
     attempt = None if attempt_row is None else (attempt_row.attempt, max_attempts(record))
     details = queue.name, record.name, record.id, attempt, failure, wait_ms
     queue.shard.after.append(partial(state.failures.failed, *details))
@@ -199,8 +199,8 @@ def remove_from_place(queue: QueueState, record: JobRecord, now: int) -> None:
 
 
 def drop_ttl(queue: QueueState, record: JobRecord) -> None:
-    """Counts the deadline for the job's ttl as stale. Call it only after the job has left its live
-    state: a sweep checks deadlines against the state, and would keep this one."""
+    """Counts the job's ttl deadline as stale. Call it only after the job's state has changed: the
+    count may start a sweep, which checks deadlines against the state and would keep this one."""
     if record.options.ttl_ms is not None and record.started_ms is None:
         queue.shard.deadlines.count_stale()
 
@@ -213,8 +213,8 @@ def delete_record(
     remember: bool,
     on_file: bool = False,
 ) -> None:
-    """Deletes the job from all indexes. `remember` leaves a tombstone of how a finished job ended;
-    otherwise its result is deleted too. `on_file`: the file keeps the job."""
+    """Deletes the job from all indexes. With `remember`, a finished job leaves a tombstone;
+    otherwise its result is deleted too. With `on_file`, the job stays in the file."""
     job_id, was, shard = record.id, record.state, queue.shard
     if on_file:
         leave_to_file(queue, record)

@@ -40,8 +40,8 @@ def cancel_reason(failure: Failure) -> str:
 
 
 def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
-    """The run has ended, but not because its handler returned: notifies its `Cancellation` and its
-    worker."""
+    """Tells the run's `Cancellation` and its worker that the run has ended, although its handler
+    has not returned."""
     if delivery is None:
         return
     cancellation = getattr(delivery, "cancellation", None)

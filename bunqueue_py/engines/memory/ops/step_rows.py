@@ -43,7 +43,8 @@ def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> 
     extras = record.need_extras()
     if extras.steps is None:
         extras.steps = JobSteps()
-    # the job's own row is written only if it changes, so that most steps are one statement
+    # A run that stores a step has made progress, so its earlier attempts and stalls are forgiven.
+    # The job's row is marked only if that changes it, so most steps are written in one statement.
     if by_run and (extras.step_state is None or extras.step_state.forgiven != record.attempts_made):
         extras.step_state, extras.stall_count = StepState(record.attempts_made), 0
         mark(record.queue, record)

@@ -124,7 +124,7 @@ def signal(
             is_awaited = row is not None and row is awaited_step(record)
             row = StepRow("signal", name, "done", now, value)
             check_room(state, record, row)
-            # first: if Ctrl-C comes in between, a job that is ready too early only waits again
+            # End the delay first. If Ctrl-C comes next, the job runs early and just waits again.
             if is_awaited and record.run_at_ms > now:
                 _end_delay(state, record, now)
             put_step(state, record, row, by_run=False)

@@ -68,7 +68,7 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             raise _unfinished(state, job_id, blocking=False)
         return _read_outcome(state, job_id, watcher)
     except GeneratorExit:
-        # collected with its loop, see `pull_async`
+        # The coroutine is garbage collected, maybe under this very lock; see `pull_async`.
         queue.shard.after.append(partial(_unwatch, queue, job_id, watcher))
         raise
     except BaseException:
@@ -146,8 +146,8 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
 
 
 def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
-    """Registers the watcher, or gives it the outcome at once if the job has ended. Returns `None`
-    if there is no such job."""
+    """Registers the watcher, or gives it the outcome at once if the job has ended. Returns the
+    job's queue, or `None` if the job is not in memory."""
     record = look_up(state, job_id)
     if record is None:
         return None
@@ -174,8 +174,8 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
 
 def _request_flush(state: State) -> None:
     """Makes workers report the outcomes that they hold back for a batch. If the heartbeat thread
-    has no pass scheduled there are none, and a pass that no thread runs would look like a frozen
-    process."""
+    has no pass scheduled, there are no such outcomes. Scheduling one then would be wrong: no thread
+    would run the pass, which would look like a frozen process."""
     if state.beat.due_ms < NEVER:
         state.beat.set(state.now())
 

@@ -148,7 +148,7 @@ def _set_lease(state: State, queue: QueueState, delivery: Delivery, duration_ms:
     shard = queue.shard
     due = state.now() + duration_ms
     if delivery.expires_ms is None and delivery.deadline_ms is not None:
-        # it had no lock: from now on the lease replaces the stall check
+        # The run had no lease until now. The new lease replaces its stall check.
         delivery.deadline_ms = None
         shard.deadlines.count_stale()
     delivery.lease_ms = duration_ms
@@ -237,7 +237,7 @@ def update_progress(
 
 
 def release_owner(state: State, owner: str, queue_name: str | None = None) -> int:
-    """In one queue, or in all. O(active jobs), in batches."""
+    """Requeues the owner's jobs in one queue, or in all. O(active jobs), in batches."""
     check_open(state)
     released = 0
     for queue in list(state.queues.values()):
@@ -294,7 +294,7 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
         require_present(state, record)
         if record.state in (COMPLETED, FAILED):
             return False
-        # a caller cannot know whether a job with steps is running or waiting just now
+        # A job with steps may be cancelled while it waits: a caller cannot know if it is running.
         if record.state != ACTIVE and not (record.extras and record.extras.steps):
             raise JobStateError(
                 f"job {job_id} does not run, so there is nothing to cancel; discard() ends a job "
@@ -355,8 +355,8 @@ def _cancellation_for(state: State, delivery: Delivery) -> Cancellation:
 
 
 def _reason_of_past_run(record: JobRecord, token: str) -> str:
-    """Why a run ended whose `Cancellation` is asked for only now. Only the reason of the latest one
-    is known."""
+    """The reason for a `Cancellation` that is requested after its run has ended. The real reason is
+    known only for the job's latest run."""
     extras = record.extras
     if (
         extras is None
@@ -411,14 +411,14 @@ def log_page(state: State, job_id: str, offset: int, limit: int) -> tuple[list[L
 
 
 def _delete_evicted_lines(state: State, gone: dict[str, int]) -> None:
-    """Deletes log lines from the file that had to make room. Each job's shard is locked for that,
-    so that no older mark can follow. Called without a lock."""
+    """Deletes the rows of evicted log lines. Takes the lock of each job's shard, so that no older
+    mark can follow the deletion. Called without a lock."""
     for job_id, lines in gone.items():
         record = state.index.get(job_id)
         if record is None:
             continue  # the job was deleted, with its rows
         queue = record.queue
         with queue.lock:
-            # the job may have written again since: its new lines replace the old rows
+            # If the job has logged new lines since, they have replaced the first rows, which stay.
             again = state.logs.page(job_id, 0, lines)[0]
             delete_log_lines(queue.shard, job_id, len(again), lines)
