@@ -316,7 +316,7 @@ def test_without_the_extra_the_error_says_how_to_install_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(sys.modules, "cronsim", None)
-    with pytest.raises(CronError, match=r"pip install bunqueue-py\[cron\]") as raised:
+    with pytest.raises(CronError, match=r"pip install 'bunqueue-py\[cron\]'") as raised:
         CronExpression("* * * * *")
     assert isinstance(raised.value, ImportError)
 

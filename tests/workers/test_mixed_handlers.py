@@ -94,6 +94,7 @@ def test_a_plain_function_past_its_timeout_occupies_its_slot_until_it_returns(qu
     assert job.refresh().failed_reason == "timeout"
 
 
+@pytest.mark.slow
 def test_close_releases_the_job_of_a_plain_function_that_does_not_return(queue: Queue) -> None:
     plain = Plain()
     worker = Worker(queue, {"plain": plain, "*": quick}, name="both").start()
