@@ -252,7 +252,7 @@ def test_a_close_that_can_write_no_file_says_what_the_journal_keeps(
     with pytest.raises(StorageError, match=fate):
         manager.close()
     disk.mend()
-    kept = data_in(path)
+    kept = sorted(data_in(path))  # `iter_jobs` has no fixed order once a job was requeued.
     assert kept == list(range(len(kept)))
     assert len(kept) == 3 if jobs == 3 else 3 < len(kept) < jobs
 
