@@ -1,15 +1,12 @@
 """The requests and notices between processes: their types, their names, and unknown operations."""
 
-import subprocess
-import sys
-
 import pytest
 
 from bunqueue_py import QueueManager, StorageError
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared import peer, protocol
 from bunqueue_py.engines.shared.protocol import Request
-from tests.support import ROOT
+from tests.support.type_errors import run_mypy
 
 PROGRAM = """
 from bunqueue_py.engines.operations import Operations
@@ -51,18 +48,8 @@ Request(Receiver.begin, "job")  # error
 
 @pytest.mark.slow
 def test_mypy_checks_the_sender_the_receiver_and_the_use_of_the_reply(tmp_path):
-    pytest.importorskip("mypy")
-    (tmp_path / "program.py").write_text(PROGRAM)
-    done = subprocess.run(
-        [sys.executable, "-m", "mypy", "--follow-imports=silent", str(tmp_path / "program.py")],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-    )
-    errors = [line for line in done.stdout.splitlines() if ": error: " in line]
-    assert {int(line.split(".py:")[1].split(":")[0]) for line in errors} == {
-        number for number, line in enumerate(PROGRAM.splitlines(), 1) if line.endswith("# error")
-    }
+    found, marked, output = run_mypy(PROGRAM, tmp_path)
+    assert set(found) == set(marked), output
 
 
 def test_no_two_requests_have_the_same_name():
