@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import os
 import shutil
 import sys
 from pathlib import Path
@@ -24,6 +25,8 @@ MARKS = {
     # Only the slow tests run with pydantic in CI.
     "models.sqlite": [pytest.mark.slow, NEEDS_PYDANTIC],
 }
+
+JOURNAL_SIZE = 2 << 20
 
 FILES = [
     pytest.param(folder, name, marks=MARKS.get(name, []))
@@ -46,6 +49,8 @@ def program_of(folder: Path) -> ModuleType:
 def copied(folder: Path, name: str, to: Path) -> Path:
     for file in folder.glob(f"{name}*"):
         shutil.copyfile(file, to / file.name)
+        if file.suffix == ".recent":  # A journal is stored without the zeros at its end.
+            os.truncate(to / file.name, JOURNAL_SIZE)
     return to / name
 
 

@@ -5,7 +5,7 @@ A folder here belongs to one release, named after it or its commit:
     released_<name>.py   a program that writes the files and tells what it finds in them; run with
                          that release installed, it makes the files and `stories.json`
     models_<name>.py     the part of that program that needs pydantic
-    *.sqlite*            the files, with their logs
+    *.sqlite*            the files, with their logs and journals
     stories.json         what the program told of them then
     docs/                the code of each page of README and docs of that release
     pages/               the code of pages that need a server; see the fixture `manual`
@@ -56,6 +56,18 @@ def test_a_file_from_a_release_keeps_its_contents_and_its_jobs_run(
 ) -> None:
     path = copied(folder, name, tmp_path)
     assert_same(program_of(folder).story(path), STORIES[folder][name])
+
+
+@pytest.mark.parametrize("path", sorted(HERE.glob("*/journal.sqlite")), ids=lambda p: p.parent.name)
+def test_the_last_calls_of_a_killed_release_are_only_in_its_journal(
+    path: Path, tmp_path: Path
+) -> None:
+    copy = copied(path.parent, path.name, tmp_path)
+    Path(f"{copy}.recent").unlink()
+    with QueueManager(copy, background=False) as manager:
+        assert list(manager.queues()) == ["early"]
+        jobs = {job.name: (job.state, job.data) for job in manager.iter_jobs("early")}
+    assert jobs == dict.fromkeys(("completes", "is removed", "is changed"), ("waiting", 0))
 
 
 def test_a_file_of_schema_version_1_is_copied_and_migrated(tmp_path: Path) -> None:

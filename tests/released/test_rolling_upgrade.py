@@ -21,9 +21,12 @@ from tests.engines.postgres import tools
 from tests.support.old_releases import export_release
 from tests.support.waiting import TIMEOUT, until
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix]  # that release shares no file on Windows
+pytestmark = [pytest.mark.slow, pytest.mark.posix]  # 0dd773a shares no file on Windows
 
+#: A release with another protocol and other schemas than today's.
 RELEASE = "0dd773a"
+#: A release whose processes share a file with today's.
+LAST_RELEASE = "dc4b5b0"
 PROGRAM = """
 import sys
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
@@ -58,6 +61,11 @@ url, run = tools.url, tools.run
 @pytest.fixture(scope="module")
 def old_package(tmp_path_factory):
     return export_release(RELEASE, tmp_path_factory.mktemp("release"))
+
+
+@pytest.fixture(scope="module")
+def last_package(tmp_path_factory):
+    return export_release(LAST_RELEASE, tmp_path_factory.mktemp("release"))
 
 
 @contextmanager
@@ -131,6 +139,29 @@ def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_pac
     command = [sys.executable, "-c", PROGRAM, os.fspath(path)]
     done = subprocess.run(command, cwd=old_package, capture_output=True, text=True, timeout=TIMEOUT)
     assert ("SchemaVersionError" in done.stderr, path.read_bytes()) == (True, before)
+
+
+def test_the_last_release_and_this_one_share_a_file_and_take_it_over(last_package, tmp_path):
+    path = tmp_path / "jobs.db"
+    with old_process(last_package, path) as (owner, _), QueueManager(path, share=True) as manager:
+        add(owner, "from the old owner")
+        manager.push("q", "to the old owner")
+        held = manager.pull("q")
+        owner.kill()
+        assert manager.ack(held).applied
+        with old_process(last_package, path) as (connected, first_line):
+            assert first_line == "open"
+            add(connected, "to the new owner")
+            manager.close()
+            add(connected, "after the rollback")
+            connected.communicate()
+    with QueueManager(path) as manager:
+        assert {job.data: job.state for job in manager.iter_jobs("q")} == {
+            "from the old owner": "completed",
+            "to the old owner": "waiting",
+            "to the new owner": "waiting",
+            "after the rollback": "waiting",
+        }
 
 
 def ask(process):

@@ -19,8 +19,13 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
 
+LEVELS = {"0dd773a": (1, 0), "bc663f1": (2, 0), "dc4b5b0": (2, 3)}
+OLDER_DUMPS = [
+    dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT
+]
 
-@pytest.fixture(params=sorted(HERE.glob("*/postgres.sql")), ids=lambda dump: dump.parent.name)
+
+@pytest.fixture(params=OLDER_DUMPS, ids=lambda dump: dump.parent.name)
 def old(request, address, sql, schema, monkeypatch):
     """Runs a query on a release's dump, which is where the commands look."""
     own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
@@ -78,9 +83,11 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
 
 def test_upgrade_changes_the_schema_and_no_job(run, old):
     rows = "select array_agg((id, state, run_at_ms)::text order by id) from bunqueue.job"
-    before, version = old(rows), old("select version from bunqueue.bunqueue_schema")
+    before = old(rows)
+    stored = old("select to_json(s) from bunqueue.bunqueue_schema s")
+    level = {"version": stored["version"], "revision": stored.get("revision", 0)}
     code, out, _ = run("upgrade", "--json")
-    levels = {"from": {"version": version, "revision": 0}, "to": CURRENT._asdict()}
+    levels = {"from": level, "to": CURRENT._asdict()}
     assert (code, json.loads(out)) == (0, {"upgraded": True, **levels, "backup": None})
     assert old(rows) == before
     code, _, err = run("upgrade")

@@ -1,0 +1,18 @@
+from bunqueue_py import Queue, QueueManager
+
+manager = QueueManager()
+mail = Queue("mail", manager)
+mail.add("welcome", "bob")
+
+while (job := manager.pull(mail)) is not None:
+    try:
+        result = f"sent to {job.data}"
+    except Exception as error:
+        manager.fail(job, error)
+    else:
+        manager.ack(job, result)
+
+mail.add_bulk([("a", 1), ("b", 2)])
+manager.pull_batch(mail, 2, owner="importer")
+assert manager.release_owner("importer") == 2
+manager.close()
