@@ -135,6 +135,7 @@ nav:
           - internals/decisions/job-order.md
           - internals/decisions/journal.md
           - internals/decisions/json-format.md
+          - internals/decisions/keeper.md
           - internals/decisions/memory-first.md
           - internals/decisions/observing.md
           - internals/decisions/one-engine-one-path.md

@@ -46,6 +46,7 @@ LAYERS = [
     "engines.runtime  engines.__init__",
     "job  config  storage",
     "model",
+    "_util.service_start",
     "serializers  _util.sync",
     "clock",
     "_util+errors",  # they import each other: errors check their arguments

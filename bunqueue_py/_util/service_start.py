@@ -1,0 +1,32 @@
+"""Whether a command that runs workers is starting. Shared files that it opens get a keeper."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from bunqueue_py._util.sync import in_multiprocessing_child
+
+#: `None` until a command has begun
+_is_starting: bool | None = None
+
+
+@contextmanager
+def starting_service() -> Iterator[None]:
+    """Put this around the import of the application, and end it before handlers run. Otherwise a
+    handler that opens a manager for each job would start a keeper each time."""
+    global _is_starting
+    _is_starting = True
+    try:
+        yield
+    finally:
+        _is_starting = False
+
+
+def is_starting_service() -> bool:
+    if _is_starting is not None:
+        return _is_starting
+    # Django imports the project's apps, which may open a manager, before it loads our command.
+    is_our_command = sys.argv[1:2] == ["bunqueue"] and "django.core.management" in sys.modules
+    return is_our_command and not in_multiprocessing_child()

@@ -1,0 +1,147 @@
+"""`Parent`: the parent as its keeper sees it, and the stand-ins for the application's code."""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import count
+from queue import Empty, SimpleQueue
+from typing import IO, Any
+
+from bunqueue_py._util import logs
+from bunqueue_py._util.sync import spawn
+from bunqueue_py.clock import SystemIds, elapsed
+from bunqueue_py.engines.shared.keeper import messages
+from bunqueue_py.model.timing import DEFAULT_BACKOFF
+
+BACKOFF_S = 1.0
+"""If the parent is silent for this long, the default back-off replaces a custom one. The keeper's
+maintenance tasks wait meanwhile."""
+MAX_UNSENT = 10_000
+"""How many log records may wait for a frozen parent. Later ones are dropped."""
+_POLL_S = 0.05
+_PLAIN = (str, int, float, bool, type(None))
+
+
+class Parent:
+    """Reads the parent's messages, and sends it the keeper's. Neither ever blocks the caller."""
+
+    def __init__(self, incoming: Iterator[Any], pipe: IO[bytes]) -> None:
+        self.heard_at: float = elapsed.monotonic()
+        #: set when the parent has asked the keeper to close, or has died
+        self.is_done = threading.Event()
+        self.close_timeout_s: float | None = None
+        self._is_dead = False
+        self._parent_id = os.getppid()
+        self._pipe = pipe
+        self._unsent: SimpleQueue[object] = SimpleQueue()
+        self._numbers = count()
+        self._answers: dict[int, SimpleQueue[Any]] = {}
+        spawn("from-parent", lambda: self._read(incoming))
+        self._sender = spawn("to-parent", self._send)
+
+    def has_died(self) -> bool:
+        # A child that was forked without Python's hooks keeps the pipes open, so the end of the
+        # pipe is not the only sign. On Windows the id never changes, and nothing forks.
+        if os.getppid() != self._parent_id:
+            self._note_death()
+        return self._is_dead
+
+    def _note_death(self) -> None:
+        self._is_dead = True
+        self.is_done.set()
+
+    def send(self, message: object) -> None:
+        if not isinstance(message, messages.Logged) or self._unsent.qsize() < MAX_UNSENT:
+            self._unsent.put(message)
+
+    def flush(self) -> None:
+        """Waits until all messages are sent. Nothing can be sent afterwards."""
+        self._unsent.put(None)
+        self._sender.join()
+
+    def ask(
+        self, subject: messages.DecodeResult | messages.CallBackoff, silence_s: float, default: Any
+    ) -> Any:
+        """Returns the answer, or `default` if the parent is dead or silent for `silence_s`."""
+        number = next(self._numbers)
+        answers = self._answers[number] = SimpleQueue[Any]()
+        self.send(messages.Question(number, subject))
+        try:
+            while not self.has_died() and elapsed.monotonic() - self.heard_at < silence_s:
+                with suppress(Empty):
+                    return answers.get(timeout=_POLL_S)
+            return default
+        finally:
+            del self._answers[number]
+
+    def call_backoff(self, path: str, retry: int, error: BaseException | str) -> Any:
+        """See `ByPath.call_elsewhere`. A back-off is the only function that an owner calls."""
+        default = DEFAULT_BACKOFF.wait_ms(retry, error, SystemIds().random) / 1000
+        return self.ask(messages.CallBackoff(path, retry, str(error)), BACKOFF_S, default)
+
+    def _read(self, incoming: Iterator[Any]) -> None:
+        for message in incoming:
+            self.heard_at = elapsed.monotonic()
+            match message:
+                case messages.Answer():
+                    if answers := self._answers.get(message.number):
+                        answers.put(message.value)
+                case messages.Close():
+                    self.close_timeout_s = message.timeout_s
+                    self.is_done.set()
+        self._note_death()
+
+    def _send(self) -> None:
+        while (message := self._unsent.get()) is not None:
+            if not self.has_died():
+                with suppress(OSError):
+                    messages.send(self._pipe, message)
+                    continue
+            if isinstance(message, messages.Logged):
+                _print_warning(logging.makeLogRecord(message.attributes))
+
+
+def _print_warning(record: logging.LogRecord) -> None:
+    if record.levelno >= logging.WARNING and sys.stderr is not None:
+        with suppress(OSError):
+            print(logs.Formatter().format(record), file=sys.stderr, flush=True)
+
+
+class ParentsLog(logging.Handler):
+    """Sends the keeper's log records to the parent, where the application's handlers get them."""
+
+    def __init__(self, parent: Parent) -> None:
+        super().__init__()
+        self._parent = parent
+
+    def emit(self, record: logging.LogRecord) -> None:
+        attributes = {name: value for name, value in vars(record).items() if type(value) in _PLAIN}
+        attributes["msg"] = record.getMessage()
+        # Sentry groups records by their template, so keep the template if possible.
+        if isinstance(record.args, tuple) and all(type(each) in _PLAIN for each in record.args):
+            attributes.update(msg=str(record.msg), args=record.args)
+        if record.exc_info:
+            attributes["exc_text"] = logging.Formatter().formatException(record.exc_info)
+        self._parent.send(messages.Logged(attributes))
+
+
+class ParentsSerializer:
+    """Stands in for the application's serializer. Connected processes encode and decode their own
+    values, so the keeper needs only the name, and a job's result for a webhook."""
+
+    def __init__(self, parent: Parent, name: str) -> None:
+        self._parent = parent
+        self.name = name
+
+    def loads(self, data: bytes) -> Any:
+        # JSON cannot hold NaN, so without an answer the webhook says `dataOmitted`.
+        return self._parent.ask(messages.DecodeResult(data), math.inf, math.nan)
+
+    def dumps(self, value: Any) -> bytes:
+        raise AssertionError("a keeper encodes no values")

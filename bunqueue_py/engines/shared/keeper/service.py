@@ -1,0 +1,130 @@
+"""What a keeper does: it opens the file, serves until its parent is done, and closes the file."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import IO, cast
+
+from bunqueue_py._util.sync import spawn
+from bunqueue_py.clock import SystemClock, SystemIds, elapsed
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.shared.keeper import messages
+from bunqueue_py.engines.shared.keeper.parent import Parent, ParentsLog, ParentsSerializer
+from bunqueue_py.engines.shared.sharing import BeforeRecovery, Sharing, SharingManager
+from bunqueue_py.model.import_path import ByPath
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+
+_log = logging.getLogger("bunqueue_py.share")
+
+EXIT_S = 4.0
+"""How long a keeper that is no longer needed may take to exit. After that it exits without closing
+the file, which is as safe as a kill."""
+DISCONNECT_S = 1.0
+"""How long a closing keeper waits for the end of its parent's connections."""
+ORPHAN_CLOSE_S = 2.0
+"""The timeout of the close after the parent's death."""
+
+
+def serve(from_parent: IO[bytes], to_parent: IO[bytes]) -> None:
+    """Returns when the keeper should exit."""
+    messages.write_all(to_parent, messages.FIRST_LINE)
+    incoming = messages.received(from_parent)
+    order = next(incoming, None)
+    if order is None:
+        return
+    parent = Parent(incoming, to_parent)
+    logging.basicConfig(level=logging.DEBUG, handlers=[ParentsLog(parent)])
+    ByPath.call_elsewhere = parent.call_backoff
+    service = Service(parent, order)
+    # The work has its own thread, so that this one can give up on a large file or a hanging disk.
+    work = spawn("keeper", service.run)
+    while work.is_alive():
+        work.join(messages.PULSE_S)
+        if parent.has_died() or (parent.is_done.is_set() and not service.is_open):
+            work.join(EXIT_S - messages.PULSE_S)
+            if parent.has_died() or not service.is_open:
+                return
+
+
+class Service:
+    """Takes the place of a `QueueManager` in the keeper. It has no workers and no listeners."""
+
+    def __init__(self, parent: Parent, order: messages.Open) -> None:
+        self._parent = parent
+        self._order = order
+        self._clock = SystemClock()
+        self.is_open = False
+
+    def run(self) -> None:
+        try:
+            sharing = self._open()
+        except Exception as error:  # The parent then opens the file, and so gets the real error.
+            self._parent.send(messages.CannotOpen(str(error)))
+        else:
+            self.is_open = True
+            self._parent.send(messages.Opened())
+            self._watch_parent(sharing)
+            self._close(sharing)
+        self._parent.flush()
+
+    def _open(self) -> Sharing:
+        order = self._order
+        serializer = ParentsSerializer(self._parent, order.serializer_name)
+        config = ManagerConfig(serializer=serializer, **order.config)
+        storage = SqliteStorage(order.path)
+        storage._settings = order.settings
+        sharing = Sharing(
+            cast(SharingManager, self),
+            storage,
+            True,
+            config,
+            self._clock,
+            partial(self._open_file, config, storage),
+            parent=order.parent,
+        )
+        sharing.find_engine(creates=order.settings.creates).open()
+        sharing.opened()
+        return sharing
+
+    def _open_file(
+        self, config: ManagerConfig, storage: SqliteStorage, before_recovery: BeforeRecovery
+    ) -> MemoryEngine:
+        return MemoryEngine(
+            self, config, self._clock, SystemIds(), storage, before_recovery=before_recovery
+        )
+
+    def _switch_engine(self, engine: Engine) -> None:
+        """Called when the keeper has taken the file over. It has nothing to move to the engine."""
+
+    def _watch_parent(self, sharing: Sharing) -> None:
+        """Waits until the parent is done. While the parent is frozen, for example by a handler that
+        keeps the GIL, its locks do not run down, just as they would not if it owned the file."""
+        parent = self._parent
+        extended_until = 0.0
+        while not parent.is_done.wait(messages.PULSE_S):
+            now = elapsed.monotonic()
+            if now - parent.heard_at > 2 * messages.PULSE_S:
+                frozen_ms = round((now - max(parent.heard_at, extended_until)) * 1000)
+                for peer in sharing.peers_of_parent():
+                    peer.extend_locks(frozen_ms)
+                extended_until = now
+
+    def _close(self, sharing: Sharing) -> None:
+        # The runs of a dead parent must count as lost before the close requeues all other runs.
+        # The next owner would also wait for a report from a parent that is still connected.
+        until = elapsed.monotonic() + DISCONNECT_S
+        for peer in sharing.peers_of_parent():
+            peer.has_exited.wait(until - elapsed.monotonic())
+        has_died = self._parent.has_died()
+        timeout_s = ORPHAN_CLOSE_S if has_died else self._parent.close_timeout_s
+        deadline = None
+        if timeout_s is not None:
+            deadline = self._clock.timeline_ms() + round(timeout_s * 1000)
+        sharing.begin_to_close()
+        in_time, problem = sharing.close(deadline)
+        if problem is not None and self._parent.has_died():
+            _log.error("%s", problem)
+        self._parent.send(messages.Closed(in_time, problem))

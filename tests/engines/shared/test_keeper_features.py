@@ -1,0 +1,168 @@
+"""What needs the application's code works although the keeper has none of that code."""
+
+import json
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import (
+    Backoff,
+    JobFailedError,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    Worker,
+)
+from tests.engines.shared.keepers import service, write_app
+from tests.engines.shared.programs import program
+from tests.support.waiting import TIMEOUT, until
+from tests.support.webhook_server import HookServer
+
+pytestmark = pytest.mark.slow
+
+FILE = Path("jobs.db")
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
+
+
+def broken(job):
+    raise ValueError("the bank does not answer")
+
+
+def test_the_keepers_log_records_reach_the_applications_handlers_with_their_templates(caplog):
+    with QueueManager(FILE, share=True) as manager:
+        keeper = manager.health().owner
+        queue = Queue("q", manager)
+        with Worker(queue, broken), pytest.raises(JobFailedError):
+            (job := queue.add("charge", attempts=1)).result(TIMEOUT)
+    (record,) = caplog.records
+    assert (record.name, record.levelname, record.process) == ("bunqueue_py.jobs", "ERROR", keeper)
+    assert (record.queue, record.job_id) == ("q", job.id)
+    assert job.id not in record.msg
+    assert "in broken" in record.getMessage()
+
+
+class Reversed:
+    name = "reversed"
+
+    def dumps(self, value):
+        return json.dumps(value).encode()[::-1]
+
+    def loads(self, data):
+        return json.loads(data[::-1])
+
+
+def test_a_webhook_shows_a_result_that_only_the_applications_serializer_can_decode():
+    config = ManagerConfig(serializer=Reversed(), allow_private_webhooks=True)
+    with HookServer() as server, QueueManager(FILE, share=True, config=config) as manager:
+        manager.webhooks.add(server.url("/ok"), "job.completed")
+        for number, result in enumerate([{"total": 7}, "x" * 1_000_000], 1):
+            manager.push("q")
+            manager.ack(manager.pull("q"), result)
+            until(lambda number=number: len(server.requests) == number, "the webhook was sent")
+    small, large = (json.loads(request.body) for request in server.requests)
+    assert small["data"] == {"total": 7}
+    assert large["dataOmitted"]
+
+
+def an_hour_for_each_letter(retry, error):
+    if "unknown" in error:
+        raise LookupError("no rule")
+    return 3600 * retry * len(error)
+
+
+def test_the_parent_calls_a_custom_backoff_for_its_keeper(caplog):
+    with QueueManager(FILE, share=True) as manager:
+        waits = []
+        for error in ("busy", "unknown"):
+            job = manager.push("q", backoff=Backoff.custom(an_hour_for_each_letter))
+            manager.fail(job.id, error, token=manager.pull("q").token)
+            waits.append(round((job.refresh().run_at - manager.now).total_seconds() / 3600))
+    assert waits == [4, 0]
+    (logged,) = (record for record in caplog.records if record.exc_info)
+    assert isinstance(logged.exc_info[1], LookupError)
+
+
+def test_the_keeper_takes_jobs_from_an_outbox_and_has_the_parents_settings():
+    config = ManagerConfig(max_timeline=1, measure_times=True)
+    with (
+        QueueManager(FILE, share=True, config=config) as manager,
+        closing(sqlite3.connect("shop.db")) as shop,
+    ):
+        with shop, manager.joining(shop):
+            manager.push("q", 7)
+        job = manager.pull("q", timeout=TIMEOUT)
+        assert job.data == 7
+        assert len(job.refresh().timeline) == 1
+        assert "pull" in manager.stats().times
+
+
+HOG = """
+def later(retry, error):
+    return 3600
+
+manager = QueueManager("jobs.db", share=True)
+
+def hog(job):
+    open("begun", "w").close()
+    keep_the_gil(2.5)
+    return "done"
+
+tasks = Worker("q", hog, manager=manager, lock_duration=1.5)
+"""
+
+
+def test_calls_are_answered_while_a_handler_keeps_the_gil_and_its_lock():
+    write_app(HOG)
+    with service(), QueueManager(FILE, share="join") as manager:
+        job = manager.push("q", attempts=1)
+        until(Path("begun").exists, "the handler runs")
+        assert job.refresh().state == "active"
+        assert job.result(TIMEOUT) == "done"
+
+
+def test_a_timeout_ends_a_run_whose_handler_keeps_the_gil(monkeypatch):
+    write_app(HOG.replace("2.5", str(TIMEOUT * 2)))
+    monkeypatch.syspath_prepend(Path.cwd())
+    with service(), QueueManager(FILE, share="join") as manager:
+        job = manager.push("q", timeout=0.2, backoff=Backoff.custom(an_hour_for_each_letter))
+        until(lambda: job.refresh().failed_attempts, "the run has timed out")
+        assert job.failed_attempts[0].reason == "timeout"
+        # The frozen parent cannot call the custom back-off, so the default applies.
+        assert job.run_at is None or (job.run_at - manager.now).total_seconds() < 60
+
+
+FULL_DISK = """
+import resource
+resource.setrlimit(resource.RLIMIT_FSIZE, (6_000_000, 6_000_000))
+manager = QueueManager(SqliteStorage(path, unflushed_dir="."), share=True)
+try:
+    while True:
+        say(manager.push("q", "x" * 100_000, durable=True).id)
+except StorageError:
+    say("full")
+try:
+    manager.close()
+except StorageError as error:
+    say(type(error).__name__, error.accepted, ".unflushed" in str(error))
+"""
+
+
+@pytest.mark.posix
+def test_closing_on_a_full_disk_raises_the_same_error_as_in_an_owner(monkeypatch):
+    endings = []
+    for keeper in "01":
+        path = Path(f"{keeper}.db")
+        with program(path, FULL_DISK, BUNQUEUE_KEEPER=keeper) as adder:
+            ids = list(iter(adder.read, "full"))
+            endings.append(adder.read())
+        with QueueManager(path) as manager:
+            assert all(map(manager.get_job, ids))
+    assert endings[0].endswith("True")
+    assert endings[1] == endings[0]
