@@ -192,7 +192,7 @@ def test_a_worker_that_leaves_before_it_was_reported_is_never_reported(
     assert ("worker_saturated", worker_id) not in manager._engine.checks._since
 
 
-@pytest.mark.differs_on("shared", "Metrics", reason="the owner sees only its own listeners")
+@pytest.mark.differs_on("shared", "Metrics", reason="only the owner publishes health events")
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_a_listener_that_falls_behind_is_reported(
     manager: QueueManager, clock: VirtualClock, received: list[JobEvent]

@@ -810,7 +810,6 @@ def waiting_for_the_queue(queue: Queue, job: Job) -> Any:
     return queue.wait_until_empty(timeout=0.01)
 
 
-@pytest.mark.differs_on("shared", "Deadlock warnings", reason="the owner cannot see who waits")
 @pytest.mark.parametrize(
     ("wait", "why"),
     [
@@ -871,7 +870,6 @@ def test_a_handler_may_wait_if_its_worker_has_a_free_slot(
     assert caplog.messages == []
 
 
-@pytest.mark.differs_on("shared", "Deadlock warnings", reason="the owner cannot see who waits")
 def test_a_wait_that_blocks_the_loop_of_the_worker_raises_at_once(
     manager: QueueManager, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -895,7 +893,6 @@ def test_a_wait_that_blocks_the_loop_of_the_worker_raises_at_once(
     assert "await the job, or hand the call to asyncio.to_thread()" in text
 
 
-@pytest.mark.differs_on("shared", "Deadlock warnings", reason="the owner cannot see who waits")
 def test_a_coroutine_handler_that_waits_for_its_own_slot_gets_an_error_at_once(
     manager: QueueManager, caplog: pytest.LogCaptureFixture
 ) -> None:

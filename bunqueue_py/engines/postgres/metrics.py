@@ -67,7 +67,7 @@ def manager_stats(engine: PostgresEngine) -> ManagerStats:
         times={name: latency_of(each) for name, each in engine.runs.distributions().items()},
         storage=StorageStats(0.0, 0, db.commits, 0, 0, None),
         memory=dict.fromkeys(_COLLECTIONS, 0) | {"workers": len(engine.context.workers)} | hooks[0],
-        listeners=listener_stats(engine.context),
+        listeners=listener_stats(engine.context.events),
     )
 
 

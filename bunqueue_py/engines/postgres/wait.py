@@ -157,7 +157,7 @@ class _OutcomeWait:
     def __init__(self, engine: PostgresEngine, job_id: str, *, blocking: bool) -> None:
         self._engine = engine
         self._job_id = job_id
-        self._caller = explain.Caller.here(engine.context, blocking=blocking)
+        self._caller = explain.Caller.here(engine.context.manager, blocking=blocking)
         self._has_existed = False
 
     def poll(self) -> tuple[Any, int | None]:
@@ -220,7 +220,7 @@ def wait_until_empty(engine: PostgresEngine, queue: str, timeout_ms: int | None)
 
     if _bounded(engine, poll, Waiter(), began + timeout_ms if timeout_ms else None)()[0]:
         return
-    caller = explain.Caller.here(engine.context, blocking=True)
+    caller = explain.Caller.here(engine.context.manager, blocking=True)
     held_up = reasons.held_up(engine, caller, queue, None)
     _warn(engine, held_up)
     if _wait(engine, poll, ("empty", queue), Waiter(), timeout_ms):

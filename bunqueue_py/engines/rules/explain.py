@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from bunqueue_py._util.display import counted, time_span
 from bunqueue_py._util.sync import running_loop
-from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord, links_of, max_attempts
@@ -75,9 +74,9 @@ class Caller(NamedTuple):
     loop: object | None
 
     @classmethod
-    def here(cls, context: Context, *, blocking: bool) -> Caller:
+    def here(cls, manager: object, *, blocking: bool) -> Caller:
         job, loop = current_snapshot(), running_loop() if blocking else None
-        return cls(job if job is not None and job._manager is context.manager else None, loop)
+        return cls(job if job is not None and job._manager is manager else None, loop)
 
     def holds_up(
         self,

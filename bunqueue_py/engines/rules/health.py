@@ -10,6 +10,7 @@ from bunqueue_py._util.durations import optional_datetime
 from bunqueue_py.engines.runtime.alarms import DueTime, TaskStats
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
+from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import (
     HealthReport,
     OverdueHandler,
@@ -91,17 +92,21 @@ def report_from(
         "has ended"
         for one in late
     ]
-    bound = context.config.listener_backlog_alarm
-    problems += [
-        f"listener {mailbox.name!r} is {mailbox.backlog:,} events behind"
-        for mailbox in context.events.buffers()
-        if mailbox.backlog > bound
-    ]
+    problems += late_listeners(context.events.buffers(), context.config.listener_backlog_alarm)
     # the checks may have found the same problem
     problems += [text for text in known if text not in problems]
     return HealthReport(
         not problems, tuple(problems), tasks, storage, tuple(workers), late, behind_ms / 1000
     )
+
+
+def late_listeners(buffers: Iterable[Inbox], bound: int) -> list[str]:
+    """A problem for each buffer that has more than `bound` undelivered events."""
+    return [
+        f"listener {buffer.name!r} is {buffer.backlog:,} events behind"
+        for buffer in buffers
+        if buffer.backlog > bound
+    ]
 
 
 def _task_health(stats: TaskStats) -> TaskHealth:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.engines.runtime.diagnostics import RunTimes
+from bunqueue_py.engines.runtime.subscriptions import Subscriptions
 from bunqueue_py.model.figures import (
     Distribution,
     Latency,
@@ -23,13 +24,15 @@ RATE_WEIGHT = 0.3
 """The weight of the last second in the moving average of a throughput."""
 
 COUNTED = tuple(JobCounts.__dataclass_fields__)
+NO_LISTENERS = ListenerStats()
 
 
-def listener_stats(context: Context) -> ListenerStats:
-    each = tuple(
-        ListenerBuffer(box.name, box.backlog, box.lost) for box in context.events.buffers()
-    )
-    return ListenerStats(len(each), sum(one.backlog for one in each), context.events.lost, each)
+def listener_stats(events: Subscriptions, others: ListenerStats = NO_LISTENERS) -> ListenerStats:
+    """The listeners of this process, added to `others`."""
+    own = (ListenerBuffer(box.name, box.backlog, box.lost) for box in events.buffers())
+    each = (*others.each, *own)
+    backlog = sum(one.backlog for one in each)
+    return ListenerStats(len(each), backlog, others.lost + events.lost, each)
 
 
 def latency_of(times: Distribution) -> Latency:

@@ -2,6 +2,7 @@
 
 import json
 import sqlite3
+import threading
 from contextlib import closing
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.engines.shared.keepers import service, write_app
-from tests.engines.shared.programs import program
+from tests.engines.shared.programs import problems, program
 from tests.support.waiting import TIMEOUT, until
 from tests.support.webhook_server import HookServer
 
@@ -103,10 +104,21 @@ def test_the_keeper_takes_jobs_from_an_outbox_and_has_the_parents_settings():
         assert "pull" in manager.stats().times
 
 
-HOG = """
-def later(retry, error):
-    return 3600
+def test_health_and_metrics_cover_the_listeners_of_the_keepers_parent():
+    with QueueManager(FILE, share=True, config=ManagerConfig(listener_backlog_alarm=2)) as manager:
+        gate = threading.Event()
+        manager.events.subscribe(lambda event: gate.wait(TIMEOUT), types="pushed")
+        for _ in range(5):
+            manager.push("q")
+        try:
+            until(lambda: "4 events behind" in problems(manager), "the listener is reported")
+            assert manager.stats().listeners.backlog == 4
+            assert "bunqueue_listener_backlog 4" in manager.metrics.render_prometheus()
+        finally:
+            gate.set()
 
+
+HOG = """
 manager = QueueManager("jobs.db", share=True)
 
 def hog(job):
@@ -127,9 +139,8 @@ def test_calls_are_answered_while_a_handler_keeps_the_gil_and_its_lock():
         assert job.result(TIMEOUT) == "done"
 
 
-def test_a_timeout_ends_a_run_whose_handler_keeps_the_gil(monkeypatch):
+def test_a_timeout_ends_a_run_whose_handler_keeps_the_gil():
     write_app(HOG.replace("2.5", str(TIMEOUT * 2)))
-    monkeypatch.syspath_prepend(Path.cwd())
     with service(), QueueManager(FILE, share="join") as manager:
         job = manager.push("q", timeout=0.2, backoff=Backoff.custom(an_hour_for_each_letter))
         until(lambda: job.refresh().failed_attempts, "the run has timed out")
@@ -155,7 +166,7 @@ except StorageError as error:
 
 
 @pytest.mark.posix
-def test_closing_on_a_full_disk_raises_the_same_error_as_in_an_owner(monkeypatch):
+def test_closing_on_a_full_disk_raises_the_same_error_as_in_an_owner():
     endings = []
     for keeper in "01":
         path = Path(f"{keeper}.db")

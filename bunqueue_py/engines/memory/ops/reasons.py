@@ -73,7 +73,7 @@ def held_up_by_caller(
     state: State, queue: QueueState, record: JobRecord | None, *, blocking: bool
 ) -> str | None:
     """See `Caller.holds_up`."""
-    caller = explain.Caller.here(state, blocking=blocking)
+    caller = explain.Caller.here(state.manager, blocking=blocking)
     if not any(caller):
         return None
     callers_record = None if caller.job is None else state.index.get(caller.job._id)
