@@ -166,6 +166,16 @@ def test_a_keeper_is_followed_by_one_keeper():
             assert job.result(TIMEOUT) == 7
 
 
+def test_a_process_that_starts_between_two_keepers_starts_a_keeper_too():
+    with program(FILE, OWNER + "; manager.close()", BUNQUEUE_KEEPER="1") as first:
+        assert first.read() == "open"
+        with QueueManager(FILE, share="join"):
+            first.go_on()
+            assert first.process.wait(TIMEOUT) == 0
+            with QueueManager(FILE, share=True) as newcomer:
+                assert newcomer.health().owner != os.getpid()
+
+
 def test_the_keeper_of_run_stands_by_and_takes_over():
     with program(FILE, OWNER) as web:
         assert web.read() == "open"

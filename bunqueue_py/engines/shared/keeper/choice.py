@@ -11,7 +11,7 @@ from bunqueue_py.clock import Clock, SystemClock, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.shared.keeper.child import Keeper, warn_of_no_keeper
 from bunqueue_py.errors import StorageError, ValidationError
-from bunqueue_py.storage.sqlite.ownership import SideLock, is_locked
+from bunqueue_py.storage.sqlite.ownership import SideLock, is_locked, read_owner
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 KEEPER = "BUNQUEUE_KEEPER"
@@ -80,11 +80,15 @@ class KeeperChoice:
         if self._is_allowed and is_starting_service():
             self._start(SideLock.take(f"{self._path}.keeper"))
 
-    def note_owner(self, *, is_keeper: bool) -> None:
+    def note_connection(self) -> None:
+        """Called when the manager has connected to an owner."""
+        self._follow_keeper()
+        self._waits_since = None
+
+    def _follow_keeper(self) -> None:
         """A keeper is followed by a keeper. Otherwise a restart of the worker would leave the file
         to a web process, which would keep it until its own exit."""
-        self._is_wanted = self._is_wanted or is_keeper
-        self._waits_since = None
+        self._is_wanted = self._is_wanted or read_owner(f"{self._path}.lock").is_keeper
 
     def stop_starting(self) -> None:
         """A manager that is closing needs the file only for a moment, and so starts no keeper."""
@@ -94,6 +98,7 @@ class KeeperChoice:
         """Whether this process must not open the file now. Starts a keeper if one is due."""
         if self._keeper is not None and self._keeper.is_alive:
             return True
+        self._follow_keeper()
         will_start = self._is_allowed and self._is_wanted and not self._has_tried
         lock_path = f"{self._path}.keeper"
         if not will_start:

@@ -15,6 +15,7 @@ from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.engines.shared.keeper.parent import Parent, ParentsLog, ParentsSerializer
 from bunqueue_py.engines.shared.sharing import BeforeRecovery, Sharing, SharingManager
 from bunqueue_py.model.import_path import ByPath
+from bunqueue_py.storage.sqlite import ownership
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 _log = logging.getLogger("bunqueue_py.share")
@@ -37,6 +38,7 @@ def serve(from_parent: IO[bytes], to_parent: IO[bytes]) -> None:
         return
     parent = Parent(incoming, to_parent)
     logging.basicConfig(level=logging.DEBUG, handlers=[ParentsLog(parent)])
+    ownership.is_keeper = True
     ByPath.call_elsewhere = parent.call_backoff
     service = Service(parent, order)
     # The work has its own thread, so that this one can give up on a large file or a hanging disk.
