@@ -1,4 +1,4 @@
-"""Real processes of the last release run beside today's on one PostgreSQL schema, through an
+"""Real processes of two releases run beside today's on one PostgreSQL schema, through an
 upgrade and through a rollback of the code. Their ledger must show no refused add, no lost job, and
 no job or step that ran twice.
 
@@ -26,8 +26,10 @@ from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-RELEASE = "bc663f1"
-RELEASED_LEVEL = (2, 0)
+#: The oldest release whose processes can run beside today's, and the last release.
+RELEASES = {"old": "bc663f1", "last": "dc4b5b0"}
+OLD_LEVEL = (2, 0)
+LAST_LEVEL = (2, 3)
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
 ORDERS = 12 if os.environ.get("BUNQUEUE_SLOW") == "short" else 100
@@ -38,8 +40,11 @@ url = tools.url
 
 
 @pytest.fixture(scope="module")
-def old_package(tmp_path_factory):
-    return export_release(RELEASE, tmp_path_factory.mktemp("release"))
+def packages(tmp_path_factory):
+    return {
+        name: export_release(commit, tmp_path_factory.mktemp("release"))
+        for name, commit in RELEASES.items()
+    }
 
 
 def open_with(package, url):
@@ -161,13 +166,13 @@ class Shop:
 
 
 @pytest.fixture
-def shop(old_package, address, url, schema, role, sql):
-    """The last release has created the schema. Processes use a role that does not own it."""
+def shop(packages, address, url, schema, role, sql):
+    """The old release has created the schema. Processes use a role that does not own it."""
     pytest.importorskip("pydantic")
-    open_with(old_package, url)
+    open_with(packages["old"], url)
     grant_as_in_the_manual(sql, schema, role)
     with ExitStack() as cleanup:
-        yield Shop({"old": old_package, "new": ROOT}, address, schema, role, sql, cleanup)
+        yield Shop({**packages, "new": ROOT}, address, schema, role, sql, cleanup)
 
 
 def checked_totals(title, shop, url):
@@ -185,24 +190,30 @@ def checked_totals(title, shop, url):
 def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     old = shop.start("old", "producer", "worker")
     shop.await_progress()
-    assert stored_level(PostgresStorage(url)) == RELEASED_LEVEL
+    assert stored_level(PostgresStorage(url)) == OLD_LEVEL
 
-    shop.start("new", "worker", as_owner=True)  # applies the revisions while the others are busy
+    # Each newer release applies its revisions while the processes before it are busy.
+    last = shop.start("last", "worker", as_owner=True)
     shop.await_progress()
-    assert stored_level(PostgresStorage(url)) == CURRENT != RELEASED_LEVEL
+    assert stored_level(PostgresStorage(url)) == LAST_LEVEL
+
+    shop.start("new", "worker", as_owner=True)
+    shop.await_progress()
+    assert stored_level(PostgresStorage(url)) == CURRENT
 
     shop.start("new", "producer")
     shop.await_progress()
 
-    shop.stop(old)
-    restarted = shop.start("old", "producer", "worker")
+    shop.stop(old + last)
+    restarted = shop.start("old", "producer", "worker") + shop.start("last", "producer")
     shop.await_progress()
 
     shop.stop(restarted)
     shop.await_progress()
     shop.finish("new")
 
-    assert checked_totals("rolling upgrade", shop, url)["begun by old, finished by new"] > 0
+    totals = checked_totals("rolling upgrade", shop, url)
+    assert totals["begun by old, finished by new"] + totals["begun by last, finished by new"] > 0
 
 
 def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(shop, url):
@@ -212,10 +223,12 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
     shop.stop(new)
     shop.start("old", "producer", as_owner=True)  # the owner could undo the revisions, but must not
     shop.start("old", "worker")
+    shop.start("last", "worker", as_owner=True)
     shop.await_progress()
     shop.finish("old")
 
-    assert checked_totals("rollback", shop, url)["begun by new, finished by old"] > 0
+    totals = checked_totals("rollback", shop, url)
+    assert totals["begun by new, finished by old"] + totals["begun by new, finished by last"] > 0
 
 
 @needs_programs
@@ -277,20 +290,23 @@ select name::text, grantee::regrole::text, privilege_type from (
 """
 
 
-#: Helpers of the release that are no longer called. An upgrade keeps them for calls under way.
+#: Helpers of a release that are no longer called. An upgrade keeps them for calls under way.
 RETIRED = ("_take", "_next_plain", "_next_grouped")
 
 
 def drop_retired_helpers(sql, schema):
-    sql(f"drop function {', '.join(f'{schema}.{name}' for name in RETIRED)}")
+    sql(f"drop function if exists {', '.join(f'{schema}.{name}' for name in RETIRED)}")
 
 
 def catalog(sql, schema, *queries):
     return {row for query in queries for row in sql(query, {"schema": schema})}
 
 
-def test_an_upgrade_keeps_the_signatures_and_columns_of_the_release(old_package, url, sql, schema):
-    open_with(old_package, url)
+@pytest.mark.parametrize("release", RELEASES)
+def test_an_upgrade_keeps_the_signatures_and_columns_of_the_release(
+    packages, release, url, sql, schema
+):
+    open_with(packages[release], url)
     signatures, columns = catalog(sql, schema, FUNCTIONS, ENUMS), catalog(sql, schema, COLUMNS)
     QueueManager(url).close()
     assert signatures - catalog(sql, schema, FUNCTIONS, ENUMS) == set()
@@ -305,9 +321,10 @@ def test_an_upgrade_keeps_the_signatures_and_columns_of_the_release(old_package,
             assert default or identity or not is_required, f"{relation}.{name} needs a default"
 
 
-def test_an_upgraded_schema_equals_a_new_one(old_package, url, sql, schema, role):
+@pytest.mark.parametrize("release", RELEASES)
+def test_an_upgraded_schema_equals_a_new_one(packages, release, url, sql, schema, role):
     everything = (FUNCTIONS, COLUMNS, ENUMS, DEFINITIONS, GRANTS)
-    open_with(old_package, url)
+    open_with(packages[release], url)
     grant_as_in_the_manual(sql, schema, role)
     QueueManager(url).close()
     drop_retired_helpers(sql, schema)
@@ -319,17 +336,15 @@ def test_an_upgraded_schema_equals_a_new_one(old_package, url, sql, schema, role
     assert upgraded == catalog(sql, schema, *everything)
 
 
-def test_a_manager_repairs_a_renamed_schema_that_the_release_has_opened(
-    old_package, url, sql, schema
-):
+def test_a_manager_repairs_a_renamed_schema_that_the_release_has_opened(packages, url, sql, schema):
     QueueManager(url).close()
     expected = catalog(sql, schema, DEFINITIONS)
     sql(f"drop schema {schema} cascade")
     QueueManager(f"{url}_before").close()
     sql(f"alter schema {schema}_before rename to {schema}")
 
-    open_with(old_package, url)  # replaces all functions with its own
-    assert stored_level(PostgresStorage(url)) == RELEASED_LEVEL
+    open_with(packages["old"], url)  # replaces all functions with its own
+    assert stored_level(PostgresStorage(url)) == OLD_LEVEL
     QueueManager(url).close()
     assert stored_level(PostgresStorage(url)) == CURRENT
     drop_retired_helpers(sql, schema)
