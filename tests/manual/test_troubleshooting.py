@@ -93,7 +93,7 @@ SYMPTOMS = {
 }
 
 
-@pytest.mark.parametrize("title", SECTIONS)
+@pytest.mark.parametrize("title", [title for title in SECTIONS if "```console" in SECTIONS[title]])
 def test_the_transcript_matches_its_symptom(title, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("BUNQUEUE_DATA_PATH", "jobs.db")

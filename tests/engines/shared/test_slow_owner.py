@@ -1,0 +1,138 @@
+"""A connected process logs one warning if its calls often wait for the owner's interpreter."""
+
+import asyncio
+import ctypes
+import os
+import signal
+import sqlite3
+import threading
+import time
+from contextlib import closing, contextmanager
+
+import pytest
+
+from bunqueue_py import QueueManager
+from bunqueue_py.engines.shared import slow_owner
+from tests.engines.shared.programs import OWNER, program
+from tests.support import ROOT
+from tests.support.waiting import TIMEOUT
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+#: A function that is called through `PyDLL` keeps the GIL, as a long `json.loads` does.
+BUSY_OWNER = """
+import ctypes
+manager = QueueManager(path, share=True)
+say("open")
+input()
+while True:
+    ctypes.PyDLL(None).usleep(150_000)
+"""
+#: Enough slow calls for the warning, if they counted.
+ROUNDS = 7
+
+
+@pytest.fixture(autouse=True)
+def frequent_pings(monkeypatch):
+    monkeypatch.setattr(slow_owner, "_PAUSE_S", 0.02)
+
+
+@pytest.fixture
+def warnings(caplog):
+    return lambda: [text for text in caplog.messages if "calls often wait" in text]
+
+
+@contextmanager
+def connected(path, code, **environment):
+    with program(path, code, **environment) as owner:
+        assert owner.read() == "open"
+        with QueueManager(path, share="join") as manager:
+            yield manager, owner
+            owner.kill()  # Closing would have to wait for a busy owner.
+
+
+def call_until(call, condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline
+        call()
+
+
+def test_a_busy_owner_is_named_once_with_the_documented_remedy(path, warnings):
+    with connected(path, BUSY_OWNER) as (manager, owner):
+        owner.go_on()
+        call_until(lambda: manager.push("q"), warnings)
+        for _ in range(ROUNDS):
+            manager.push("q")
+        (warning,) = warnings()
+    page = (ROOT / "docs/troubleshooting.md").read_text(encoding="utf-8")
+    assert warning.replace(f"process {owner.pid},", "process 4711,") in " ".join(page.split())
+
+
+def test_async_calls_name_a_busy_owner_too(path, warnings):
+    with connected(path, BUSY_OWNER) as (manager, owner):
+        owner.go_on()
+        call_until(lambda: asyncio.run(manager.aio.push("q")), warnings)
+    assert f"process {owner.pid}," in warnings()[0]
+
+
+def test_a_keeper_is_not_the_remedy_for_a_slow_keeper(path, warnings):
+    with connected(path, OWNER, BUNQUEUE_KEEPER="1") as (manager, parent):
+        keeper = manager.health().owner
+        assert keeper != parent.pid
+
+        def push_to_a_suspended_keeper():
+            os.kill(keeper, signal.SIGSTOP)
+            resume = threading.Timer(0.25, os.kill, (keeper, signal.SIGCONT))
+            resume.start()
+            manager.push("q")
+            resume.join()
+
+        call_until(push_to_a_suspended_keeper, warnings)
+    (warning,) = warnings()
+    assert f"process {keeper}," in warning
+    assert "overloaded machine" in warning
+    assert "BUNQUEUE_KEEPER" not in warning
+
+
+def test_waiting_for_a_job_or_the_disk_does_not_count(path, warnings):
+    with (
+        connected(path, OWNER) as (manager, _),
+        closing(sqlite3.connect(path, timeout=TIMEOUT, check_same_thread=False)) as other,
+    ):
+        for _ in range(ROUNDS):
+            assert manager.pull("empty", timeout=0.12) is None
+            other.execute("BEGIN IMMEDIATE")
+            unlock = threading.Timer(0.15, other.rollback)
+            unlock.start()
+            manager.push("q", durable=True)
+            unlock.join()
+        assert warnings() == []
+
+
+def test_large_calls_do_not_count(path, warnings):
+    with connected(path, BUSY_OWNER) as (manager, owner):
+        owner.go_on()
+        for _ in range(ROUNDS):
+            manager.push_batch("q", [("job", number) for number in range(200)])
+        assert warnings() == []
+
+
+def test_waiting_for_the_gil_of_the_calling_process_does_not_count(path, warnings):
+    finished = threading.Event()
+
+    def keep_the_gil():
+        while not finished.is_set():
+            ctypes.PyDLL(None).usleep(120_000)
+
+    with connected(path, OWNER) as (manager, _):
+        manager.push("q")
+        handler = threading.Thread(target=keep_the_gil)
+        handler.start()
+        try:
+            for _ in range(ROUNDS):
+                manager.push("q")
+        finally:
+            finished.set()
+            handler.join()
+        assert warnings() == []
