@@ -222,6 +222,12 @@ class Engine(Operations):
         learns of the start with the outcome, or from `mark_begun`."""
 
     @abstractmethod
+    def start_isolated(self, job_id: str, token: str | None) -> bool:
+        """Starts a job that `needs_isolation`. A worker's claim leaves such a job unstarted. Its
+        timeout runs from now, and its start survives a kill once this call has returned. Returns
+        False if the job was taken away meanwhile."""
+
+    @abstractmethod
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         """Reports jobs (id and token) that still run `batch_ms` after their `begin`. If this
         process is killed, their runs count as attempts."""

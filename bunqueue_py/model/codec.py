@@ -110,6 +110,7 @@ _EXTRAS_NAMES = (
     "trace",
     "links",
     "steps",
+    "lost_unstarted",
 )
 """The names of the fields of `ExtrasRow` in JSON, without the last field."""
 
@@ -202,6 +203,7 @@ def read_extras(parts: Any) -> ExtrasRow:
         _text_or_none(get("trace", None)),
         _links(get("links", None)),
         _step_state(get("steps", None)),
+        _checked(get("lost_unstarted", False), bool),
         tuple(parts.items()),
     )
     return extras

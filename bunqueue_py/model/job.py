@@ -186,6 +186,8 @@ class JobRecord:
         self._retire(extras, lost)
         if attempt_row is not None:
             extras.failure = attempt_row.failure
+        elif lost:
+            extras.lost_unstarted = True
         self.run_at_ms = run_at_ms
         self.entered_ms = now
         self.key = NOWHERE
@@ -245,6 +247,7 @@ class JobRecord:
         failed = self.state == FAILED
         extras.last_retry_ms = now + delay_ms  # its ttl starts then
         extras.stall_count = 0
+        extras.lost_unstarted = False
         extras.progress, extras.progress_message, extras.progress_event_ms = 0, None, None
         extras.by_wall_clock = False
         self.attempts_made = 0
@@ -447,6 +450,8 @@ class JobExtras:
     last_retry_ms: int | None = None
     dead_letter: DeadLetterInfo | None = None
     links: Links | None = None
+    #: whether a process was lost while it held the job and had not reported its start
+    lost_unstarted: bool = False
     progress: int | float = 0
     progress_event_ms: int | None = None
     progress_message: str | None = None
@@ -488,6 +493,7 @@ class ExtrasRow(NamedTuple):
     trace: str | None = None
     links: LinksRow | None = None
     step_state: StepState | None = None
+    lost_unstarted: bool = False
     unknown: tuple[tuple[str, Any], ...] = ()
 
 
@@ -525,6 +531,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.trace,
             None if links is None else links.row(),
             extras.step_state,
+            extras.lost_unstarted,
             extras.unknown,
         ),
     )

@@ -37,6 +37,7 @@ from bunqueue_py.workers.executor import (
     Source,
     next_pause,
 )
+from bunqueue_py.workers.isolation import POLL_S
 from bunqueue_py.workers.options import BatchSettings
 from bunqueue_py.workers.outcomes import (
     RunError,
@@ -309,7 +310,10 @@ class AsyncExecutor(Executor):
         for call in set(self._calls.copy().values()):
             call.reason = call.reason or CLOSING
             self._release_all(call)
+        for call in self._running_calls.copy():
+            self._end_isolation(call, call.jobs[0])
         with fail_fast():
+            self._requeue_isolated()
             self._resend_at_close()
         self._close_threads()
         if not self._done.is_set():
@@ -328,6 +332,8 @@ class AsyncExecutor(Executor):
             # If the loop starts tasks eagerly, this lets `_begin` finish first.
             await asyncio.sleep(0)
             await self._claim_until_stopped()
+            if self._isolated and self._is_open:
+                await self._off_loop(self._requeue_isolated)
             while self._running_calls or self._unacked:
                 await self._until_changed()
             if self._unsent and self._is_open:
@@ -346,7 +352,7 @@ class AsyncExecutor(Executor):
         finally:
             if not collected:
                 self._flush()
-                if self._running_calls or self._unsent:
+                if self._running_calls or self._unsent or self._isolated:
                     self._abort()
                 self._close_threads()
                 self._done.set()
@@ -382,8 +388,13 @@ class AsyncExecutor(Executor):
     async def _round(self) -> None:
         """Claims as many jobs as can run now, and starts them."""
         capacity = self._options.concurrency - len(self._running_calls)
+        if self.status.paused and self._isolated:
+            await self._engine.off_loop(self._requeue_isolated)
+            return
         if self.status.paused or capacity <= 0:
             await self._until_changed()
+            return
+        if self._isolation.tokens and await self._serve_isolation():
             return
         window = self._window
         if window is not None:
@@ -404,6 +415,38 @@ class AsyncExecutor(Executor):
             jobs = await self._gather(batch)
             calls = [HandlerCall(jobs)] if jobs else []
         self._count_starts(jobs)
+        if all(map(self._isolation.enter, calls)):
+            self._launch_all(calls)
+            return
+        for call in calls:
+            self._isolation.leave(call)
+        for job in jobs:
+            self._calls.pop(str(job.token), None)
+        await self._engine.off_loop(lambda: self._requeue_unstarted(jobs))
+
+    async def _serve_isolation(self) -> bool:
+        """Starts an isolated job if one may start, or else waits briefly while no job may start.
+        Returns False if the worker may claim jobs instead."""
+        call = HandlerCall([])
+        job = self._next_isolated(call)
+        if job is None:
+            if not (self._isolated or self._isolation.is_blocking):
+                return False
+            await self._sleep(POLL_S)
+            return True
+        is_started = False
+        try:
+            is_started = await self._engine.off_loop(lambda: self._start_isolated(job))
+        finally:
+            if not is_started:
+                self._end_isolation(call, job)
+        if is_started:
+            call.jobs = [job]
+            call.unfinished[str(job.token)] = job
+            self._launch_all([call])
+        return True
+
+    def _launch_all(self, calls: Sequence[HandlerCall]) -> None:
         for call in calls:
             self._launch(call)
         if calls:
@@ -420,9 +463,10 @@ class AsyncExecutor(Executor):
             self._source = Source(engine, handle)
             if self.stopping or self.status.paused:
                 return []
-        return await engine.claim_async(
+        jobs = await engine.claim_async(
             self._queue, limit, self._options.lease_ms, self._holder, handle, timeout_ms
         )
+        return self._set_aside_isolated(jobs)
 
     async def _gather(self, batch: BatchSettings) -> list[Job]:
         """Claims the jobs of one batch. The heartbeat renews their locks while the batch fills."""
@@ -436,7 +480,7 @@ class AsyncExecutor(Executor):
         self._schedule_beat(now())
         until = now() + batch.max_wait_ms
         try:
-            while len(jobs) < size and now() < until and not self.stopping:
+            while len(jobs) < size and now() < until and not (self.stopping or self._isolated):
                 for job in await self._claim(size - len(jobs), until - now()):
                     jobs.append(job)
                     waiting.unfinished[str(job.token)] = job
@@ -510,8 +554,16 @@ class AsyncExecutor(Executor):
             if not collected:
                 for token in list(call.unfinished):
                     self._take_unfinished(call, token)
-                self._running_calls.discard(call)
-                self._changed.set()
+                self._end_call(call)
+
+    def _end_call(self, call: HandlerCall) -> None:
+        self._running_calls.discard(call)
+        if self._isolation.tokens:
+            self._flush()
+            self._end_isolation(call, call.jobs[0])
+        else:
+            self._isolation.leave(call)
+        self._changed.set()
 
     def _check_begun(self, calls: Sequence[HandlerCall]) -> None:
         """Requeues the jobs of tasks that were cancelled before they started. No line of `_run` has
@@ -519,8 +571,7 @@ class AsyncExecutor(Executor):
         for call in calls:
             if not call.begun:
                 self._release_all(call)
-                self._running_calls.discard(call)
-                self._changed.set()
+                self._end_call(call)
 
     async def _raised(self, call: HandlerCall, error: BaseException) -> None:
         if issubclass(type(error), asyncio.CancelledError) and await self._is_closing(call):
@@ -674,7 +725,8 @@ class AsyncExecutor(Executor):
         return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
 
     def _held_jobs(self) -> list[Job]:
-        return self._unfinished_jobs() + [job for job, _ in tuple(self._unacked)]
+        waiting = list(self._isolated.copy())
+        return waiting + self._unfinished_jobs() + [job for job, _ in tuple(self._unacked)]
 
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Does not need the event loop, so jobs keep their locks while a

@@ -3,6 +3,7 @@ that the manager sees, events, the handling of failed runs, and heartbeats."""
 
 from __future__ import annotations
 
+import logging
 import sys
 import threading
 from collections import OrderedDict, deque
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, WaitHandle
+from bunqueue_py.engines.rules.lost_jobs import needs_isolation
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.engines.values import APPLIED
 from bunqueue_py.errors import (
@@ -40,12 +42,16 @@ from bunqueue_py.model.failure import (
 from bunqueue_py.model.handler_options import Errors, RetryRules
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
+from bunqueue_py.model.rows import with_start
 from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
+from bunqueue_py.workers.isolation import process_isolation
 from bunqueue_py.workers.options import WorkerOptions
 
 if TYPE_CHECKING:
     import asyncio
+
+_log = logging.getLogger("bunqueue_py.worker")
 
 FIRST_PAUSE_MS, LAST_PAUSE_MS = 100, 30_000
 """The back-off after an error of the worker itself. It doubles with each further error."""
@@ -231,6 +237,10 @@ class Executor:
         self.stopping = False
         #: outcomes that have not reached the storage: the call to retry, and its jobs
         self._unsent: dict[Callable[[], object], Sequence[Job]] = {}
+        self._isolation = process_isolation
+        #: claimed jobs that wait until they can run alone. A thread that removes a job from here
+        #: also removes its token from `_isolation` in the end
+        self._isolated: deque[Job] = deque()
 
     def switch_engine(self, engine: Engine) -> None:
         """Takes jobs from another engine from now on. Current runs report their outcomes to the new
@@ -477,6 +487,73 @@ class Executor:
 
         verdicts = set(map(allows, members_of(error)))
         return verdicts.pop() if len(verdicts) == 1 else allows(error)
+
+    # -- jobs that run alone -------------------------------------------------------------------
+
+    def _set_aside_isolated(self, jobs: list[Job]) -> list[Job]:
+        """Moves the claimed jobs that must run alone to `_isolated`, and returns the others."""
+        others = []
+        for job in jobs:
+            if needs_isolation(job._extras):
+                _log.info("job %s was lost twice, so it runs alone in this process", job.id)
+                self._isolation.add(job.token, self._engine.clock)
+                self._isolated.append(job)
+                self._count_starts([job])
+                self._schedule_beat(self._engine.clock.timeline_ms())
+            else:
+                others.append(job)
+        return others
+
+    def _next_isolated(self, runner: object) -> Job | None:
+        """Returns an isolated job if the runner may start one now. The caller then calls
+        `_start_isolated`, and in the end `_end_isolation`."""
+        if not self._isolated or not self._isolation.enter_alone(runner, self._engine.clock):
+            return None
+        try:
+            return self._isolated.popleft()
+        except IndexError:  # A close has just requeued the job.
+            self._isolation.leave(runner)
+            return None
+
+    def _start_isolated(self, job: Job) -> bool:
+        """Records the start of the job, and returns whether its handler may run. May block."""
+        try:
+            is_started = self._engine.start_isolated(job.id, job.token)
+        except BunqueueError:
+            self._requeue_unstarted([job])
+            raise
+        job._row = with_start(job._row, self._engine.clock.timeline_ms())
+        return is_started
+
+    def _end_isolation(self, runner: object, job: Job) -> None:
+        """Called after the job's outcome was reported. If other jobs started before that, their
+        crash could still count against this job."""
+        self._isolation.remove(job.token)
+        self._isolation.leave(runner)
+
+    def _requeue_isolated(self) -> None:
+        """Requeues the jobs that wait to run alone."""
+        jobs = []
+        with suppress(IndexError):  # Another thread may take the last job.
+            while self._isolated:
+                jobs.append(self._isolated.popleft())
+                self._isolation.remove(jobs[-1].token)
+        with suppress(ManagerClosedError):  # The close has requeued the jobs.
+            self._requeue_unstarted(jobs)
+
+    def _requeue_unstarted(self, jobs: Sequence[Job], engine: Engine | None = None) -> None:
+        """Requeues the jobs in one call, so that no other worker gets a later job before an earlier
+        one is back in the queue. `engine`: the jobs' engine, if it has been replaced."""
+        if not jobs:
+            return
+        items = [(job.id, job.token) for job in jobs]
+        send = (
+            partial(self._send, lambda current: current.release_unstarted(items))
+            if engine is None
+            else partial(engine.release_unstarted, items)
+        )
+        # A closing worker does not retry during an outage. It lets the jobs' locks expire.
+        self._send_or_keep(() if self.stopping else jobs, send)
 
     # -- heartbeats ----------------------------------------------------------------------------
 

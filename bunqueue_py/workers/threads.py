@@ -11,8 +11,9 @@ from contextlib import suppress
 from contextvars import Context
 from functools import partial
 
-from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
+from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn, wait_for_event
 from bunqueue_py.engines.interface import Engine
+from bunqueue_py.engines.rules.lost_jobs import ISOLATE_AFTER
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
@@ -27,6 +28,7 @@ from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
 from bunqueue_py.model.steps import IN_BATCH
+from bunqueue_py.types import FailureReason
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
     Executor,
@@ -38,6 +40,7 @@ from bunqueue_py.workers.executor import (
     Source,
     next_pause,
 )
+from bunqueue_py.workers.isolation import POLL_S
 from bunqueue_py.workers.options import BatchSettings
 from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
 
@@ -327,6 +330,7 @@ class ThreadExecutor(Executor):
 
     def abandon(self, slot: Slot) -> list[str]:
         """Requeues the job of a handler that did not return in time, and returns its id."""
+        self._leave_isolation(slot)
         self._resend_at_close()
         self._flush(slot)
         job = slot.current
@@ -335,6 +339,13 @@ class ThreadExecutor(Executor):
             if job is not None and self._engine.release(job.id, job.token, 0):
                 return [job.id]
         return []
+
+    def _leave_isolation(self, slot: Slot) -> None:
+        """Called when a close gives up on a handler, so that other workers do not wait for it."""
+        self._isolation.leave(slot)
+        if (job := slot.current) is not None:
+            self._isolation.remove(job.token)
+        self._requeue_isolated()
 
     @property
     def runs_caller(self) -> bool:
@@ -371,6 +382,7 @@ class ThreadExecutor(Executor):
 
     def _close_slot(self, slot: Slot) -> None:
         try:
+            self._requeue_isolated()
             self._flush_shared(slot)
             self._requeue_prefetched(slot)
         except BunqueueError as error:
@@ -403,6 +415,7 @@ class ThreadExecutor(Executor):
         tuner, paused = self._tuner, self._paused
         if paused is not None:
             self._release_claim_lock(slot)
+            self._requeue_isolated()
             self._flush_shared(slot)
             paused.wait()
             return
@@ -410,16 +423,54 @@ class ThreadExecutor(Executor):
             self._claim_lock.acquire(slot)
             if self.stopping and not self._shared.jobs:
                 return
+        if self._isolation.tokens and not self._shared.jobs and self._serve_isolation(slot):
+            return
         if self._window is not None and not self._await_window(self._window):
             return
         jobs = self._claim_jobs(slot)
-        self._count_starts(jobs)
-        if tuner.is_adaptive and jobs:
-            self._run_and_tune(slot, jobs)
+        if not jobs:
+            self._claim_lock.release(slot)
             return
-        self._claim_lock.release(slot)
-        if jobs:
-            self._run_all(slot, jobs)
+        # A job that was lost is claimed singly, so only the first job can need isolation.
+        if jobs[0]._extras is not None and not self._set_aside_isolated(jobs[:1]):
+            self._serve_isolation(slot)
+            return
+        self._count_starts(jobs)
+        if not self._isolation.enter(slot):
+            self._requeue_unstarted(jobs)
+            return
+        try:
+            if tuner.is_adaptive:
+                self._run_and_tune(slot, jobs)
+            else:
+                self._claim_lock.release(slot)
+                self._run_all(slot, jobs)
+        finally:
+            self._isolation.leave(slot)
+
+    def _serve_isolation(self, slot: Slot) -> bool:
+        """Runs an isolated job if one may start, or else waits briefly while no job may start.
+        Returns False if the slot, which holds the claim lock, may claim jobs instead."""
+        if self.stopping or self._paused is not None:
+            return True
+        self._flush_shared(slot)
+        job = self._next_isolated(slot)
+        if job is not None:
+            try:
+                self._claim_lock.release(slot)
+                if self._start_isolated(job):
+                    self._run_isolated(slot, job)
+            finally:
+                self._end_isolation(slot, job)
+        elif self._isolated or self._isolation.is_blocking:
+            wait_for_event(threading.Event(), POLL_S)
+        else:
+            return False
+        return True
+
+    def _run_isolated(self, slot: Slot, job: Job) -> None:
+        self._run_all(slot, [job])
+        self._flush_shared(slot)
 
     def _run_and_tune(self, slot: Slot, jobs: list[Job]) -> None:
         """Runs the jobs, with or without the claim lock, and tells the tuner how long they took."""
@@ -577,21 +628,12 @@ class ThreadExecutor(Executor):
         self._after_ack(batch, outcomes, problem)
 
     def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
-        """Requeues the jobs that the slot has not started. All are released in one call, so that no
-        other worker gets a later job before an earlier one is back in the queue."""
+        """Requeues the jobs that the slot has not started."""
         unstarted = []
         with suppress(IndexError):  # The slot's thread may take the last job.
             while slot.prefetched:
                 unstarted.append(slot.prefetched.pop())
-        if unstarted:
-            items = [(job.id, job.token) for job in unstarted]
-            send = (
-                partial(self._send, lambda current: current.release_unstarted(items))
-                if engine is None
-                else partial(engine.release_unstarted, items)
-            )
-            # A closing worker does not retry during an outage. It lets the jobs' locks expire.
-            self._send_or_keep(() if self.stopping else unstarted, send)
+        self._requeue_unstarted(unstarted, engine)
 
     def _job_of(self, token: str) -> Job | None:
         return next((job for job in self._started_jobs() if job.token == token), None)
@@ -600,7 +642,9 @@ class ThreadExecutor(Executor):
 
     def _held_jobs(self) -> list[Job]:
         # Read the collections in the order that jobs pass through them, so that none is missed.
-        held = [job for slot in self.slots for job in tuple(slot.prefetched)] + self._started_jobs()
+        held = list(self._isolated.copy())
+        held += [job for slot in self.slots for job in tuple(slot.prefetched)]
+        held += self._started_jobs()
         unacked = self._shared.acks, *(slot.unacked for slot in self.slots)
         for finished in (*unacked, *self._acking.copy().values()):
             held += [job for job, _ in tuple(finished)]
@@ -611,7 +655,7 @@ class ThreadExecutor(Executor):
         too long, and revokes a claim lock that is kept for too long."""
         now = self._engine.clock.timeline_ms()
         busy = [slot for slot in self.slots if slot.has_jobs]
-        if not (busy or self._shared.acks or self._acking or self._unsent):
+        if not (busy or self._shared.acks or self._acking or self._unsent or self._isolated):
             return 0, None
         begun = []
         try:
@@ -668,13 +712,34 @@ class ThreadBatchExecutor(ThreadExecutor):
         paused = self._paused
         if paused is not None:
             self._release_claim_lock(slot)
+            self._requeue_isolated()
             paused.wait()
             return
+        if self._isolation.tokens:
+            self._claim_lock.acquire(slot)
+            try:
+                if self._serve_isolation(slot):
+                    return
+            finally:
+                self._release_claim_lock(slot)
         if self._window is not None and not self._await_window(self._window):
             return
         jobs = self._gather(slot)
-        if jobs:
-            self._run_batch(slot, jobs)
+        if not jobs:
+            return
+        if not self._isolation.enter(slot):
+            self._requeue_unstarted(list(self._take_unfinished(slot)))
+            return
+        try:
+            for batch in _split_off_suspects(jobs):
+                self._run_batch(slot, batch)
+        finally:
+            self._isolation.leave(slot)
+
+    def _run_isolated(self, slot: Slot, job: Job) -> None:
+        self._unfinished[slot][str(job.token)] = job
+        self._schedule_beat(self._engine.clock.timeline_ms())
+        self._run_batch(slot, [job])
 
     def _gather(self, slot: Slot) -> list[Job]:
         """Claims the next batch, waiting up to `max_wait` until it is full. Only one slot does this
@@ -682,12 +747,14 @@ class ThreadBatchExecutor(ThreadExecutor):
         batch, unfinished = self._batch, self._unfinished[slot]
         self._claim_lock.acquire(slot)
         try:
-            jobs = [] if self.stopping else self._claim(slot, batch.size, None)
+            jobs = [] if self.stopping or self._isolated else self._claim(slot, batch.size, None)
             if not jobs:
                 return []
             now = self._engine.clock.timeline_ms
             until = now() + batch.max_wait_ms
-            while len(jobs) < batch.size and now() < until and not self.stopping:
+            while (
+                len(jobs) < batch.size and now() < until and not (self.stopping or self._isolated)
+            ):
                 if self._window is not None and self._window.room(now()) <= 0:
                     break
                 try:
@@ -718,6 +785,7 @@ class ThreadBatchExecutor(ThreadExecutor):
             timeout_ms=timeout_ms,
             begun=True,
         )
+        jobs = self._set_aside_isolated(jobs)
         self._count_starts(jobs)
         self._unfinished[slot].update({str(job.token): job for job in jobs})
         if jobs:
@@ -769,6 +837,7 @@ class ThreadBatchExecutor(ThreadExecutor):
 
     def abandon(self, slot: Slot) -> list[str]:
         """Requeues the jobs of a handler that did not return in time, and returns their ids."""
+        self._leave_isolation(slot)
         self._resend_at_close()
         self._flush(slot)
         jobs = self._take_unfinished(slot)
@@ -781,3 +850,21 @@ class ThreadBatchExecutor(ThreadExecutor):
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Batches do not need the additional work of `ThreadExecutor.beat`."""
         return Executor.beat(self)
+
+
+def _split_off_suspects(jobs: list[Job]) -> list[list[Job]]:
+    """Gives each job a batch of its own if two worker processes have died while they ran it. Such a
+    death fails only the jobs of one batch, so the job need not wait for other handlers."""
+    batches: list[list[Job]] = [[]]
+    for job in jobs:
+        if job._attempts_made and _count_process_deaths(job) >= ISOLATE_AFTER:
+            batches.append([job])
+        else:
+            batches[0].append(job)
+    return [batch for batch in batches if batch]
+
+
+def _count_process_deaths(job: Job) -> int:
+    # The history also has the attempts from before the job was last retried as a dead letter.
+    attempts = () if job._extras is None else job._extras.attempts[-job._attempts_made :]
+    return sum(row.failure.reason is FailureReason.WORKER_LOST for row in attempts)

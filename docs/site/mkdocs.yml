@@ -131,6 +131,7 @@ nav:
           - internals/decisions/clock.md
           - internals/decisions/coroutines-and-processes.md
           - internals/decisions/crash-safe-steps.md
+          - internals/decisions/lost-jobs.md
           - internals/decisions/empty-queues.md
           - internals/decisions/job-order.md
           - internals/decisions/journal.md

@@ -14,6 +14,7 @@ import pytest
 from bunqueue_py import (
     Ack,
     BunqueueError,
+    FlowNode,
     Job,
     JobNotFoundError,
     ManagerClosedError,
@@ -108,7 +109,7 @@ def test_a_cancelled_pull_leaves_its_job_to_the_next_pull(manager: QueueManager)
 def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a crash a job that is handed out is on disk first, which a coroutine waits for."""
+    """The child of a step is on disk before it is handed out, which a coroutine waits for."""
     path = tmp_path / "jobs.db"
 
     async def main(manager: QueueManager) -> Any:
@@ -132,10 +133,10 @@ def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
         return active, manager.counts("q").active, manager.counts("q").waiting
 
     with QueueManager(path) as manager:
-        job = manager.push("q")
-    with QueueManager(path) as manager:
-        (shard,) = {manager._state.index[job.id].queue.shard}
-        shard.guard_until_ms = manager._state.now() + 60_000
+        manager.push("parents")
+        parent = manager.pull("parents")
+        job = parent.add_child(FlowNode("q", "child"))
+        manager._state.index[job.id].queue.shard.step_child_commit = 1
         assert run(lambda: main(manager)) == (1, 0, 1)
         assert manager.get_job(job.id).attempts_made == 0  # type: ignore[union-attr]
 

@@ -304,8 +304,6 @@ def test_after_a_crash_the_file_has_the_last_commit(tmp_path: Path) -> None:
         assert h.crash_and_restart().kept == [kept.id]
         assert kept.refresh().attempts_made == 0
         assert closed == []
-        # not a close in good order: the file was checked, and a run is charged when it was lost
-        assert h.manager._state.shards.shards[0].guard_until_ms > 0
 
 
 @pytest.mark.not_on("postgres", reason="it is about a file, or about memory")

@@ -28,6 +28,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.faulty_disk import Disk, on_disk
+from tests.support.journal import copy_as_killed
 
 PENDING, COMPLETED, FAILED = 0, 3, 4  # in the file
 HOUR = 3600
@@ -495,10 +496,11 @@ def test_a_worker_logs_an_outcome_that_is_not_on_disk_and_continues(
 
 @pytest.fixture
 def crashed(disk: Disk, path: Path, tmp_path: Path) -> Path:
-    """The file of a process that has died with two jobs waiting."""
+    """The file of a process that has died while it ran two jobs."""
     with QueueManager(path) as manager:
-        manager.push("q", "old", custom_id="old")
-        manager.push("q", "older", priority=-1)
+        manager.push("q", "old", custom_id="old", backoff=0)
+        manager.push("q", "older", priority=-1, backoff=0)
+        manager.pull_batch("q", 2)
         manager.flush()
         for suffix in ("", "-wal"):
             shutil.copy(f"{path}{suffix}", tmp_path / f"crashed.db{suffix}")
@@ -508,17 +510,15 @@ def crashed(disk: Disk, path: Path, tmp_path: Path) -> Path:
 ACTIVE_ON_DISK = 2
 
 
-@pytest.mark.parametrize("how", ["pull", "pull_batch", "wait"])
-def test_a_recovered_job_runs_only_after_its_start_is_on_disk(crashed: Path, how: str) -> None:
+def test_the_start_of_a_lost_job_survives_a_kill(crashed: Path, tmp_path: Path) -> None:
     with QueueManager(SqliteStorage(crashed, **SLOW)) as manager:  # type: ignore[arg-type]
-        if how == "pull_batch":
-            jobs = manager.pull_batch("q", 2)
-        else:
-            held = manager.pull("q", 0 if how == "pull" else 5)
-            jobs = [] if held is None else [held]
-        assert jobs
-        states = on_disk(crashed)
-        assert {states[job.id] for job in jobs} == {ACTIVE_ON_DISK}
+        held = manager.pull("q")
+        assert held is not None
+        assert held.attempts_made == 1
+        with QueueManager(copy_as_killed(crashed, tmp_path / "again.db")) as again:
+            found = again.get_job(held.id)
+            assert found is not None
+            assert found.attempts_made == 2
 
 
 def test_after_a_regular_close_no_start_waits_for_the_disk(disk: Disk, path: Path) -> None:
@@ -537,13 +537,11 @@ def test_without_threads_a_pull_writes_by_itself(disk: Disk, path: Path) -> None
         assert on_disk(path) == {job.id: ACTIVE_ON_DISK}
 
 
-def test_a_recovered_job_whose_start_cannot_be_committed_does_not_run(
-    crashed: Path, disk: Disk
-) -> None:
-    with QueueManager(SqliteStorage(crashed)) as manager:
-        manager.pause("q")
+def test_a_lost_job_whose_start_cannot_be_saved_does_not_run(crashed: Path, disk: Disk) -> None:
+    with QueueManager(crashed, clock=VirtualClock(), background=False) as manager:
+        manager.push("fresh")
         failing(manager, disk)
-        manager.resume("q")
+        assert manager.pull("fresh") is not None
         for pull in (
             lambda: manager.pull("q"),
             lambda: manager.pull_batch("q", 2),
@@ -559,26 +557,7 @@ def test_a_recovered_job_whose_start_cannot_be_committed_does_not_run(
         held = manager.pull("q")
         assert held is not None
         assert held.data == "old"
-        assert held.attempts_made == 0
-
-
-def test_new_jobs_and_after_a_minute_all_jobs_start_without_waiting_for_the_disk(
-    crashed: Path, disk: Disk
-) -> None:
-    clock = VirtualClock()
-    storage = SqliteStorage(crashed)
-    with QueueManager(storage, clock=clock, background=False) as manager:
-        clock.advance(seconds=1)
-        manager.push("fresh", 1)
-        failing(manager, disk)
-        assert manager.pull("fresh") is not None
-        with pytest.raises(StorageError):
-            manager.pull("q")
-        clock.advance(seconds=60)
-        held = manager.pull("q")
-        assert held is not None
-        assert held.data == "old"
-        disk.mend()
+        assert held.attempts_made == 1
 
 
 @pytest.mark.slow

@@ -217,24 +217,32 @@ def test_a_prefetched_job_changed_or_requeued_before_its_start_uses_no_attempt(
     assert [job and job.attempts_made for job in found] == [1, 0, 0]
 
 
-def test_after_a_kill_recovered_jobs_are_not_prefetched(bench: Bench) -> None:
-    # or one that kills its process at once would not be charged, being unbegun on disk
+@pytest.mark.parametrize("closes_in_between", [False, True])
+def test_after_a_kill_only_the_jobs_that_were_held_are_claimed_singly(
+    bench: Bench, closes_in_between: bool
+) -> None:
     manager = bench.open()
-    ids = [manager.push("q", n, backoff=Backoff.fixed(0)).id for n in range(4)]
+    ids = [manager.push("q", n, backoff=Backoff.fixed(60)).id for n in range(12)]
+    finished = claimed(manager, 3)
+    claimed(manager, 3)
+    for job in finished:
+        manager.ack(job)
+    claimed(manager, 3)
+    check_storage(manager, str(bench.path))
     again = bench.reopen(manager)
-    bench.clock.advance(seconds=1)
-    new = [again.push("q", n).id for n in range(3)]
-    assert [[job.id for job in claimed(again, 10)] for _ in ids] == [[each] for each in ids]
-    assert [job.id for job in claimed(again, 10)] == new
+    if closes_in_between:
+        again.close()
+        again = bench.open()
+    claims = [[job.id for job in claimed(again, 10)] for _ in range(5)]
+    assert claims == [[ids[4]], [ids[5]], [ids[7]], [ids[8]], ids[9:]]
 
 
-def test_a_minute_after_a_kill_recovered_jobs_are_prefetched_again(bench: Bench) -> None:
+def test_jobs_that_were_prefetched_at_a_regular_close_are_prefetched_again(bench: Bench) -> None:
     manager = bench.open()
-    ids = [manager.push("q", n).id for n in range(4)]
-    again = bench.reopen(manager)
-    bench.clock.advance(seconds=60)
-    assert pulled(again).id == ids[0]
-    assert [job.id for job in claimed(again, 10)] == ids[1:]
+    jobs = [manager.push("q", n) for n in range(3)]
+    claimed(manager, 3)
+    manager.close()
+    assert claimed(bench.open(), 10) == jobs
 
 
 def test_a_job_still_waits_for_its_many_children_after_a_kill(bench: Bench) -> None:

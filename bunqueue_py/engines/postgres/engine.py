@@ -336,6 +336,9 @@ class PostgresEngine(EngineBase, PostgresOperations):
         self.db.check_not_inherited()
         return token in self.runs
 
+    def start_isolated(self, job_id: str, token: str | None) -> bool:
+        return self.runs.start_isolated(job_id, token)
+
     def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
         self.db.repeatable("mark_begun", dict(items))
 

@@ -45,6 +45,10 @@ RESCAN_MS = 1_000
 LINGER_S = 0.001
 """How long an ack waits for the acks of other threads, if the last call had more of them."""
 
+WORKER_MARK = "w"
+"""Ends the token prefix of a claim whose worker calls `start_isolated`. Workers of earlier releases
+call the same SQL function `claim`, so it cannot get another argument."""
+
 Held = Sequence[tuple[str, "str | None"]]
 Finished = Sequence[tuple[str, "str | None", "bytes | None"]]
 
@@ -112,6 +116,8 @@ class Runs:
             cursor, until = 0, now + RESCAN_MS
         only_group = None if group is ANY else group or ""
         tokens = f"{engine.context.new_token()}."
+        if isinstance(owner, DeliveryOwner):
+            tokens += WORKER_MARK
         values = queue, limit, only_group, tokens, lease_ms, owner, prefetch, cursor
         with engine.timed("pull"):
             *rows, last = engine.db.rows("claim", *values, False, if_resent=(*values, True))
@@ -127,6 +133,13 @@ class Runs:
         if notes:
             engine.db.on_notes(notes)
         return jobs, wait_ms
+
+    def start_isolated(self, job_id: str, token: str | None) -> bool:
+        """See `Engine.start_isolated`."""
+        due_ms = self._engine.db.repeatable("start_isolated", job_id, token)
+        if due_ms is not None:
+            self._engine.maintenance.deadlines_due.arm(due_ms)
+        return due_ms is not None
 
     def _with_long_jobs(self, rows: Rows) -> Rows:
         """Loads the long jobs, for which a claim returns only id and token. They may be gone by

@@ -49,6 +49,7 @@ TESTS = (
     "tests/contract/test_tokens.py",
     "tests/contract/test_retries.py",
     "tests/contract/test_stalls.py",
+    "tests/contract/test_lost_jobs.py",
     "tests/contract/test_deadlines_ttl_retention.py",
     "tests/contract/test_deduplication.py",
     "tests/contract/test_dependencies.py",

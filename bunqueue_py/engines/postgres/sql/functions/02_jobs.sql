@@ -65,7 +65,9 @@ $$;
 create or replace function _next_deadline(j job) returns bigint language plpgsql as $$
 begin
   if j.state = 'active' then
-    return _run_deadline(j.queue, j.options, j.started_ms, j.beat_ms, j.lease_ms, j.suspected_until_ms);
+    -- The timeout of a job does not run before its handler has begun.
+    return _run_deadline(
+      j.queue, j.options, case when j.begun then j.started_ms end, j.beat_ms, j.lease_ms, j.suspected_until_ms);
   elsif j.state > 'active' then
     return least(_deletion_time(j), (j.extras#>>'{letter,2}')::bigint);
   elsif j.unreviewed then

@@ -29,12 +29,12 @@ create or replace function prepare_listing(queue_name text) returns bigint langu
 $$;
 
 -- Each job with its `candidate`: id, group, `seq` if it is `in_line`, whether its ttl has expired,
--- and whether it has a deadline and so must not be prefetched.
+-- and whether it must not be prefetched, because it has a deadline or was lost with a process.
 select _define_view('claimable', $$
 select queue, grp, state, in_line, rank, place, seq, (
   id, grp, case when in_line then seq end,
   due_ms is not null and _ttl_deadline(options, extras, created_ms, started_ms) <= _now(),
-  due_ms is not null or options ? 'timeout_ms'
+  due_ms is not null or options ? 'timeout_ms' or extras ? 'lost_unstarted' or coalesce(extras->'stalls' > '0', false)
 )::candidate as candidate from job$$);
 
 -- Locks the next jobs without a group. The search among the `in_line` jobs begins after `after_seq`,
@@ -70,6 +70,12 @@ begin
     order by j.round, turn.n);
 end $$;
 
+-- Whether a claim leaves the job unstarted: the job was lost twice, so its worker runs it alone and
+-- calls `start_isolated` first. Only a worker whose token prefix ends in '.w' makes that call.
+create or replace function _is_isolated(extras jsonb, tokens text) returns boolean language sql immutable as $$
+  select coalesce(extras->'stalls' >= '2', false) and tokens like '%.w'
+$$;
+
 -- Makes locked jobs active. `before` is the number of jobs that the same claim has started already.
 create or replace function _start(
   queue_name text, ids text[], before int, tokens text, lease bigint, holder text, prefetch boolean
@@ -82,12 +88,14 @@ begin
   update job set
     state = 'active', in_line = false, entered_ms = now, arrival = base + (numbers->id)::int,
     started_before_ms = started_ms, started_ms = now, beat_ms = now, suspected_until_ms = null,
-    token = tokens || (numbers->>id), owner = holder, lease_ms = lease, begun = not prefetch or numbers->id = '1',
-    due_ms = _run_deadline(queue, options, now, now, lease, null),
+    token = tokens || (numbers->>id), owner = holder, lease_ms = lease,
+    begun = (not prefetch or numbers->id = '1') and not _is_isolated(extras, tokens),
+    due_ms = _run_deadline(queue, options, case when not _is_isolated(extras, tokens) then now end, now, lease, null),
     extras = case when extras ? 'timeline' then _with_step(extras, 'active', max_timeline) else extras end
   where id = any(ids);
   if _is_heard(queue_name, 'active') then
-    perform _emit_each(queue_name, 'active', case when prefetch then ids[:1 - before] else ids end);
+    perform _emit_each(queue_name, 'active', array(
+      select id::text from job where id = any(ids) and begun order by arrival));
   end if;
 end $$;
 
@@ -161,7 +169,8 @@ begin
       exit when grouped;
       continue;
     elsif c.prefetch and next_job.runs_alone then
-      -- The job's timeout or ttl would run while it waits in the worker, so it is only claimed alone.
+      -- The job is only claimed alone. While it waited in the worker, its timeout or ttl would run,
+      -- and a crash would not count as an attempt.
       c.wanted := greatest(1, cardinality(c.started_ids) + cardinality(ids));
     end if;
     -- Expired jobs count here, because `locked` is in the queue's order only up to the number of jobs

@@ -230,6 +230,9 @@ begin
   if not started then
     j.started_ms := j.started_before_ms;
   end if;
+  if lost then
+    j.extras := j.extras || '{"lost_unstarted": true}';
+  end if;
   perform _save(j), _emit(j.queue, 'released', j.id);
 end $$;
 
@@ -267,6 +270,26 @@ $$;
 create or replace function mark_begun(runs jsonb) returns bigint language sql as $$
   select count(_save(_begin(j))) from _lasting(runs) j
 $$;
+
+-- Starts a job that its claim has left unstarted, because the job must run alone. Returns the run's
+-- next deadline, or null if the run has ended or the queue was paused meanwhile.
+create or replace function start_isolated(job_id text, run_token text) returns bigint language plpgsql as $$
+declare
+  j job := _reported(job_id);
+begin
+  if _judge(j, run_token) is not null then
+    return null;
+  elsif not j.begun then
+    if (select paused_ms from queue where name = j.queue) is not null then
+      perform _give_back(j, 0, started => false);
+      return null;
+    end if;
+    j.started_ms := _now();
+    j := _begin(j);
+    perform _save(j);
+  end if;
+  return _next_deadline(j);
+end $$;
 
 create or replace function _renew(j job, lease bigint) returns text language plpgsql as $$
 begin

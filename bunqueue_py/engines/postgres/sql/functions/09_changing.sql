@@ -110,7 +110,7 @@ begin
   if j.token is not null and _retired_run(j, j.token) is null then
     j := _retire(j, 'lock_lost');
   end if;
-  j.extras := j.extras - '{stalls,progress,message,failure,letter}'::text[] || jsonb_build_object(
+  j.extras := j.extras - '{stalls,lost_unstarted,progress,message,failure,letter}'::text[] || jsonb_build_object(
     'retried', _now() + delay, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
   if automatic then
     j.extras := jsonb_set(j.extras, '{letter}', jsonb_build_array(letter->0, null, null, (letter->3)::int + 1));

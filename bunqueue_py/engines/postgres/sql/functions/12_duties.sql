@@ -118,7 +118,7 @@ create or replace function _overdue(j job) returns jsonb language sql stable as 
   select case
     -- The timeout is the reason if it came before the run was lost. For a run without a lease, the
     -- first missed heartbeat does not count: it only marks the run as suspected.
-    when j.started_ms + (j.options->'timeout_ms')::bigint
+    when j.begun and j.started_ms + (j.options->'timeout_ms')::bigint
         <= case when coalesce(j.lease_ms, j.suspected_until_ms) is null then _now() else j.due_ms end then
       _failure('timeout', format('ran longer than its timeout of %s s', (j.options->'timeout_ms')::float8 / 1000))
     when j.lease_ms is null then
