@@ -30,6 +30,8 @@ while True:
 """
 #: Enough slow calls for the warning, if they counted.
 ROUNDS = 7
+#: The same if the pings are slow too, since they need time to connect and to pause.
+LONG_ROUNDS = 25
 
 
 @pytest.fixture(autouse=True)
@@ -113,7 +115,7 @@ def test_waiting_for_a_job_or_the_disk_does_not_count(path, warnings):
 def test_large_calls_do_not_count(path, warnings):
     with connected(path, BUSY_OWNER) as (manager, owner):
         owner.go_on()
-        for _ in range(ROUNDS):
+        for _ in range(LONG_ROUNDS):
             manager.push_batch("q", [("job", number) for number in range(200)])
         assert warnings() == []
 
@@ -130,7 +132,7 @@ def test_waiting_for_the_gil_of_the_calling_process_does_not_count(path, warning
         handler = threading.Thread(target=keep_the_gil)
         handler.start()
         try:
-            for _ in range(ROUNDS):
+            for _ in range(LONG_ROUNDS):
                 manager.push("q")
         finally:
             finished.set()
