@@ -34,6 +34,7 @@ from bunqueue_py import (
     StorageFullError,
     StorageLockedError,
 )
+from bunqueue_py.model.cancel import DeliveryOwner
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 from tests.support.faulty_disk import Disk
@@ -235,6 +236,43 @@ def test_after_a_kill_only_the_jobs_that_were_held_are_claimed_singly(
         again = bench.open()
     claims = [[job.id for job in claimed(again, 10)] for _ in range(5)]
     assert claims == [[ids[4]], [ids[5]], [ids[7]], [ids[8]], ids[9:]]
+
+
+def claimed_to_run_alone(bench: Bench) -> tuple[QueueManager, Any]:
+    """A job that was lost twice, as its worker holds it before its start."""
+    manager = bench.open()
+    manager.push("q", backoff=Backoff.fixed(0))
+    for _ in range(2):
+        pulled(manager)
+        manager = bench.reopen(manager)
+    owner = DeliveryOwner("worker")
+    owner.on_end = lambda job_id, token, reason: None
+    owner.on_progress = None
+    (job,) = manager.backend.claim("q", 1, 30_000, owner, manager.backend.wait_handle())
+    manager.flush()
+    return manager, job
+
+
+@pytest.mark.parametrize(("is_started", "attempts"), [(False, 2), (True, 3)])
+def test_a_kill_uses_an_attempt_of_an_isolated_job_only_after_its_start(
+    bench: Bench, is_started: bool, attempts: int
+) -> None:
+    manager, job = claimed_to_run_alone(bench)
+    if is_started:
+        assert manager.backend.start_isolated(job.id, job.token)
+    bench.kill(manager, flush=False)
+    found = bench.open().get_job(job.id)
+    assert found is not None
+    assert found.attempts_made == attempts
+
+
+def test_an_isolated_job_whose_start_cannot_be_saved_is_requeued(bench: Bench) -> None:
+    manager, job = claimed_to_run_alone(bench)
+    bench.disk.fail()
+    with pytest.raises(StorageError, match="start"):
+        manager.backend.start_isolated(job.id, job.token)
+    bench.disk.mend()
+    assert (job.refresh().state, job.attempts_made) == ("waiting", 2)
 
 
 def test_jobs_that_were_prefetched_at_a_regular_close_are_prefetched_again(bench: Bench) -> None:
