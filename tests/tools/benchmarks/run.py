@@ -40,6 +40,8 @@ BENCHMARKS = {
     "sweep": "sweep",
     "flows": "flows",
     "shared": "shared",
+    "busy": "busy_worker",
+    "keeper": "keeper_costs",
     "tools": "tools",
     "steps": "peer_dbos",
     "pgqueuer": "peer_pgqueuer",

@@ -1,0 +1,89 @@
+"""Runs an application as it is deployed: a worker started by its command, and other processes."""
+
+from __future__ import annotations
+
+import compileall
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from time import monotonic, sleep
+from typing import NamedTuple
+
+from harness import ROOT, child_environment
+
+TIMEOUT_S = 120
+
+
+class Command(NamedTuple):
+    """`module`: what follows `python -m`. `ready`: a text that it logs once it runs jobs."""
+
+    module: str
+    ready: str
+    keeper: str | None = None
+    """The value of `BUNQUEUE_KEEPER`."""
+
+
+def bunqueue_run(concurrency: int, keeper: str | None = None) -> Command:
+    return Command(f"bunqueue_py run app:tasks --concurrency {concurrency}", "runs until", keeper)
+
+
+def environment(keeper: str | None = None) -> dict[str, str]:
+    """The variables of a child, without the user's own choice of a keeper."""
+    variables = child_environment()
+    variables.pop("BUNQUEUE_KEEPER", None)
+    if keeper is not None:
+        variables["BUNQUEUE_KEEPER"] = keeper
+    return variables
+
+
+@contextmanager
+def application(source: str) -> Iterator[Path]:
+    """A temporary folder in which the source is the module `app`."""
+    compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)  # An installed package is compiled too.
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "app.py").write_text(source, encoding="utf-8")
+        yield Path(folder)
+
+
+def wait_until(condition: Callable[[], object], process: subprocess.Popen[bytes]) -> None:
+    """Raises if the process exits first."""
+    deadline = monotonic() + TIMEOUT_S
+    while not condition():
+        if process.poll() is not None or monotonic() > deadline:
+            raise RuntimeError(f"{process} has exited or hangs")
+        sleep(0.05)
+
+
+@contextmanager
+def worker(folder: Path, command: Command) -> Iterator[subprocess.Popen[bytes]]:
+    """A worker process that is running jobs. It gets SIGTERM at the end of the block."""
+    log = folder / "worker.log"
+    with log.open("w") as output:
+        process = subprocess.Popen(
+            [sys.executable, "-m", *command.module.split()],
+            cwd=folder,
+            env=environment(command.keeper),
+            stderr=output,
+        )
+    try:
+        wait_until(lambda: command.ready in log.read_text(), process)
+        yield process
+        process.terminate()
+        process.wait(TIMEOUT_S)
+    finally:
+        process.kill()
+        process.wait()
+
+
+def run_script(folder: Path, source: str, *arguments: object) -> str:
+    """Runs the source in a process of its own, and returns what it has printed."""
+    return subprocess.check_output(
+        [sys.executable, "-c", source, *map(str, arguments)],
+        cwd=folder,
+        env=environment(),
+        text=True,
+        timeout=TIMEOUT_S,
+    )
