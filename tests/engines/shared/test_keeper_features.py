@@ -1,9 +1,13 @@
 """What needs the application's code works although the keeper has none of that code."""
 
 import json
+import logging
+import os
 import sqlite3
+import subprocess
+import sys
 import threading
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -18,6 +22,7 @@ from bunqueue_py import (
 )
 from tests.engines.shared.keepers import service, write_app
 from tests.engines.shared.programs import problems, program
+from tests.support.processes import SIGKILL
 from tests.support.waiting import TIMEOUT, until
 from tests.support.webhook_server import HookServer
 
@@ -177,3 +182,88 @@ def test_closing_on_a_full_disk_raises_the_same_error_as_in_an_owner():
             assert all(map(manager.get_job, ids))
     assert endings[0].endswith("True")
     assert endings[1] == endings[0]
+
+
+@contextmanager
+def log_handler(emit):
+    handler = logging.Handler()
+    handler.emit = emit
+    logger = logging.getLogger("bunqueue_py")
+    logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+
+
+@pytest.mark.parametrize("kind", ["enqueues", "raises"])
+def test_a_log_handler_does_not_stop_the_takeover_from_a_dead_keeper(kind):
+    handled = threading.Event()
+
+    def emit(record):
+        if "has ended" in record.msg:
+            if kind == "enqueues":
+                manager.push("alerts")
+            handled.set()
+            if kind == "raises":
+                raise ConnectionError("the log server is down")
+
+    with QueueManager(FILE, share=True) as manager, log_handler(emit):
+        os.kill(manager.health().owner, SIGKILL)
+        assert handled.wait(TIMEOUT)
+        assert manager.health().owner == os.getpid()
+
+
+def test_a_keeper_may_die_while_a_log_handler_enqueues_one_of_its_records():
+    handled = threading.Event()
+
+    def emit(record):
+        if record.process == keeper:
+            has_failed.wait(TIMEOUT)
+            os.kill(keeper, SIGKILL)
+            manager.push("alerts")
+            handled.set()
+
+    has_failed = threading.Event()
+    with QueueManager(FILE, share=True) as manager:
+        keeper = manager.health().owner
+        with log_handler(emit):
+            job = manager.push("q", attempts=1)
+            manager.fail(job.id, "declined", token=manager.pull("q").token)
+            has_failed.set()
+            assert handled.wait(TIMEOUT)
+        assert manager.health().owner == os.getpid()
+
+
+RULES = """
+import shop
+
+def an_hour(retry, error):
+    return 3600
+"""
+
+OPENS_ON_IMPORT = """
+manager = QueueManager("jobs.db", share=True)
+states = [job.state.value for job in map(manager.get_job, sys.argv[1:])]
+"""
+
+CRASH = """
+import os, rules
+from shop import Backoff, manager
+print(manager.push("q", backoff=Backoff.custom(rules.an_hour)).id, flush=True)
+manager.pull("q")
+manager.push("other", durable=True)
+os._exit(0)
+"""
+
+
+def test_a_start_after_a_crash_ends_although_a_backoff_needs_the_module_that_is_being_imported():
+    def python(*arguments, keeper):
+        environment = os.environ | {"BUNQUEUE_KEEPER": keeper}
+        command = [sys.executable, "-c", *arguments]
+        return subprocess.check_output(command, env=environment, text=True, timeout=TIMEOUT).strip()
+
+    write_app(OPENS_ON_IMPORT)
+    Path("rules.py").write_text(RULES)
+    job_id = python(CRASH, keeper="0")
+    assert python("import shop; print(*shop.states)", job_id, keeper="1") in ("delayed", "waiting")

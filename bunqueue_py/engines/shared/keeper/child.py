@@ -16,7 +16,7 @@ from typing import IO, Any, cast
 
 from bunqueue_py._util import forks
 from bunqueue_py._util.sync import join_thread, spawn
-from bunqueue_py.clock import SystemIds
+from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.runtime.webhooks import as_json
 from bunqueue_py.engines.shared.keeper import messages
@@ -31,6 +31,9 @@ _log = logging.getLogger("bunqueue_py.share")
 _PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "program.py")
 _LAST_WRITE_S = 2.0
 """How much longer than its timeout a close waits, since the last jobs are written in any case."""
+_LAST_RECORDS_S = 1.0
+"""How long a takeover waits for the last log records of a keeper that has exited. The wait needs a
+limit, because a log handler may enqueue a job, and so wait for the takeover."""
 
 
 def warn_of_no_keeper(path: str, reason: object) -> None:
@@ -58,7 +61,8 @@ class Keeper:
         self._serializer = config.serializer
         self._on_started = on_started
         self.is_starting = True
-        self.is_alive = True
+        self._has_ended = False
+        self._exited_at: float | None = None
         self._is_closing = False
         self._is_inherited = False
         self._closed = messages.Closed(in_time=True, problem=None)
@@ -76,6 +80,16 @@ class Keeper:
             forks.on_fork(self._disown)
         self._sender = spawn("keeper-pulse", self._send)
         self._reader = spawn("keeper", self._read)
+
+    def is_alive(self) -> bool:
+        """Whether the parent must still leave the file to this keeper."""
+        if not self._has_ended and self._process.poll() is not None:
+            now = elapsed.monotonic()
+            if self._exited_at is None:
+                self._exited_at = now
+            if now - self._exited_at >= _LAST_RECORDS_S:
+                self._note_end()
+        return not self._has_ended
 
     def close(self, timeout_s: float | None) -> tuple[bool, StorageError | None]:
         """Lets the keeper close the file, and waits for its exit. Never kills the keeper, since it
@@ -101,7 +115,7 @@ class Keeper:
         first_line = json.dumps([[*folders, _package_folder()], messages.release()]) + "\n"
         with suppress(OSError, ValueError), self._to_keeper as pipe:
             messages.write_all(pipe, first_line.encode())
-            while self.is_alive:
+            while not self._has_ended:
                 try:
                     message = self._unsent.get(timeout=messages.PULSE_S)
                 except queue.Empty:
@@ -129,11 +143,15 @@ class Keeper:
         self._from_keeper.close()
         code = self._process.wait()
         if not self._is_closing:
-            self._warn_of_exit(code, reason, has_opened=has_opened)
-        self.is_alive = False
+            with suppress(Exception):  # The application's log handlers may raise anything.
+                self._warn_of_exit(code, reason, has_opened=has_opened)
+        self._note_end()
+        self._sender.join()
+
+    def _note_end(self) -> None:
+        self._has_ended = True
         self._end_start()
         self._unsent.put(messages.Pulse())  # This wakes the sender, so that it ends.
-        self._sender.join()
 
     def _read_refusal(self) -> str:
         """Reads up to the keeper's first message. Returns the text before that message."""

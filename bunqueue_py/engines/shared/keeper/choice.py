@@ -96,7 +96,7 @@ class KeeperChoice:
 
     def leaves_file_to_keeper(self) -> bool:
         """Whether this process must not open the file now. Starts a keeper if one is due."""
-        if self._keeper is not None and self._keeper.is_alive:
+        if self._keeper is not None and self._keeper.is_alive():
             return True
         self._follow_keeper()
         will_start = self._is_allowed and self._is_wanted and not self._has_tried

@@ -22,6 +22,9 @@ from bunqueue_py.model.timing import DEFAULT_BACKOFF
 BACKOFF_S = 1.0
 """If the parent is silent for this long, the default back-off replaces a custom one. The keeper's
 maintenance tasks wait meanwhile."""
+BACKOFF_LIMIT_S = 5.0
+"""How long the keeper waits for a back-off from a parent that is not silent. The answer may need a
+module whose import is waiting for this keeper to open the file."""
 MAX_UNSENT = 10_000
 """How many log records may wait for a frozen parent. Later ones are dropped."""
 _POLL_S = 0.05
@@ -37,6 +40,8 @@ class Parent:
         self.is_done = threading.Event()
         self.close_timeout_s: float | None = None
         self._is_dead = False
+        #: whether the parent has answered nothing since a question reached its time limit
+        self._is_stuck = False
         self._parent_id = os.getppid()
         self._pipe = pipe
         self._unsent: SimpleQueue[object] = SimpleQueue()
@@ -66,9 +71,16 @@ class Parent:
         self._sender.join()
 
     def ask(
-        self, subject: messages.DecodeResult | messages.CallBackoff, silence_s: float, default: Any
+        self,
+        subject: messages.DecodeResult | messages.CallBackoff,
+        default: Any,
+        *,
+        silence_s: float = math.inf,
+        limit_s: float = math.inf,
     ) -> Any:
-        """Returns the answer, or `default` if the parent is dead or silent for `silence_s`."""
+        """Returns the answer, or `default` if the parent is dead, has been silent for `silence_s`,
+        or has not answered within `limit_s`."""
+        until = elapsed.monotonic() + limit_s
         number = next(self._numbers)
         answers = self._answers[number] = SimpleQueue[Any]()
         self.send(messages.Question(number, subject))
@@ -76,6 +88,9 @@ class Parent:
             while not self.has_died() and elapsed.monotonic() - self.heard_at < silence_s:
                 with suppress(Empty):
                     return answers.get(timeout=_POLL_S)
+                if elapsed.monotonic() >= until:
+                    self._is_stuck = True
+                    break
             return default
         finally:
             del self._answers[number]
@@ -83,13 +98,17 @@ class Parent:
     def call_backoff(self, path: str, retry: int, error: BaseException | str) -> Any:
         """See `ByPath.call_elsewhere`. A back-off is the only function that an owner calls."""
         default = DEFAULT_BACKOFF.wait_ms(retry, error, SystemIds().random) / 1000
-        return self.ask(messages.CallBackoff(path, retry, str(error)), BACKOFF_S, default)
+        if self._is_stuck:  # Otherwise each of many lost jobs would wait for the whole limit.
+            return default
+        subject = messages.CallBackoff(path, retry, str(error))
+        return self.ask(subject, default, silence_s=BACKOFF_S, limit_s=BACKOFF_LIMIT_S)
 
     def _read(self, incoming: Iterator[Any]) -> None:
         for message in incoming:
             self.heard_at = elapsed.monotonic()
             match message:
                 case messages.Answer():
+                    self._is_stuck = False
                     if answers := self._answers.get(message.number):
                         answers.put(message.value)
                 case messages.Close():
@@ -141,7 +160,7 @@ class ParentsSerializer:
 
     def loads(self, data: bytes) -> Any:
         # JSON cannot hold NaN, so without an answer the webhook says `dataOmitted`.
-        return self._parent.ask(messages.DecodeResult(data), math.inf, math.nan)
+        return self._parent.ask(messages.DecodeResult(data), math.nan)
 
     def dumps(self, value: Any) -> bytes:
         raise AssertionError("a keeper encodes no values")
