@@ -360,3 +360,18 @@ def test_a_worker_that_is_process_1_leaves_no_keeper_and_loses_no_job(ending):
     assert (side_files() == []) == (ending == signal.SIGTERM)
     with QueueManager(FILE) as manager:
         assert manager.get_job(job.id).state == "waiting"
+
+
+@pytest.mark.parametrize("last_step", ["write_all", "send"])
+def test_a_keeper_whose_parent_ends_during_the_start_prints_nothing(last_step, monkeypatch):
+    monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
+    code = f"""
+import os
+from bunqueue_py import QueueManager
+from bunqueue_py.engines.shared.keeper import messages
+messages.{last_step} = lambda *arguments: os._exit(0)
+QueueManager("jobs.db", share=True)
+"""
+    # The keeper inherits stderr, so this call also waits for the keeper's exit.
+    ended = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=TIMEOUT)
+    assert (ended.returncode, ended.stderr) == (0, b"")

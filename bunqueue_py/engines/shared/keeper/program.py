@@ -15,6 +15,7 @@ def main() -> None:
     import json
     import os
     import signal
+    from contextlib import suppress
 
     # systemd sends SIGTERM to all processes of a service, but the parent must close first.
     for name in ("SIGINT", "SIGTERM", "SIGBREAK"):
@@ -40,7 +41,8 @@ def main() -> None:
                 f"{parents_release}"
             )
     except Exception as error:  # A deployment may be replacing the package's files right now.
-        to_parent.write(f"{type(error).__name__}: {error}\n".encode(errors="replace"))
+        with suppress(OSError):  # The parent may have ended already.
+            to_parent.write(f"{type(error).__name__}: {error}\n".encode(errors="replace"))
     else:
         service.serve(from_parent, to_parent)
     # The exit code is always 0, because gunicorn's master halts when a child exits with 3 or 4.

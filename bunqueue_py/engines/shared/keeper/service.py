@@ -31,7 +31,10 @@ ORPHAN_CLOSE_S = 2.0
 
 def serve(from_parent: IO[bytes], to_parent: IO[bytes]) -> None:
     """Returns when the keeper should exit."""
-    messages.write_all(to_parent, messages.FIRST_LINE)
+    try:
+        messages.write_all(to_parent, messages.FIRST_LINE)
+    except OSError:  # The parent has ended already.
+        return
     incoming = messages.received(from_parent)
     order = next(incoming, None)
     if order is None:
