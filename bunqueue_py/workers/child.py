@@ -94,7 +94,7 @@ from bunqueue_py.serializers import (
     too_large_error,
 )
 from bunqueue_py.types import Duration, JobState
-from bunqueue_py.workers.django_support import applies_max_age, closing_connections, set_up_django
+from bunqueue_py.workers.django_support import closing_connections, set_up_django
 from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.options import check_no_generator, checked_handler
 from bunqueue_py.workers.outcomes import (
@@ -397,7 +397,7 @@ PROGRESS_MS = 100
 class ProcessSettings(NamedTuple):
     """The arguments of a new process. `handler`: an import path, or a list of (job name, path).
     `instrument`: the path of a function that wraps the handler, for tracing; or `None`.
-    `hooks`: the import paths of the hooks. `applies_max_age`: see `django_support.py`."""
+    `hooks`: the import paths of the hooks."""
 
     handler: str | list[tuple[str, str]]
     serializer: list[Any]
@@ -406,7 +406,6 @@ class ProcessSettings(NamedTuple):
     instrument: str | None
     declared_files: dict[str, str]
     hooks: list[str]
-    applies_max_age: bool
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -416,8 +415,6 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     if sys.platform == "win32":
         signal.signal(signal.SIGBREAK, signal.SIG_IGN)
     files_of_parent.update(settings.declared_files)
-    if settings.applies_max_age:
-        applies_max_age.set()
     try:
         set_up_django()
         serializer = unpack_serializer(settings.serializer)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import logging
 import os
 import sys
-import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from importlib import import_module
@@ -22,10 +21,6 @@ from bunqueue_py.model.failure import describe
 from bunqueue_py.model.import_path import Handler
 
 SETTINGS = "DJANGO_SETTINGS_MODULE"
-
-applies_max_age = threading.Event()
-"""Set by `manage.py bunqueue`, whose workers honor `CONN_MAX_AGE`. Other workers ignore that
-setting, because with its default of 0 they would connect again for each job."""
 
 #: one object for each running coroutine handler. They all share the connections of one thread,
 #: because `sync_to_async` runs their queries there
@@ -54,22 +49,22 @@ def _is_set_up() -> bool:
     return getattr(getattr(sys.modules.get("django.apps"), "apps", None), "ready", False)
 
 
-def closing_connections(handler: Any, coroutines: bool = True) -> Any:
+def closing_connections(handler: Any) -> Any:
     """Wraps a handler, or each one of a mapping, so that Django's broken connections are closed
     before and after each run. Without Django, returns the handler itself."""
     if "django" not in sys.modules and not os.environ.get(SETTINGS):
         return handler
     if isinstance(handler, Mapping):
-        return {name: closing_connections(fn, coroutines) for name, fn in handler.items()}
+        return {name: closing_connections(fn) for name, fn in handler.items()}
     if is_function(iscoroutinefunction, handler):
-        return _around_coroutine(handler) if coroutines else handler
+        return _around_coroutine(handler)
 
     def call(job: Job | list[Job]) -> Any:
-        close_connections(applies_max_age.is_set())
+        close_connections(by_age=True)
         try:
             return handler(job)
         finally:
-            close_connections(applies_max_age.is_set())
+            close_connections(by_age=True)
 
     return call
 
@@ -80,7 +75,7 @@ def _around_coroutine(handler: Handler) -> Handler:
 
     def by_age() -> bool:
         # Close by age only if no other run is active, as that run may be reading from a cursor.
-        return applies_max_age.is_set() and len(_async_runs) == 1
+        return len(_async_runs) == 1
 
     def close_on_thread() -> None:
         nonlocal known

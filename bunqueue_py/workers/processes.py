@@ -44,7 +44,6 @@ from bunqueue_py.workers.child import (
     unpack_outcomes,
     unpack_value,
 )
-from bunqueue_py.workers.django_support import applies_max_age
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
@@ -311,7 +310,6 @@ class ProcessExecutor(ThreadExecutor):
             setup.tracing.in_process,
             dict(declared_files),
             [_function_path(hook, "hook") for hook in options.hooks],
-            applies_max_age.is_set(),
         )
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}

@@ -552,9 +552,8 @@ def _make_executor(
     _check_combination(options, checked, in_harness=harness_executor is not None)
     # A worker process adds the hooks itself. Adding them here too rejects invalid ones early.
     wrapped = with_hooks(handler, options.hooks)
-    # In the Harness, coroutines do not close Django's connections, because the virtual clock would
-    # advance while they wait for Django's thread.
-    wrapped = closing_connections(wrapped, coroutines=harness_executor is None)
+    if harness_executor is None:  # The Harness runs handlers with the test's own connections.
+        wrapped = closing_connections(wrapped)
     if options.executor == "process":
         from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
 
