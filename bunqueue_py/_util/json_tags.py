@@ -45,7 +45,7 @@ _KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model", "fi
 """The tags of the application's classes. A model is stored as its own JSON, or by its fields."""
 _SCRIPTS = ("__main__", "__mp_main__")
 _FOR_DISPLAY = ContextVar("bunqueue_py decodes for display", default=False)
-_COPYABLE = (str, int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
+_COPYABLE = (int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
 
 
 class _Refusal(Exception):
@@ -209,6 +209,8 @@ class Tags:
         kind = type(child)
         if kind.__module__ in PATH_MODULES and isinstance(child, os.PathLike):
             top.put(_path(child))
+        elif _is_rendered_text(kind):
+            top.put(_text(str.__str__(child)))  # `str()` would return the same object.
         elif kind not in self._names and not self._is_implied(kind):
             if (base := _base_of(kind)) is None:
                 raise _Refusal(
@@ -414,6 +416,12 @@ def type_text(kind: type) -> str:
     return f"the type {module}{kind.__qualname__}"
 
 
+def _is_rendered_text(kind: type) -> bool:
+    """Whether this is the class of the text that Django's templates return. It is stored as `str`,
+    which only makes a template escape the text again."""
+    return (kind.__module__, kind.__qualname__) == ("django.utils.safestring", "SafeString")
+
+
 def _base_of(kind: type) -> type | None:
     """For a subclass of datetime, date, time or timedelta: the base class as which its values are
     stored."""
@@ -452,15 +460,25 @@ def _advice(kind: type) -> str:
         return "Convert it with bytes(...)."
     if kind is GeneratorType:
         return "Convert it with list(...)."
+    if issubclass(kind, str):
+        return _advice_for_text(kind)
     for base in _COPYABLE:
         if issubclass(kind, base):
             return f"Convert it with {base.__name__}(...)."
     return "Convert it to JSON types or a registered dataclass, or store its id."
 
 
-def _check_key(key: object) -> None:
-    if type(key) is not str:
-        raise _Refusal(f"the key has {type_text(type(key))}. Convert it with str(...).")
+def _advice_for_text(kind: type) -> str:
+    # The `__str__` of a subclass may return the object itself.
+    if issubclass(kind, str) and kind.__str__ is not str.__str__:
+        return 'Convert it with "".join(...).'
+    return "Convert it with str(...)."
+
+
+def _check_key(key: Any) -> None:
+    kind = type(key)
+    if kind is not str and not _is_rendered_text(kind):
+        raise _Refusal(f"the key has {type_text(kind)}. {_advice_for_text(kind)}")
     _text(key, "key")
 
 

@@ -16,6 +16,7 @@ from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.django_connections import like_a_request
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine
@@ -66,9 +67,12 @@ class Listeners:
         self.by_event: dict[str, tuple[Entry, ...]] = {}
         self.mailbox: Mailbox | None = None
         self._started = self._ended = False
+        self._call: Callable[[str, tuple[Any, ...]], None] = self._call_listeners
 
     def start(self, *, threaded: bool) -> None:
         """Starts the thread. If not `threaded`, the caller drains the mailbox instead."""
+        if threaded:
+            self._call = like_a_request(self._call_listeners)
         self._started = threaded
         if self.mailbox is not None and threaded:
             self.mailbox.start()
@@ -140,7 +144,7 @@ class Listeners:
             values = values()
         self._call(event, values)
 
-    def _call(self, event: str, values: tuple[Any, ...]) -> None:
+    def _call_listeners(self, event: str, values: tuple[Any, ...]) -> None:
         for key in (event, ALL):
             for entry in self.by_event.get(key, ()):
                 fn, once = entry
@@ -252,7 +256,7 @@ class EventHub:
         self._engine.check_open()
         mailbox = EventMailbox(
             f"events-{next(self._numbers)}",
-            fn,
+            like_a_request(fn) if self._engine.runs_threads else fn,
             self._engine.clock.timeline_ms,
             self._engine.decode,
         )

@@ -1,9 +1,15 @@
 # Django ships no types.
 # mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
-"""Names the app, which Django would otherwise call "django", and registers the checks."""
+"""Names the app, which Django would otherwise call "django", and registers its checks."""
 
+from typing import Any
+
+import django
 from django.apps import AppConfig
 from django.conf import settings
+from django.core import checks
+
+from bunqueue_py._util.logs import enable_own_loggers
 
 
 class BunqueueConfig(AppConfig):
@@ -11,6 +17,9 @@ class BunqueueConfig(AppConfig):
     label = "bunqueue"
 
     def ready(self) -> None:
+        enable_own_loggers()
+        if django.VERSION >= (5, 1):  # Earlier versions have no `transaction_mode`.
+            checks.register(check_sqlite_transactions)
         # Django checks task backends only after their package is imported. Without this import,
         # `manage.py check` would skip them unless a URL or a model happens to import a task.
         entries = getattr(settings, "TASKS", {})
@@ -19,3 +28,24 @@ class BunqueueConfig(AppConfig):
             for entry in entries.values()
         ):
             import bunqueue_py.django.packages  # noqa: F401
+
+
+def check_sqlite_transactions(**kwargs: Any) -> list[checks.Warning]:
+    """Warns of SQLite files with Django's default of deferred transactions. If such a transaction
+    has read, and then writes while a task or a view is writing, it fails without waiting."""
+    return [
+        checks.Warning(
+            'uses deferred transactions, so views and tasks can fail with "database is locked"',
+            hint='Set "transaction_mode": "IMMEDIATE" in its OPTIONS.',
+            obj=f"DATABASES[{alias!r}]",
+            id="bunqueue.W002",
+        )
+        for alias, database in settings.DATABASES.items()
+        if _is_sqlite_file(database) and not database.get("OPTIONS", {}).get("transaction_mode")
+    ]
+
+
+def _is_sqlite_file(database: dict[str, Any]) -> bool:
+    name = str(database.get("NAME"))
+    in_memory = name == ":memory:" or "mode=memory" in name
+    return database.get("ENGINE", "").endswith(("sqlite3", "spatialite")) and not in_memory

@@ -5,22 +5,21 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import fields
 from functools import partial
 from typing import Any
 
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connections
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
-from bunqueue_py.django.misconfiguration import check_overlap, warn_if_testing
+from bunqueue_py.django.misconfiguration import check_old_key, check_overlap, warn_if_testing
 from bunqueue_py.django.packages import (
     MAIN,
     BaseTaskBackend,
@@ -54,7 +53,6 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.tasks import TaskWorkers
-from bunqueue_py.workers.django_support import close_connections
 from bunqueue_py.workers.worker import Worker
 
 _OPTIONS = "path share config manager job tasks worker on_commit schedules warn_in_tests".split()
@@ -230,6 +228,7 @@ class Backend(BaseTaskBackend):
         problems += read_schedules(self)[1]
         where = f"TASKS[{self.alias!r}]"
         messages = [checks.Error(problem, obj=where, id="bunqueue.E001") for problem in problems]
+        messages += check_old_key(self)
         for other in task_backends.all():
             if other.alias == self.alias:
                 break  # each pair is reported once, by the later backend
@@ -239,8 +238,18 @@ class Backend(BaseTaskBackend):
 
 
 def _connections_in_atomic() -> set[Any]:
-    """This thread's database connections that are inside `atomic`."""
-    return {each for each in connections.all(initialized_only=True) if each.in_atomic_block}
+    """Returns this thread's database connections whose commits a held job must wait for."""
+    in_atomic = {each for each in connections.all(initialized_only=True) if each.in_atomic_block}
+    # A `TestCase` wraps all its databases in `atomic` blocks that never commit. Prefer the blocks
+    # of the application, and then the database that `captureOnCommitCallbacks` uses by default.
+    of_application = {each for each in in_atomic if not _is_held_by_test(each)}
+    default = {each for each in in_atomic if each.alias == DEFAULT_DB_ALIAS}
+    return of_application or default or in_atomic
+
+
+def _is_held_by_test(connection: Any) -> bool:
+    """Returns whether the innermost `atomic` block of the connection is that of a `TestCase`."""
+    return any(getattr(block, "_from_testcase", False) for block in connection.atomic_blocks[-1:])
 
 
 def _after_commits(uncommitted: set[Any], call: Callable[[], None]) -> None:
@@ -263,7 +272,8 @@ class _BadReturnValue(UnrecoverableError):
 
     def __init__(self, cause: Exception) -> None:
         super().__init__(str(cause))
-        cause.add_note("The task has run, but returned no JSON. It is not retried.")  # type: ignore[attr-defined,unused-ignore]
+        note = "The task has run, but returned no JSON. It is not retried."
+        vars(cause).setdefault("__notes__", []).append(note)  # `add_note` needs Python 3.11.
         path = f"{type(cause).__module__}:{type(cause).__qualname__}"
         remote_of(self, RemoteError(*describe(cause), (path,)))
 
@@ -280,16 +290,15 @@ class _Runner:
 
     def _run(self, job: Job) -> Any:
         CURRENT_JOB.set(job)  # for an `async def`, which runs in this context on another thread
-        with _like_a_request():
-            try:
-                result = result_of(job, self._alias, self.worker.name)
-            except invalid_task_errors() as error:
-                raise UnrecoverableError(str(error)) from error
-            self._send("task_started", result)
-            types = package_of(result.task).types
-            context = [types.TaskContext(task_result=result)] if result.task.takes_context else []
-            # `call` brings the queries of an `async def` back to this thread and its connections
-            value = result.task.call(*context, *result.args, **result.kwargs)
+        try:
+            result = result_of(job, self._alias, self.worker.name)
+        except invalid_task_errors() as error:
+            raise UnrecoverableError(str(error)) from error
+        self._send("task_started", result)
+        types = package_of(result.task).types
+        context = [types.TaskContext(task_result=result)] if result.task.takes_context else []
+        # `call` brings the queries of an `async def` back to this thread and its connections
+        value = result.task.call(*context, *result.args, **result.kwargs)
         try:
             return through_json(value)
         except (TypeError, ValueError, RecursionError) as error:
@@ -311,22 +320,8 @@ class _Runner:
             running = result_of(job, self._alias, self.worker.name)
         except invalid_task_errors():
             return  # the job is not a Django task; its dead letter has the error
-        with _like_a_request():
-            result = finished(running, job.now, value, error)
-            self._send("task_finished", result)
+        self._send("task_finished", finished(running, job.now, value, error))
 
     def _send(self, name: str, result: TaskResult) -> None:
         for signal in signals_for(result.task, name):
             signal.send_robust(self._sender, task_result=result)
-
-
-@contextmanager
-def _like_a_request() -> Iterator[None]:
-    """Closes this thread's database connections before and after the block, if they are broken or
-    older than `CONN_MAX_AGE`. A `Worker` alone would apply the age only under `manage.py bunqueue`,
-    and would leave out the thread that sends `task_finished`."""
-    close_connections(by_age=True)
-    try:
-        yield
-    finally:
-        close_connections(by_age=True)

@@ -1,6 +1,6 @@
 # Django ships no types.
 # mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
-"""Finds settings that are valid, but send tasks to workers that they are not meant for."""
+"""Finds settings of the backend that are valid, but do not do what their author expects."""
 
 from __future__ import annotations
 
@@ -20,6 +20,20 @@ from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
+
+
+def check_old_key(backend: Backend) -> list[checks.Warning]:
+    """Warns of the key with which django-tasks once held a task until the commit."""
+    if "ENQUEUE_ON_COMMIT" not in getattr(settings, "TASKS", {}).get(backend.alias, {}):
+        return []
+    return [
+        checks.Warning(
+            "has ENQUEUE_ON_COMMIT, which is ignored",
+            hint='Remove it. To hold jobs until the commit, set "on_commit": True in OPTIONS.',
+            obj=f"TASKS[{backend.alias!r}]",
+            id="bunqueue.W003",
+        )
+    ]
 
 
 def check_overlap(backend: Backend, other: Backend) -> list[checks.Warning]:

@@ -6,6 +6,7 @@ may use both."""
 
 from __future__ import annotations
 
+import re
 import sys
 from functools import cache
 from importlib import import_module
@@ -17,6 +18,8 @@ class Package:
     """What the backend uses of one package."""
 
     def __init__(self, name: str) -> None:
+        if name == "django_tasks":
+            _check_backport(import_module(name).__version__)
         self.backends: Any = import_module(name).task_backends
         self.types: Any = import_module(f"{name}.base")
         self.base_backend: Any = import_module(f"{name}.backends.base").BaseTaskBackend
@@ -27,6 +30,15 @@ class Package:
         self.no_result: type[Exception] = errors.TaskResultDoesNotExist
         self.invalid_task: type[Exception] = (
             getattr(errors, "InvalidTask", None) or errors.InvalidTaskError
+        )
+
+
+def _check_backport(version: str) -> None:
+    """Raises `ImportError` for a version of django-tasks whose interface differs from Django's."""
+    if [int(number) for number in re.findall(r"\d+", version)] < [0, 12]:
+        raise ImportError(
+            f"bunqueue_py.django.Backend needs django-tasks 0.12 or later, but {version} is "
+            "installed. Upgrade django-tasks, and any package that pins it, such as Wagtail"
         )
 
 

@@ -335,6 +335,13 @@ class OnTheHarness(TestCase):
             result = echo.enqueue()
         assert [job.id for job in h.added("default")] == [result.id]
 
+    def test_the_old_key_for_on_commit_gets_a_warning(self):
+        entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
+        with override_settings(TASKS={"default": {**entry, "ENQUEUE_ON_COMMIT": True}}):
+            (problem,) = checks.run_checks()
+        assert problem.id == "bunqueue.W003"
+        assert '"on_commit": True' in problem.hint
+
     def test_two_backends_with_one_queue_get_a_warning(self):
         for path, queues, expected in [
             (Path("jobs.db").absolute(), ["default", "other"], 1),
@@ -361,6 +368,23 @@ class OnTheHarness(TestCase):
             call_command("bunqueue")
         with pytest.raises(ValidationError, match="run on threads"):
             backend.workers(executor="process")
+
+
+class WithTwoDatabases(TestCase):
+    databases = "__all__"
+
+    def test_a_held_job_does_not_wait_for_a_database_that_only_the_test_holds(self):
+        h = self.enterContext(Harness())
+        self.enterContext(configured(manager=h.manager, on_commit=True))
+        with self.captureOnCommitCallbacks(execute=True):
+            echo.enqueue()
+            assert h.added("default") == []
+        assert len(h.added("default")) == 1
+        with self.captureOnCommitCallbacks(using="other", execute=True):
+            with transaction.atomic("other"):
+                echo.enqueue()
+            assert len(h.added("default")) == 1
+        assert len(h.added("default")) == 2
 
 
 class OnThreads(TransactionTestCase):
@@ -390,6 +414,12 @@ class OnThreads(TransactionTestCase):
             with pytest.raises(JobFailedError):
                 backend.manager.wait_for(query.enqueue(fail=True).id)
             assert seen.pop().connection is None
+
+    def test_the_harness_leaves_the_connection_of_the_test_open(self):
+        with Harness() as h, configured(manager=h.manager), backend.workers():
+            query.enqueue()
+            h.run_until_idle()
+        assert seen.pop().connection is not None
 
     def test_coroutines(self):
         async def view():

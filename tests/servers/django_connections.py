@@ -3,12 +3,14 @@
 
 import asyncio
 import threading
+from queue import SimpleQueue
 
+import django
 from asgiref.sync import sync_to_async
 from django.contrib.auth.models import User  # noqa: F401 - It cannot be imported before the setup.
-from django.db import connections, transaction
+from django.db import OperationalError, connections, transaction
 
-from bunqueue_py import BatchOptions, Queue, QueueManager, Tasks, Worker
+from bunqueue_py import BatchOptions, Queue, QueueEvents, QueueManager, Tasks, Worker
 from bunqueue_py.testing import Harness
 
 tasks = Tasks("connections.db", attempts=1)
@@ -21,7 +23,7 @@ def session(alias):
 
 
 def drop(pid):
-    with connections["young"].cursor() as cursor:
+    with connections["old"].cursor() as cursor:
         cursor.execute("select pg_terminate_backend(%s, 30000)", [pid])
 
 
@@ -57,24 +59,105 @@ def check_workers_keep_sound_connections_and_replace_broken_ones():
         (batch, {"executor": "process", "batch": BatchOptions(2, 0)}),
     ]:
         with QueueManager() as manager, Worker(queue := Queue("q", manager), handler, **options):
-            for alias, attempts in [("old", 2), ("checked", 1)]:
+            for alias, attempts in [("young", 2), ("checked", 1)]:
                 first = queue.add("job", alias).result(30)
                 assert queue.add("job", alias).result(30) == first, (handler, options)
                 drop(first)
                 assert queue.add("job", alias, attempts=attempts, backoff=0).result(30) != first
+            assert queue.add("job", "old").result(30) != queue.add("job", "old").result(30)
 
 
-def check_a_broken_connection_stays_open_in_an_atomic_block():
-    with Harness() as harness, transaction.atomic("old"):
-        queue = Queue("q", harness.manager)
-        with Worker(queue, lambda job: 1):
-            drop(session("old"))
-            connections["old"].errors_occurred = True
-            queue.add("job")
-            harness.run_until_idle()
-            assert queue.counts().completed == 1
-            assert not connections["old"].closed_in_transaction
-            transaction.set_rollback(True, "old")
+def check_a_pooled_connection_returns_to_its_pool():
+    if django.VERSION < (5, 1):
+        return
+    for handler in (plain, coroutine):
+        with QueueManager() as manager, Worker(queue := Queue("q", manager), handler):
+            # The pool has one connection, which this thread can only get from the worker's thread.
+            assert queue.add("job", "pooled", attempts=1).result(30) == session("pooled")
+            connections["pooled"].close()
+    connections["pooled"].close_pool()
+
+
+def untidy(job):
+    """Returns the state in which it finds the connection, and leaves another state behind."""
+    connection = connections["young"]
+    found = [connection.get_autocommit(), len(connection.queries_log)]
+    connection.force_debug_cursor = True
+    session("young")
+    connection.set_autocommit(False)
+    return found
+
+
+def check_each_run_starts_with_autocommit_and_an_empty_query_log():
+    async def handler(job):
+        if job.name == "wait":
+            return await asyncio.to_thread(released.wait, 30)
+        return await sync_to_async(untidy)(job)
+
+    released = threading.Event()
+    with QueueManager() as manager:
+        on_thread, on_loop = Queue("thread", manager), Queue("loop", manager)
+        with Worker(on_thread, untidy), Worker(on_loop, handler, concurrency=2):
+            on_loop.add("wait")  # It shares the connection with the other runs on the loop.
+            found = [queue.add("job").result(30) for queue in [on_thread, on_loop] * 2]
+            released.set()
+    assert found == [[True, 0]] * 4, found
+
+
+def check_listeners_replace_old_and_broken_connections():
+    def listener(*values):
+        try:
+            sessions.put(session(alias))
+        except OperationalError:
+            sessions.put(None)
+
+    def next_session():
+        queue.add("job")
+        return sessions.get(timeout=30)
+
+    sessions = SimpleQueue()
+    for listen in [
+        lambda: worker.on("completed", listener),
+        lambda: events.on("completed", listener),
+        lambda: manager.events.subscribe(listener, types="completed"),
+    ]:
+        with (
+            QueueManager() as manager,
+            QueueEvents(queue := Queue("q", manager)) as events,
+            Worker(queue, lambda job: 1) as worker,
+        ):
+            listen()
+            alias = "old"
+            assert next_session() != next_session()
+            alias = "young"
+            drop(next_session())
+            assert next_session() is None
+            assert next_session() is not None
+
+
+def check_the_harness_leaves_the_connections_of_the_test_alone():
+    connections["old"].close()
+    before = session("old")
+    with Harness() as harness, Worker(queue := Queue("q", harness.manager), plain) as worker:
+        worker.on("completed", lambda *values: None)
+        harness.manager.events.subscribe(lambda event: None)
+        job = queue.add("job", "old")
+        harness.run_until_idle()
+        assert job.result() == session("old") == before
+
+
+def check_a_connection_stays_open_in_an_atomic_block():
+    def handler(job):
+        if job.name == "begin":
+            block.__enter__()
+        pid = session("old")
+        if job.name == "end":
+            block.__exit__(None, None, None)
+        return pid
+
+    block = transaction.atomic("old")
+    with QueueManager() as manager, Worker(queue := Queue("q", manager), handler):
+        assert queue.add("begin").result(30) == queue.add("end", attempts=1).result(30)
 
 
 def check_a_coroutine_does_not_wait_for_the_busy_thread_of_sync_to_async():

@@ -19,7 +19,6 @@ from tests.support.servers import serve
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(sys.version_info < (3, 11), reason="the cases need enterContext"),
     needs("django", "django_tasks"),
 ]
 needs_django_6 = needs("django", "django.tasks")
@@ -28,6 +27,8 @@ current_manual_only = pytest.mark.parametrize("manual", [ROOT / "docs"], ids=["d
 
 @pytest.fixture
 def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    if sys.version_info < (3, 11):
+        pytest.skip("the cases need enterContext")
     if manual != ROOT / "docs" and find_spec("django.tasks") is None:
         pytest.skip("the manuals of earlier releases need Django 6")
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
@@ -35,6 +36,7 @@ def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
     write_page(manual, "django", tmp_path)
     shutil.copy(Path(__file__).with_name("django_cases.py"), tmp_path)
     with (tmp_path / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write('DATABASES["default"]["OPTIONS"] = {"transaction_mode": "IMMEDIATE"}\n')
         settings.write('DATABASES["other"] = {**DATABASES["default"], "NAME": ":memory:"}\n')
         # Django never closes a database in memory
         settings.write('DATABASES["default"]["TEST"] = {"NAME": BASE_DIR / "test.sqlite3"}\n')
@@ -188,3 +190,39 @@ with pytest.raises(CommandError, match="--app shop.jobs:tasks.*django-tasks"):
 
 def test_only_the_backend_of_the_django_app_needs_a_tasks_package(tmp_path: Path) -> None:
     python(tmp_path, "-c", WITHOUT_A_TASKS_PACKAGE)
+
+
+@pytest.mark.parametrize("version", ["0.7.0", "0.11.0"])
+def test_an_old_backport_is_refused_with_its_version(tmp_path: Path, version: str) -> None:
+    (tmp_path / "django_tasks.py").write_text(f"__version__ = {version!r}")
+    code = "import django_tasks; from bunqueue_py.django import Backend; Backend('default', {})"
+    with pytest.raises(AssertionError, match=f"django-tasks 0.12 or later, but {version} is"):
+        python(tmp_path, "-c", code)
+
+
+BAD_RETURN_VALUE = """
+import django
+from django.conf import settings
+from bunqueue_py.testing import Harness
+
+with Harness() as harness:
+    options = {"manager": harness.manager, "job": {"attempts": 3}}
+    entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": options}
+    settings.configure(TASKS={"default": entry})
+    django.setup()
+    from django_tasks import default_task_backend, task
+
+    @task
+    def no_json():
+        return {1}
+
+    with default_task_backend.workers():
+        result = no_json.enqueue()
+        harness.drain(raise_errors=False)
+    result.refresh()
+print([error.exception_class_path for error in result.errors])
+"""
+
+
+def test_a_task_with_a_bad_return_value_runs_once_on_every_python(tmp_path: Path) -> None:
+    assert python(tmp_path, "-c", BAD_RETURN_VALUE) == "['builtins.TypeError']\n"

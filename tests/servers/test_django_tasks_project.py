@@ -117,13 +117,94 @@ def test_django_connections_are_closed_between_runs(project: Path, address: str)
     databases = {
         "old": old,
         "young": {**old, "CONN_MAX_AGE": 600},
-        "checked": {**old, "CONN_HEALTH_CHECKS": True},
+        "checked": {**old, "CONN_MAX_AGE": 600, "CONN_HEALTH_CHECKS": True},
+        "pooled": {**old, "OPTIONS": {**options, "pool": {"min_size": 1, "max_size": 1}}},
     }
     with (project / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write(f"DATABASES.update({databases!r})\n")
     shutil.copy(Path(__file__).with_name("django_connections.py"), project / "checks.py")
     with serve(project, "manage", "bunqueue", "--app", "checks:tasks", "--concurrency", "2"):
         shell(project, "import checks\n[f() for n, f in vars(checks).items() if 'check_' in n]")
+
+
+SQLITE_CHECK = """
+import django
+from django.conf import settings
+from django.core import checks
+
+file = {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}
+databases = {
+    "default": file,
+    "immediate": {**file, "OPTIONS": {"transaction_mode": "IMMEDIATE"}},
+    "memory": {**file, "NAME": ":memory:"},
+    "other": {},
+}
+settings.configure(INSTALLED_APPS=["bunqueue_py.django"], DATABASES=databases)
+django.setup()
+found = [each.obj for each in checks.run_checks() if "transaction_mode" in each.hint]
+assert found == (["DATABASES['default']"] if django.VERSION >= (5, 1) else []), found
+"""
+
+
+def test_a_system_check_warns_of_deferred_transactions_on_an_sqlite_file(tmp_path: Path) -> None:
+    python(tmp_path, "-c", SQLITE_CHECK)
+
+
+RENDERED_TEXT = """
+from django.utils.safestring import SafeString
+from bunqueue_py import JsonSerializer, SerializationError
+
+class Other(SafeString):
+    pass
+
+serializer = JsonSerializer()
+text = SafeString("<b>")
+assert serializer.loads(serializer.dumps({text: [text]})) == {"<b>": ["<b>"]}
+for value in (text, "".join(Other(text))):
+    assert type(serializer.loads(serializer.dumps(value))) is str
+for refused in (Other(text), {Other(text): 1}):
+    try:
+        serializer.dumps(refused)
+    except SerializationError as error:
+        assert '"".join(...)' in str(error), error
+    else:
+        raise AssertionError(refused)
+"""
+
+
+def test_rendered_text_is_stored_as_str_and_its_subclasses_are_refused(tmp_path: Path) -> None:
+    python(tmp_path, "-c", RENDERED_TEXT)
+
+
+LOGGING_SETTINGS = """
+import logging
+from bunqueue_py import PostgresStorage, SqliteStorage
+
+logging.getLogger("other")
+LOGGING = {"version": 1}
+"""
+DISABLED_LOGGERS = """
+import logging
+
+loggers = logging.root.manager.loggerDict.items()
+names = [name for name, each in loggers if getattr(each, "disabled", False)]
+raise SystemExit(f"disabled: {[name for name in names if name.startswith(('other', 'bunq'))]}")
+"""
+
+
+@pytest.mark.parametrize(
+    ("apps", "command"),
+    [
+        (["bunqueue_py.django"], ["-c", "import django; django.setup(); import app"]),
+        ([], ["-m", "bunqueue_py", "run", "app:tasks"]),
+    ],
+    ids=["with the app", "under the command line"],
+)
+def test_the_logging_setting_does_not_disable_the_loggers_of_the_library(tmp_path, apps, command):
+    (tmp_path / "settings.py").write_text(f"{LOGGING_SETTINGS}INSTALLED_APPS = {apps}")
+    (tmp_path / "app.py").write_text(DISABLED_LOGGERS)
+    _, output = run(tmp_path, *command, DJANGO_SETTINGS_MODULE="settings")
+    assert "disabled: ['other']" in output
 
 
 def test_a_program_without_django_imports_nothing_of_django(tmp_path: Path) -> None:

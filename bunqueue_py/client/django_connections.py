@@ -1,0 +1,150 @@
+"""Django's rule for database connections in a request, applied to handlers and listeners.
+
+Before a request, Django clears its query log. Before and after the request, it closes each
+connection that is broken, has the wrong autocommit mode, or is older than `CONN_MAX_AGE`. Closing
+returns a pooled connection to its pool. Unlike Django, this module leaves a connection alone inside
+`atomic`. Callers do not apply the rule on the application's threads, such as that of a `Harness`.
+
+Django is looked up in `sys.modules`, so that a program without Django imports nothing of it.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from importlib import import_module
+from typing import Any
+
+from bunqueue_py._util.sync import running_loop
+
+SETTINGS = "DJANGO_SETTINGS_MODULE"
+
+#: one object for each running coroutine handler. They all share the connections of one thread,
+#: because `sync_to_async` runs their queries there
+_async_runs: set[object] = set()
+
+
+def may_use_django() -> bool:
+    """Returns whether the program has imported Django, or its environment names settings."""
+    return "django" in sys.modules or bool(os.environ.get(SETTINGS))
+
+
+def is_set_up() -> bool:
+    """Returns whether `django.setup()` has finished."""
+    return getattr(getattr(sys.modules.get("django.apps"), "apps", None), "ready", False)
+
+
+def like_a_request(fn: Callable[..., Any]) -> Callable[..., Any]:
+    """Wraps a function so that the rule applies to the connections of the thread that calls it.
+    Without Django, returns the function itself."""
+    if not may_use_django():
+        return fn
+
+    def call(*arguments: Any) -> Any:
+        connections = _connections_of_thread()
+        _clear_query_logs(connections)
+        _close_stale(connections, by_age=True)
+        try:
+            return fn(*arguments)
+        finally:
+            _close_stale(_connections_of_thread(), by_age=True)
+
+    return call
+
+
+def like_an_async_request(handler: Callable[[Any], Any]) -> Callable[[Any], Awaitable[Any]]:
+    """Wraps a coroutine function so that the rule applies to the thread of `sync_to_async`. The age
+    of a connection counts only while no run is active, as a run may be reading from a cursor."""
+    #: the connections of the thread of `sync_to_async`; `None` until `close_on_thread` has run
+    known: list[Any] | None = None
+
+    def close_on_thread() -> None:
+        nonlocal known
+        if known is None:
+            known = _all_connections()
+        _close_stale(_connections_of_thread(), by_age=not _async_runs)
+
+    async def close() -> None:
+        # The thread of `sync_to_async` may be busy, so wait for it only when necessary.
+        if _has_connections() and (known is None or _maybe_stale(known, by_age=not _async_runs)):
+            with suppress(RuntimeError):  # Python has shut down its thread pools.
+                await import_module("asgiref.sync").sync_to_async(close_on_thread)()
+
+    async def run(job: Any) -> Any:
+        token = object()
+        _async_runs.add(token)
+        try:
+            return await handler(job)
+        finally:
+            _async_runs.discard(token)
+
+    async def call(job: Any) -> Any:
+        await close()
+        _clear_query_logs(known or [])
+        try:
+            result = await run(job)
+        except Exception:  # A cancelled run must end at once; the next run closes connections.
+            await close()
+            raise
+        await close()
+        return result
+
+    return call
+
+
+def _has_connections() -> bool:
+    # The option `initialized_only` exists since Django 4.1.
+    return is_set_up() and "django.db" in sys.modules and sys.modules["django"].VERSION >= (4, 1)
+
+
+def _connections_of_thread() -> list[Any]:
+    """Returns the connections that this thread has used. Django forbids them on an event loop."""
+    if not _has_connections() or running_loop() is not None:
+        return []
+    return list(sys.modules["django.db"].connections.all(initialized_only=True))
+
+
+def _all_connections() -> list[Any]:
+    """Returns this thread's connection for each database, without opening any."""
+    connections = sys.modules["django.db"].connections
+    found = []
+    for alias in connections:
+        with suppress(Exception):  # The project may lack the driver of an unused database.
+            found.append(connections[alias])
+    return found
+
+
+def _clear_query_logs(connections: list[Any]) -> None:
+    for connection in connections:
+        if not connection.in_atomic_block:
+            connection.queries_log.clear()
+
+
+def _has_wrong_autocommit(connection: Any) -> bool:
+    return bool(connection.autocommit != connection.settings_dict["AUTOCOMMIT"])
+
+
+def _maybe_stale(connections: list[Any], *, by_age: bool) -> list[Any]:
+    """Returns the connections that may have to be closed. Any thread may call this."""
+    idle = [
+        each for each in connections if each.connection is not None and not each.in_atomic_block
+    ]
+    for connection in idle:
+        # With `CONN_HEALTH_CHECKS`, Django now tests the connection before its next use.
+        connection.health_check_done = False
+    return [each for each in idle if by_age or each.errors_occurred or _has_wrong_autocommit(each)]
+
+
+def _close_stale(connections: list[Any], *, by_age: bool) -> None:
+    for connection in _maybe_stale(connections, by_age=by_age):
+        # Django forgets the connection even if closing it fails. pytest-django raises
+        # `RuntimeError` if the current test may not use the database.
+        with suppress(sys.modules["django.db"].Error, RuntimeError):
+            if by_age or _has_wrong_autocommit(connection):
+                connection.close_if_unusable_or_obsolete()
+            elif connection.is_usable():
+                connection.errors_occurred = False
+            else:
+                connection.close()
