@@ -203,7 +203,8 @@ class Backend(BaseTaskBackend):
         if problems:
             raise ValidationError(f"TASKS[{self.alias!r}]: {'; '.join(problems)}")
         workers = [_Runner(self, name, options).worker for name in names]
-        return TaskWorkers(workers, partial(store_schedules, self, schedules, queues))
+        store = partial(store_schedules, self, schedules, workers, all_queues=not queues)
+        return TaskWorkers(workers, store)
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
         """Returns the problems in the settings, for `manage.py check`. Opens no file."""

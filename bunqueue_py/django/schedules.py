@@ -5,9 +5,8 @@
 from __future__ import annotations
 
 import inspect
-import logging
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.reprs import shown
@@ -23,16 +22,13 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.model.schedule import option_parts
 from bunqueue_py.model.timing import checked_timing
+from bunqueue_py.tasks.schedules import Declarations, Schedules, keep_schedules
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
-
-_log = logging.getLogger("bunqueue_py.schedules")
+    from bunqueue_py.workers.worker import Worker
 
 _FLAGS = {"immediately": False, "catch_up": False, "prevent_overlap": True}
-
-Schedules = dict[tuple[str, str], dict[str, Any]]
-"""The arguments of `schedulers.upsert`, by queue and scheduler id."""
 
 
 def read_schedules(backend: Backend) -> tuple[Schedules, list[str]]:
@@ -79,23 +75,21 @@ def _checked_entry(backend: Backend, name: object, entry: Any) -> tuple[str, dic
     return task.queue_name, {"every": every, "cron": cron, "tz": tz, **flags, "job": job}
 
 
-def store_schedules(backend: Backend, schedules: Schedules, only: Collection[str]) -> None:
-    """Updates the backend's schedulers of those queues (empty: of all) to match the settings."""
-    manager, queues = backend.manager, only or backend.queues
-    if manager.backend.is_inert:
-        return
-    for old in manager.scheduler_list(with_data=False):
-        if old.id.startswith(_prefix(backend)) and (old.queue, old.id) not in schedules:
-            # The tag distinguishes this project's former queues from another project's queues.
-            has_tag = _project_tag() in old.job.options.get("tags", ())
-            if old.queue in queues or (has_tag and not only):
-                manager.schedulers.remove(old.queue, old.id)
-                _log.warning(
-                    "scheduler %r of %r is removed: no setting defines it", old.id, old.queue
-                )
-    for (queue, scheduler_id), arguments in schedules.items():
-        if queue in queues:
-            manager.schedulers.upsert(queue, scheduler_id, **arguments)
+def store_schedules(
+    backend: Backend, schedules: Schedules, workers: Sequence[Worker], *, all_queues: bool
+) -> None:
+    """See `keep_schedules`."""
+    declarations = Declarations(schedules, _prefix(backend), _project_tag(), _has_task)
+    keep_schedules(declarations, workers, all_queues=all_queues)
+
+
+def _has_task(queue: str, path: str) -> bool:
+    try:
+        import_task(path)
+    except Exception as error:
+        # Any other error comes from a module that this release has, so the job fails as usual.
+        return not isinstance(error, invalid_task_errors())
+    return True
 
 
 def _prefix(backend: Backend) -> str:

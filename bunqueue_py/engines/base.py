@@ -146,7 +146,7 @@ class EngineBase(EngineThreads):
         status: WorkerStatus,
     ) -> None:
         context = self.context
-        worker_id = f"{self.worker_id_prefix}:{next(self._worker_ids)}"
+        worker_id = f"{self.worker_id_prefix}:{next(self._worker_ids)}{worker._id_suffix}"
         entry = WorkerEntry(worker_id, queue, status, HOST, os.getpid(), context.now())
         task = MaintenanceTask(
             f"beat of {entry.id}",

@@ -334,7 +334,10 @@ class EngineUser(Protocol):
 
 
 class ManagedWorker(Protocol):
-    """What a manager needs of a worker to pause and close it."""
+    """What a manager needs of a worker to list, pause and close it."""
+
+    _id_suffix: str
+    """Ends the worker's id, and tells other workers which schedules it declares."""
 
     @property
     def is_paused(self) -> bool: ...

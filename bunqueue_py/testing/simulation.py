@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from bunqueue_py._util.callers import level_of_application
+from bunqueue_py._util.durations import to_ms
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
@@ -33,6 +34,7 @@ from bunqueue_py.testing.stepping import (
     SteppedEngine,
     SteppedExecutor,
 )
+from bunqueue_py.testing.upkeep import SteppedUpkeep
 from bunqueue_py.types import JobState
 from bunqueue_py.workers.worker import Worker
 
@@ -81,6 +83,7 @@ class Simulation:
         self.restartable: list[tuple[Worker, str, Any, dict[str, Any]]] = []
         #: the runs whose workers have died: the job's id, and its failed attempts until then
         self.orphans: set[tuple[str, int]] = set()
+        self._upkeep = SteppedUpkeep(to_ms(config.worker_stale_after, "worker_stale_after"))
         self.runs = 0
         #: how many handlers are on the stack now
         self.handlers_running = 0
@@ -130,6 +133,7 @@ class Simulation:
     def _find_executors(self) -> None:
         self.executors = tuple(map(_executor, self.workers))
         self._listeners = tuple(worker._listeners for worker in self.workers)
+        self._upkeep.workers_changed(self.workers, self.clock.timeline_ms())
 
     def jobs_added(self, jobs: Sequence[Job]) -> None:
         """Jobs were added, or found again as duplicates."""
@@ -278,7 +282,8 @@ class Simulation:
     def next_due_ms(self) -> int | None:
         """The next time at which something is due."""
         now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
-        due, busy = NEVER, False
+        due = self._upkeep.due_ms
+        busy = False
         for executor in self.executors:
             next_start = executor.next_ms(now, wall)
             if next_start is not None and next_start < due:
@@ -298,6 +303,9 @@ class Simulation:
             self.clock.move_to(stop)
             budget = RUNAWAY if max_runs is None else max_runs - ran
             ran += self.run_ready(budget, raise_errors=raise_errors)
+            if self._upkeep.due_ms <= stop:
+                self._upkeep.run(self.workers, self.clock.timeline_ms())
+                ran += self.run_ready(budget, raise_errors=raise_errors)
         self.clock.move_to(target)
         self.engine.time_passed()
         return ran
@@ -370,6 +378,7 @@ class Simulation:
             worker._stopping = True
             worker._ended.set()
         executor._engine.lose(worker)
+        self._upkeep.workers_changed(self.workers, self.clock.timeline_ms())
         if worker._options.group_concurrency is not None:
             executor._engine.set_worker_group_concurrency(executor.queue, executor, None)
 

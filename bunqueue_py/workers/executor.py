@@ -219,6 +219,9 @@ class Executor:
         self._options = setup.options
         #: returns the retry rules for a job name, or `None` if the worker's own rules apply
         self.retry_rules_of: Callable[[str], RetryRules | None] = lambda name: None
+        #: for a job that has failed only because its task belongs to another release, returns how
+        #: many ms the job waits for another worker; otherwise `None`
+        self.delay_of_unknown: Callable[[Job], int | None] = lambda job: None
         self._window = None if setup.options.rate is None else RateWindow(*setup.options.rate)
         self._emit = setup.emit
         self._report = setup.report
@@ -416,6 +419,9 @@ class Executor:
         if job._steps is not None and job._steps.ending is not None:
             error = job._steps.ending
         if not work_done and self._postpone(job, _postponing_member(error)):
+            return
+        if (delay_ms := self.delay_of_unknown(job)) is not None:
+            self._release_run(job, delay_ms)
             return
         unrecoverable = work_done or not self._is_retryable(job, error)
         try:

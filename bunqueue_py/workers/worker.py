@@ -43,6 +43,7 @@ from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
     HandlersByName,
+    Upkeep,
     WorkerOptions,
     check_no_generator,
     checked_batch,
@@ -183,6 +184,8 @@ class Worker(Emitter[WorkerEvent]):
             )
         self.name = name or engine.new_worker_name()
         self._queue = queue.name
+        self._id_suffix = ""
+        self._upkeep: Upkeep | None = None
         self._lock = make_lock(f"worker {self.name}", WORKER)
         self._listeners = Listeners(
             self.name,
@@ -271,6 +274,8 @@ class Worker(Emitter[WorkerEvent]):
         try:
             self._attach_to(self._engine)
             start()
+            if self._upkeep is not None:
+                self._upkeep.start()
         except BaseException:
             # Stop the threads that have started, because a caller whose `start` fails will not.
             self.close(force=True)

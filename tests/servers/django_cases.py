@@ -26,6 +26,7 @@ from bunqueue_py import (
     Backoff,
     Deduplication,
     JobFailedError,
+    JobSpec,
     QueueManager,
     SerializationError,
     ValidationError,
@@ -327,6 +328,33 @@ class OnTheHarness(TestCase):
         assert stored_after_start(a=a, b=b) == others | {"a", "b"}
         assert stored_after_start("default") == others | {"b"}
         assert stored_after_start(known=["default"]) == others
+
+    def test_the_schedules_of_the_release_that_remains_are_stored(self):
+        def start(**schedules):
+            with configured(manager=h.manager, schedules=schedules):
+                return backend.workers().start()
+
+        def stored():
+            return {each.id: each.job.data["args"] for each in h.manager.schedulers.list()}
+
+        h = self.enterContext(Harness())
+        entry = {"task": echo.module_path, "every": 3600, "args": ["old"]}
+        old = start(changed=entry, removed=entry)
+        start(changed={**entry, "args": ["new"]})
+        h.advance(seconds=60)
+        assert stored() == {"django:default:changed": ["old"], "django:default:removed": ["old"]}
+        old.close()
+        h.advance(seconds=30)
+        assert stored() == {"django:default:changed": ["new"]}
+
+    def test_only_a_scheduled_job_waits_for_a_worker_that_has_its_task(self):
+        h = self.start()
+        h.manager.schedulers.upsert("default", "django:default:new", every=60, job=JobSpec("a.new"))
+        scheduled = h.manager.schedulers.run_now("default", "django:default:new")
+        other = h.queue("default").add("a.new", {})
+        h.advance(seconds=5)
+        assert h.manager.get_job(scheduled.id).state == "delayed"
+        assert h.manager.get_job(other.id).state == "failed"
 
     def test_on_commit_adds_one_job_under_nested_captures(self):
         h = self.start(on_commit=True)

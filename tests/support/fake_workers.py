@@ -14,6 +14,7 @@ class FakeStatus:
 
     is_paused = paused = False
     loop = None
+    _id_suffix = ""
 
     name = "w"
     concurrency = 2

@@ -1,0 +1,226 @@
+"""Keeps the stored schedulers equal to those that the running workers declare, through
+`@tasks.periodic` or Django's settings.
+
+During a deployment, workers of two releases run side by side, and start in any order. So the id of
+each worker ends in a digest of the schedules that it declares for its queue. A worker always stores
+what is missing, but changes and removes nothing in a queue that has a worker with another digest.
+See `docs/internals/decisions/overlapping-releases.md`.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import socket
+import threading
+import zlib
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from bunqueue_py._util.sync import join_thread, spawn, wait_for_event
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.events import LogThrottle
+from bunqueue_py.model.fail_fast import fail_fast
+from bunqueue_py.model.schedule import Scheduler, option_parts
+
+if TYPE_CHECKING:
+    from bunqueue_py.job import Job
+    from bunqueue_py.workers.worker import Worker
+
+_log = logging.getLogger("bunqueue_py.schedules")
+
+CHECK_MS = 10_000
+UNKNOWN_JOB_MS = 300_000
+"""How long a scheduled job waits for a worker that knows its task."""
+
+Key = tuple[str, str]
+"""A queue, and the id of a scheduler."""
+Schedules = dict[Key, dict[str, Any]]
+"""The arguments of `schedulers.upsert`."""
+
+
+class Declarations(NamedTuple):
+    """The schedules of one application.
+
+    `prefix` begins the ids of its schedulers, and `tag` is a tag of their jobs. `has_task` says
+    whether the application has a task for a queue and a job name.
+    """
+
+    schedules: Schedules
+    prefix: str
+    tag: str | None
+    has_task: Callable[[str, str], bool]
+
+
+def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_queues: bool) -> None:
+    """Stores the schedules of the workers' queues, and keeps them stored while the workers run.
+    Called before the workers start. `all_queues`: the application has no other queues."""
+    if workers[0]._engine.is_inert or workers[0]._upkeep is not None:
+        return
+    upkeep = ScheduleUpkeep(declared, workers, all_queues)
+    upkeep.update(at_start=True)
+    for worker in workers:
+        worker._upkeep = upkeep
+        worker._id_suffix = upkeep.suffixes[worker._queue]
+        worker._executor.delay_of_unknown = upkeep.delay_of_unknown
+
+
+class ScheduleUpkeep:
+    """Updates the schedulers for some workers of one manager; see `workers.options.Upkeep`."""
+
+    interval_ms = CHECK_MS
+
+    def __init__(self, declared: Declarations, workers: Sequence[Worker], all_queues: bool) -> None:
+        self._declared = declared
+        self._workers = workers
+        self._all_queues = all_queues
+        self._manager = workers[0]._manager
+        #: how the suffixes of all workers with the same prefix begin
+        self._family = f"@{_digest(declared.prefix)[:4]}"
+        self.suffixes = {each._queue: self._suffix(each._queue) for each in workers}
+        #: the schedulers as these workers have last stored them
+        self._stored: dict[Key, Scheduler] = {}
+        #: the schedulers that no other release needed at the last update
+        self._uncontested: set[Key] = set()
+        #: the queues that had workers of another release at the last update
+        self._contested_queues: set[str] = set()
+        self._stopped = threading.Event()
+        self._thread: threading.Thread | None = None
+
+    def _suffix(self, queue: str) -> str:
+        parts = {}
+        for key, arguments in self._declared.schedules.items():
+            if key[0] == queue:
+                job = arguments["job"]
+                options = option_parts(job.options)
+                # Workers of one release may load the same schedules from different modules.
+                tags = [tag for tag in options.pop("tags", ()) if tag != self._declared.tag]
+                parts[key[1]] = {**arguments, "job": [job.name, job.data, options, tags]}
+        return self._family + _digest(parts)
+
+    def start(self) -> None:
+        if self._thread is None and self._manager.backend.runs_threads:
+            self._thread = spawn("schedule-upkeep", self._run)
+            for worker in self._workers:
+                worker._when_ended(self._stop_after_last_worker)
+
+    def _stop_after_last_worker(self) -> None:
+        if not any(worker.is_running for worker in self._workers):
+            self._stopped.set()
+            assert self._thread is not None
+            join_thread(self._thread, 1)
+
+    def _run(self) -> None:
+        throttle = LogThrottle(_log.name, self._manager.backend.clock.timeline_ms)
+        with fail_fast(self._stopped.is_set):
+            while not wait_for_event(self._stopped, CHECK_MS / 1000):
+                try:
+                    self.update()
+                except ManagerClosedError:
+                    pass  # Either the workers are closing, or the manager has a new engine.
+                except Exception as error:
+                    throttle.error("the check of the schedules", error)
+
+    def update(self, *, at_start: bool = False) -> None:
+        queues = {each._queue for each in self._workers if at_start or each.is_running}
+        if not queues:
+            return
+        stored = self._list_own(queues)
+        declared = {key for key in self._declared.schedules if key[0] in queues}
+        self._contested_queues, unknown = self._queues_of_other_workers()
+        uncontested = {
+            key
+            for key in stored
+            if key[0] not in self._contested_queues and (key in declared or key[0] not in unknown)
+        }
+        # A worker is briefly unlisted while it starts or reconnects, so two updates must agree.
+        confirmed = uncontested if at_start else uncontested & self._uncontested
+        self._uncontested = uncontested
+        for queue, scheduler_id in sorted(confirmed - declared):
+            if self._manager.schedulers.remove(queue, scheduler_id):
+                text = "scheduler %r of %r is removed: no running worker declares it"
+                _log.warning(text, scheduler_id, queue)
+        for key in self._declared.schedules:
+            if key in declared and (key in confirmed or key not in stored):
+                self._store(key, stored.get(key), at_start)
+        if at_start and (waiting := sorted({queue for queue, _ in stored.keys() - uncontested})):
+            text = "the schedulers of %s stay as they are until workers with other schedules stop"
+            _log.info(text, ", ".join(map(repr, waiting)))
+
+    def _list_own(self, queues: set[str]) -> dict[Key, Scheduler]:
+        """The application's stored schedulers in those queues, and in its former queues."""
+        own = {}
+        for each in self._manager.scheduler_list(with_data=False):
+            # If no task uses a queue any more, only the tag shows whose scheduler this is.
+            is_former = self._all_queues and each.queue not in self.suffixes
+            has_tag = self._declared.tag in each.job.options.get("tags", ())
+            if each.id.startswith(self._declared.prefix) and (
+                each.queue in queues or (is_former and has_tag)
+            ):
+                own[each.queue, each.id] = each
+        return own
+
+    def _queues_of_other_workers(self) -> tuple[set[str], set[str]]:
+        """The queues of the live workers that declare other schedules, and the queues of those that
+        may come from an older library, which does not say what it declares."""
+        contested: set[str] = set()
+        unknown: set[str] = set()
+        this_process = (socket.gethostname(), os.getpid())
+        for worker in self._manager.backend.worker_infos():
+            if worker.stale:
+                continue
+            (queue,) = worker.queues
+            _, separator, digest = worker.id.rpartition("@")
+            suffix = separator + digest
+            if suffix.startswith(self._family) and suffix != self.suffixes.get(queue):
+                contested.add(queue)
+            elif not separator and (worker.host, worker.pid) != this_process:
+                unknown.add(queue)
+        return contested, unknown
+
+    def _store(self, key: Key, current: Scheduler | None, at_start: bool) -> None:
+        arguments = self._declared.schedules[key]
+        before = self._stored.get(key)
+        upsert = self._manager.schedulers.upsert
+        if current is None:
+            is_restored = not at_start
+        else:
+            is_restored = before is not None and _times(current) != _times(before)
+        if is_restored:
+            # The scheduler has had its immediate run. Setting the flag afterwards adds no other.
+            upsert(*key, **{**arguments, "immediately": False})
+            _log.warning("scheduler %r of %r is restored: this worker declares it", key[1], key[0])
+        self._stored[key] = upsert(*key, **arguments)
+
+    def delay_of_unknown(self, job: Job) -> int | None:
+        """See `Executor.delay_of_unknown`."""
+        if self._declared.has_task(job.queue, job.name):
+            return None
+        age_ms = round((job.now - job.created_at).total_seconds() * 1000)
+        if age_ms >= UNKNOWN_JOB_MS and job.queue not in self._contested_queues:
+            return None
+        if not self._is_scheduled(job):
+            return None
+        return min(1_000 + max(0, age_ms) // 10, 30_000)
+
+    def _is_scheduled(self, job: Job) -> bool:
+        if self._declared.tag in job.tags:
+            return True
+        keys = list(self._list_own({job.queue}))
+        histories = self._manager.backend.schedule_histories(keys)
+        return any(run.job_id == job.id for history in histories for run in history or ())
+
+
+def _times(scheduler: Scheduler) -> tuple[object, ...]:
+    return scheduler.every, scheduler.cron, scheduler.tz
+
+
+def _digest(value: object) -> str:
+    """Eight characters that are the same for that value in every process."""
+    text = json.dumps(value, sort_keys=True, default=_text_without_address)
+    return f"{zlib.crc32(text.encode()):08x}"
+
+
+def _text_without_address(value: object) -> str:
+    return getattr(value, "__qualname__", "") if callable(value) else str(value)

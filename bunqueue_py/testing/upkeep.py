@@ -1,0 +1,33 @@
+"""Runs the upkeep of workers on the virtual clock, in place of its thread."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.workers.worker import Worker
+
+
+class SteppedUpkeep:
+    """The upkeep only runs for a while after a worker has started or ended. Otherwise a simulated
+    year would stop three million times to find that nothing has changed."""
+
+    def __init__(self, stale_after_ms: int) -> None:
+        self.due_ms = NEVER
+        self._stale_after_ms = stale_after_ms
+        self._interval_ms = 0
+        self._until_ms = 0
+
+    def workers_changed(self, workers: Iterable[Worker], now: int) -> None:
+        for worker in workers:
+            if worker._upkeep is not None:
+                self._interval_ms = worker._upkeep.interval_ms
+                self.due_ms = min(self.due_ms, now + self._interval_ms)
+                # A lost worker must become stale, and then two updates must agree.
+                self._until_ms = now + self._stale_after_ms + 3 * self._interval_ms
+
+    def run(self, workers: Iterable[Worker], now: int) -> None:
+        self.due_ms = now + self._interval_ms if now < self._until_ms else NEVER
+        for upkeep in dict.fromkeys(worker._upkeep for worker in workers):
+            if upkeep is not None:
+                upkeep.update()

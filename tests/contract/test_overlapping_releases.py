@@ -1,0 +1,183 @@
+"""The schedules of periodic tasks while workers of two releases run side by side."""
+
+import itertools
+import socket
+import threading
+
+import pytest
+
+from bunqueue_py import QueueManager, Tasks
+from tests.support.waiting import until
+
+HOUR = {"every": 3600}
+
+
+def tick():
+    pass
+
+
+def release(h, *queues, is_global=True, manager=None, **schedules):
+    """Starts the workers of a release, by default in a process of their own."""
+    module = {"__file__": "shop.py", "Tasks": Tasks, "manager": manager or h.join()}
+    exec("tasks = Tasks(manager, queue='q')", module)
+    tasks = module["tasks"] if is_global else module.pop("tasks")
+    tasks.task(tick)
+    for name, options in schedules.items():
+        tasks.periodic(name=name, **options)(tick)
+    return tasks.workers(*queues).start()
+
+
+def stored(h):
+    return {each.id.removeprefix("code:"): each.every for each in h.manager.schedulers.list()}
+
+
+RELEASES = {
+    "old": {"removed": HOUR, "changed": {"every": 600}},
+    "new": {"added": HOUR, "changed": {"every": 900}, "elsewhere": {**HOUR, "queue": "r"}},
+}
+
+
+@pytest.mark.parametrize(("first", "second"), list(itertools.permutations(RELEASES)))
+@pytest.mark.parametrize("remaining", RELEASES)
+def test_the_schedules_become_those_of_the_release_that_remains(h, first, second, remaining):
+    workers = {name: release(h, **RELEASES[name]) for name in (first, second)}
+    overlap = {"added": 3600, "removed": 3600, "elsewhere": 3600}
+    overlap["changed"] = RELEASES[first]["changed"]["every"]
+    for _ in range(3):
+        assert stored(h) == overlap
+        h.advance(seconds=11)
+    del workers[remaining]
+    workers.popitem()[1].close()
+    h.advance(seconds=30)
+    assert stored(h) == {name: each["every"] for name, each in RELEASES[remaining].items()}
+
+
+def test_several_workers_of_one_release_do_not_wait_for_each_other(h):
+    old = release(h, removed=HOUR, changed={**HOUR, "attempts": 2})
+    for _ in range(2):
+        release(h, changed={**HOUR, "attempts": 5})
+    old.close()
+    h.advance(seconds=30)
+    assert [each.job.options["attempts"] for each in h.manager.schedulers.list()] == [5]
+
+
+def test_a_pause_survives_the_start_of_another_release(h):
+    release(h, added=HOUR)
+    h.manager.schedulers.pause("q", "code:added")
+    old = release(h)
+    h.advance(seconds=30)
+    old.close()
+    h.advance(seconds=30)
+    assert h.manager.schedulers.get("q", "code:added").paused
+
+
+def test_a_change_that_had_to_wait_runs_immediately_once(h):
+    old = release(h, report={"every": 600, "immediately": True})
+    for _ in range(2):
+        release(h, report={"every": 900, "immediately": True})
+    release(h, report={"every": 600, "immediately": True}).close()
+    h.advance(seconds=30)
+    assert len(h.added("q", "report")) == 1
+    old.close()
+    h.advance(seconds=60)
+    assert len(h.added("q", "report")) == 2
+
+
+@pytest.mark.parametrize("damage", ["removed", "changed"])
+def test_a_restored_schedule_does_not_run_immediately(h, damage):
+    release(h, report={**HOUR, "immediately": True})
+    h.run_until_idle()
+    if damage == "removed":
+        h.manager.schedulers.remove("q", "code:report")
+    else:
+        h.manager.schedulers.upsert("q", "code:report", every=600)
+    h.advance(seconds=30)
+    (scheduler,) = h.manager.schedulers.list()
+    assert (scheduler.every, scheduler.immediately) == (3600, True)
+    assert len(h.added("q", "report")) == 1
+
+
+def test_workers_for_named_queues_leave_other_queues_alone(h):
+    release(h, here=HOUR, there={**HOUR, "queue": "r"}).close()
+    release(h, "q", other={**HOUR, "queue": "r"})
+    h.advance(seconds=30)
+    assert stored(h) == {"there": 3600}
+
+
+@pytest.mark.not_on("shared", reason="a connected worker stays listed after lose_worker")
+def test_a_killed_worker_keeps_its_schedules_only_until_it_is_stale(h):
+    (old,) = release(h, manager=h.manager, removed=HOUR)
+    release(h)
+    h.advance(seconds=120)
+    h.lose_worker(old)
+    h.advance(seconds=60)
+    assert stored(h) == {}
+
+
+def test_a_schedule_is_not_removed_before_its_workers_are_listed(h):
+    release(h)
+    h.advance(seconds=9)
+    release(h, added=HOUR).close()
+    h.advance(seconds=9)
+    assert stored(h) == {"added": 3600}
+
+
+@pytest.mark.parametrize(("host", "kept"), [("another-machine", {"removed": 3600}), (None, {})])
+def test_a_worker_that_may_have_an_older_library_prevents_only_removals(h, monkeypatch, host, kept):
+    release(h, removed=HOUR, changed=HOUR).close()
+    plain = h.worker("q", lambda job: None)
+    if host is not None:
+        monkeypatch.setattr(socket, "gethostname", lambda: host)
+    release(h, changed={"every": 600})
+    h.advance(seconds=30)
+    assert stored(h) == {"changed": 600, **kept}
+    plain.close()
+    h.advance(seconds=30)
+    assert stored(h) == {"changed": 600}
+
+
+@pytest.mark.parametrize("is_global", [True, False])
+def test_a_scheduled_job_waits_for_a_worker_that_has_its_task(h, is_global):
+    old = release(h, is_global=is_global)
+    release(h, is_global=is_global, added={**HOUR, "immediately": True})
+    other = h.queue("q").add("added", {})
+    h.advance(seconds=5)
+    old.close()
+    h.advance(seconds=5)
+    jobs = {job.id: h.manager.get_job(job.id) for job in h.added("q", "added")}
+    assert jobs.pop(other.id).state == "failed"
+    assert [(job.state, job.failed_attempts) for job in jobs.values()] == [("completed", [])]
+
+
+@pytest.mark.slow
+def test_a_scheduled_job_that_no_worker_knows_fails_after_five_minutes(h):
+    release(h)
+    release(h, added={**HOUR, "immediately": True}).close()
+    h.advance(seconds=290)
+    (job,) = h.added("q", "added")
+    assert h.manager.get_job(job.id).state == "delayed"
+    h.advance(seconds=60)
+    assert h.manager.get_job(job.id).state == "failed"
+
+
+@pytest.mark.slow
+def test_a_scheduled_job_waits_for_as_long_as_the_releases_overlap(h):
+    release(h)
+    (new,) = release(h, added={**HOUR, "immediately": True})
+    new.pause()
+    h.advance(seconds=400)
+    (job,) = h.added("q", "added")
+    assert h.manager.get_job(job.id).state == "delayed"
+
+
+def test_a_thread_restores_schedules_until_the_last_worker_has_closed(monkeypatch):
+    monkeypatch.setattr("bunqueue_py.tasks.schedules.CHECK_MS", 10)
+    with QueueManager() as manager:
+        tasks = Tasks(manager, queue="q")
+        tasks.task(queue="r")(tick)
+        tasks.periodic(**HOUR)(tick)
+        with tasks.workers() as (of_r, _):
+            of_r.close()
+            manager.schedulers.remove("q", "code:tick")
+            until(manager.schedulers.list, "the restored schedule")
+        assert not any("upkeep" in thread.name for thread in threading.enumerate())
