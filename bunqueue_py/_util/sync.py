@@ -297,11 +297,17 @@ class ExitForkedChild:
             status = error.code if isinstance(error.code, int) else int(error.code is not None)
         elif error is not None:
             traceback.print_exception(kind, error, trace)
-        for stream in (sys.stdout, sys.stderr):
-            # the application may have replaced it, or set it to None
-            with contextlib.suppress(Exception):
-                stream.flush()
+        flush_output()
         os._exit(status & 0xFF)
+
+
+def flush_output() -> None:
+    """Flushes the standard output and the standard error output."""
+    for stream in (sys.stdout, sys.stderr):
+        try:
+            stream.flush()
+        except Exception:  # The application may have replaced the stream, or set it to None.
+            pass
 
 
 def wait_for_event(event: threading.Event, timeout_s: float | None) -> bool:

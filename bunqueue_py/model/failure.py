@@ -32,10 +32,8 @@ class RemoteError(NamedTuple):
 
 
 class HandlerError(Exception):
-    """Replaces an exception of a handler in another process, if its class cannot be imported here.
-
-    Its text begins with the name of that class.
-    """
+    """Stands for the death of a worker process. Its subclasses replace the exceptions of handlers
+    in other processes, and are named like them."""
 
 
 def plain_attribute(error: object, name: str) -> Any:
@@ -130,7 +128,12 @@ def type_of_error(error: BaseException | str) -> str | None:
     kind, remote = type(error), remote_of(error)
     if issubclass(kind, str) or (remote is not None and not remote.classes):
         return None
-    path = f"{kind.__module__}:{kind.__qualname__}" if remote is None else remote.classes[0]
-    # multiprocessing has a name of its own for the main module
-    path = path.removeprefix("builtins:").replace("__mp_main__:", "__main__:")
-    return bounded(path.replace(":", "."), _MAX_LINE_CHARACTERS)
+    path = class_path(kind) if remote is None else remote.classes[0]
+    return bounded(path.removeprefix("builtins:").replace(":", "."), _MAX_LINE_CHARACTERS)
+
+
+def class_path(cls: type) -> str:
+    """Returns `module:name`, which is the same in a worker process and in its parent."""
+    # multiprocessing imports the parent's main module under another name.
+    module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__
+    return f"{module}:{cls.__qualname__}"

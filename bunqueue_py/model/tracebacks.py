@@ -10,13 +10,18 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
-from traceback import TracebackException, extract_tb
-from types import TracebackType
-from typing import NamedTuple
+from traceback import StackSummary, TracebackException, walk_tb
+from types import FrameType, TracebackType
+from typing import Any, NamedTuple
 
 _HEADER = "Traceback (most recent call last):"
 _MAX_FRAMES = 500
 """Of each exception. These are the innermost, because a recursion may have 10,000."""
+
+_CALLERS = re.compile(
+    r"(bunqueue_py|asyncio|concurrent|contextlib|asgiref|django\.tasks|django_tasks)(\.|$)"
+)
+"""The modules through which a worker calls a handler."""
 
 _FRAME = '  File "'
 _LIBRARY_FRAME = _FRAME + os.path.dirname(os.path.dirname(__file__)) + os.sep
@@ -51,10 +56,35 @@ class _Line(NamedTuple):
     text: str
 
 
+def application_frames(trace: TracebackType | None) -> list[tuple[FrameType, int]]:
+    """Returns the frames and their line numbers, beginning at the application's code. If the
+    traceback has no such code, returns only the frame that has raised the exception."""
+    frames = list(walk_tb(trace))
+    for index, (frame, _) in enumerate(frames):
+        if not _CALLERS.match(str(frame.f_globals.get("__name__"))):
+            return frames[index:][-_MAX_FRAMES:]
+    return frames[-1:]
+
+
+def _drop_callers(summary: TracebackException, error: Any) -> None:
+    """Makes the tracebacks of an exception and of its causes begin at the application's code."""
+    while True:
+        del summary.stack[: -len(application_frames(error.__traceback__))]
+        if summary.__cause__ is not None:
+            summary = summary.__cause__
+            error = error.__cause__
+        elif summary.__context__ is not None:
+            summary = summary.__context__
+            error = error.__context__
+        else:
+            return
+
+
 def traceback_lines(error: BaseException, trace: TracebackType | None, text: str) -> list[str]:
     """Formats an exception with its causes, notes and members. `text` is its own line."""
     try:
         whole = TracebackException(type(error), error, trace, limit=-_MAX_FRAMES)
+        _drop_callers(whole, error)
         parts, last_lines = list(whole.format()), list(whole.format_exception_only())
         if parts[-len(last_lines) :] == last_lines:  # not for a group, which ends with its members
             # a SyntaxError begins with indented lines
@@ -71,7 +101,7 @@ def traceback_lines(error: BaseException, trace: TracebackType | None, text: str
 
 def _frames_only(trace: TracebackType | None) -> list[str]:
     try:
-        return extract_tb(trace, limit=-_MAX_FRAMES).format()
+        return StackSummary.extract(iter(application_frames(trace))).format()
     except Exception:  # source files that cannot be read, broken loaders
         return []
 

@@ -10,16 +10,14 @@ but the serializer decodes the blob.
 from __future__ import annotations
 
 import asyncio
-import builtins
+import io
 import json
 import multiprocessing
 import multiprocessing.util
 import os
 import select
-import signal
 import sys
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
@@ -37,6 +35,7 @@ from bunqueue_py._util.sync import (
     MANAGER,
     ExitForkedChild,
     child_is_ready,
+    flush_output,
     make_lock,
     spawn,
 )
@@ -45,28 +44,17 @@ from bunqueue_py.clock import Clock, SystemClock
 from bunqueue_py.engines.shared.codec import Codec
 from bunqueue_py.errors import (
     BunqueueError,
-    DelayJob,
     ForkedManagerError,
-    JobInterrupted,
     LockError,
-    RateLimited,
     SerializationError,
-    UnrecoverableError,
     ValidationError,
-    WaitForChildren,
 )
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
 from bunqueue_py.model.checks import checked_log_line
 from bunqueue_py.model.codec import row_from_parts, row_parts
 from bunqueue_py.model.failure import (
-    HandlerError,
-    RemoteError,
     describe,
-    members_of,
-    plain_attribute,
-    remote_of,
-    undecodable_of,
 )
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.handler_options import checked_hooks
@@ -80,11 +68,8 @@ from bunqueue_py.model.steps import (
     StepKey,
     StepRow,
     StepStatus,
-    Suspension,
     is_stored,
-    read_key,
     step_view,
-    steps_to_redo,
 )
 from bunqueue_py.serializers import (
     JsonSerializer,
@@ -95,6 +80,7 @@ from bunqueue_py.serializers import (
 )
 from bunqueue_py.types import Duration, JobState
 from bunqueue_py.workers.django_support import closing_connections, set_up_django
+from bunqueue_py.workers.django_tests import Databases, enter_django_test
 from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.options import check_no_generator, checked_handler
 from bunqueue_py.workers.outcomes import (
@@ -104,6 +90,8 @@ from bunqueue_py.workers.outcomes import (
     outcome_of,
     outcomes_of_batch,
 )
+from bunqueue_py.workers.process_groups import exit_as_orphan, own_process_group
+from bunqueue_py.workers.remote_errors import pack_error, unpack_error
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection
@@ -197,103 +185,6 @@ def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
         jobs.append(Job.of(manager, (*row[:EXTRAS], extras, *row[DATA:]), JobState.ACTIVE, token))
         offset += size
     return jobs
-
-
-# -- errors ----------------------------------------------------------------------------------------
-
-
-def pack_error(error: BaseException, serializer: Serializer) -> tuple[list[Any], bytes]:
-    """Packs an exception into values and a blob for `unpack_error`. The blob has the whole
-    exception, if the serializer can encode it."""
-    text, stack = describe(error)
-    classes = [
-        _class_path(cls) for cls in type(error).__mro__ if cls not in (BaseException, object)
-    ]
-    blob = NO_BLOB
-    if not isinstance(serializer, JsonSerializer):
-        with suppress(BaseException):  # Without a blob, the parent uses the values below.
-            blob = serializer.dumps(error)
-    return [
-        _valid_unicode(text),
-        [_valid_unicode(line) for line in stack],
-        classes,
-        _library_attribute(error),
-        _builtin_arguments(error),
-        undecodable_of(error),
-        steps_to_redo(error),
-        [pack_error(member, serializer)[0] for member in members_of(error)],
-    ], blob
-
-
-def _library_attribute(error: BaseException) -> Any:
-    """The value from which `_library_error` can create the error again."""
-    if issubclass(type(error), (DelayJob, RateLimited)):
-        delay_ms = plain_attribute(error, "delay_ms")
-        return None if delay_ms is None else delay_ms / 1000
-    if issubclass(type(error), JobInterrupted):
-        return plain_attribute(error, "reason")
-    return error.args if type(error) is Suspension else None
-
-
-def _builtin_arguments(error: BaseException) -> list[Any] | None:
-    """The arguments of a builtin exception, if they are a few values that JSON can hold."""
-    if type(error) is not getattr(builtins, type(error).__name__, None) or len(error.args) >= 10:
-        return None
-    if not all(isinstance(a, (str, int, float, type(None))) for a in error.args):
-        return None
-    return [a[:8_000] if isinstance(a, str) else a for a in error.args]
-
-
-def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> BaseException:
-    """Unpacks the exception of `pack_error`: of the same class if possible, otherwise a
-    `HandlerError` with its text."""
-    text, stack, classes, attribute, arguments, undecodable, redo, members = values
-    error = _decoded_error(blob, serializer)
-    if error is None:
-        error = _library_error(classes, attribute, text)
-    if error is None and arguments is not None:
-        cls = getattr(builtins, classes[0].rpartition(":")[2], None)
-        if isinstance(cls, type) and issubclass(cls, BaseException):
-            with suppress(Exception):
-                error = cls(*arguments)
-    if error is None:
-        error = HandlerError(text)
-    remote_of(error, RemoteError(text, tuple(stack), tuple(classes)))
-    if undecodable is not None:
-        undecodable_of(error, undecodable)
-    members_of(error, [unpack_error(member, NO_BLOB, serializer) for member in members])
-    if redo:
-        steps_to_redo(error, list(map(read_key, redo)))
-    return error
-
-
-def _decoded_error(blob: bytes, serializer: Serializer) -> BaseException | None:
-    try:
-        error = serializer.loads(blob) if blob else None
-    except Exception:  # the exception's class may raise anything
-        return None
-    return error if issubclass(type(error), BaseException) else None
-
-
-def _library_error(classes: list[str], attribute: Any, text: str) -> BaseException | None:
-    for cls in (DelayJob, RateLimited, JobInterrupted):
-        if attribute is not None and _class_path(cls) in classes:
-            return cls(attribute)
-    if _class_path(Suspension) in classes:
-        return Suspension(*attribute)
-    if _class_path(WaitForChildren) in classes:
-        return WaitForChildren(text)
-    if _class_path(UnrecoverableError) in classes:
-        return UnrecoverableError(text)
-    return None
-
-
-def _class_path(cls: type) -> str:
-    return f"{cls.__module__}:{cls.__qualname__}"
-
-
-def _valid_unicode(text: str) -> str:
-    return text.encode("utf-8", "backslashreplace").decode()
 
 
 # -- steps -----------------------------------------------------------------------------------------
@@ -406,19 +297,29 @@ class ProcessSettings(NamedTuple):
     instrument: str | None
     declared_files: dict[str, str]
     hooks: list[str]
+    #: set if the parent runs a Django test
+    test_databases: Databases | None = None
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     """The main function of a worker process."""
-    # Ctrl-C in a terminal reaches all its processes. The parent decides when this one ends
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    if sys.platform == "win32":
-        signal.signal(signal.SIGBREAK, signal.SIG_IGN)
+    with own_process_group():
+        _load_and_serve(pipe, settings)
+
+
+def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
+    # A kill destroys what is in the buffer, and the last lines often say why a job hangs.
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)
     files_of_parent.update(settings.declared_files)
+    databases = settings.test_databases
     try:
+        is_prepared = databases is None or enter_django_test(databases)
         set_up_django()
         serializer = unpack_serializer(settings.serializer)
         call = _import_handler(settings, serializer)
+        if databases is not None and not is_prepared:
+            enter_django_test(databases)
     except BaseException as error:  # the imported modules may raise anything
         text, stack = describe(error)
         send(pipe, "unusable", [text, list(stack)])
@@ -455,6 +356,8 @@ class ChildRun:
     cancellation: Cancellation
     progress: list[Any] | None = None
     sent_ms: int = 0
+    #: the asyncio task of a coroutine handler, unless the handler takes batches
+    task: asyncio.Task[Any] | None = None
 
 
 class HandlerProcess:
@@ -501,7 +404,7 @@ class HandlerProcess:
             with self._lock:
                 send(self._pipe, kind, values, blob)
         except OSError:
-            os._exit(1)
+            exit_as_orphan()
 
     def request(self, kind: Request, values: list[Any], blob: bytes = NO_BLOB) -> Any:
         """Sends a request to the parent, and returns its result or raises its error."""
@@ -548,7 +451,7 @@ class HandlerProcess:
         if parent is not None and parent.pid is not None:
             wait_for_exit(parent.pid)
             if not parent.is_alive():
-                os._exit(0)
+                exit_as_orphan()
 
     def _read(self) -> None:
         while True:
@@ -556,12 +459,13 @@ class HandlerProcess:
                 message = receive(self._pipe)
             except (EOFError, OSError):
                 # The parent has ended or has closed the pipe, so nobody would receive the results.
-                os._exit(0)
+                exit_as_orphan()
             if message.kind == "cancel":
                 token, reason = message.values
                 run = self.runs.get(token)
                 if run is not None:
                     run.cancellation.set(reason)
+                    _cancel_coroutine(run)
             elif message.kind == "reply":
                 self._replies.put(message)
             else:
@@ -590,6 +494,7 @@ class HandlerProcess:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
                 self._send_progress(run)
+        flush_output()
         values, blob = pack_outcomes(outcomes, self._serializer)
         self.send("outcomes", [resident_mib(), *values], blob)
 
@@ -599,7 +504,12 @@ class HandlerProcess:
         if iscoroutine(result):
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-            result = self._loop.run_until_complete(_awaited(result))
+            task = self._loop.create_task(_awaited(result))
+            if not self._takes_batches:
+                run = self.runs[argument.token]
+                run.task = task
+                _cancel_coroutine(run)
+            result = self._loop.run_until_complete(task)
         return result
 
     def _outcomes(self, result: Any, size: int) -> list[RunOutcome]:
@@ -618,6 +528,12 @@ class HandlerProcess:
         if len(data) > self._max_bytes:
             raise too_large_error(what, len(data), self._max_bytes)
         return data
+
+
+def _cancel_coroutine(run: ChildRun) -> None:
+    """Cancels a coroutine handler whose job is cancelled, as a worker on an event loop does."""
+    if run.task is not None and run.cancellation.reason == CANCELLED:
+        run.task.get_loop().call_soon_threadsafe(run.task.cancel)
 
 
 async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:

@@ -32,6 +32,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
 from bunqueue_py.model.failure import (
+    class_path,
     describe,
     members_of,
     plain_attribute,
@@ -140,6 +141,8 @@ class ExecutorStatus:
         self.loop: asyncio.AbstractEventLoop | None = None
         #: set by the testing kit to simulate that the worker has died
         self.lost = False
+        #: why the worker cannot run jobs, for `health()`
+        self.problem: str | None = None
         #: the worker's own rate limit
         self.window: RateWindow | None = None
 
@@ -631,6 +634,4 @@ def _is_instance_of(error: BaseException, classes: Errors) -> bool:
         return True
     # An error from a worker process may arrive as another class, but has its original class names.
     remote = remote_of(error)
-    return remote is not None and any(
-        f"{cls.__module__}:{cls.__qualname__}" in remote.classes for cls in classes
-    )
+    return remote is not None and any(class_path(cls) in remote.classes for cls in classes)

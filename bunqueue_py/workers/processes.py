@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import logging
 import multiprocessing
 import os
 import socket
@@ -24,6 +25,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING
+from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
 from bunqueue_py.model.steps import read_key
@@ -44,9 +46,13 @@ from bunqueue_py.workers.child import (
     unpack_outcomes,
     unpack_value,
 )
+from bunqueue_py.workers.django_tests import databases_of_test
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
+from bunqueue_py.workers.process_groups import kill_group
 from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
+
+_log = logging.getLogger("bunqueue_py.worker")
 
 KILL_S = 5.0
 """How long to wait for the end of a process that was killed."""
@@ -129,13 +135,16 @@ class ChildProcess:
         finally:
             self._lock.release()
 
-    def receive(self) -> Message:
-        """Waits for the next message. Raises `EOFError` if the process has died."""
+    def receive(self, while_waiting: Callable[[], None] | None = None) -> Message:
+        """Waits for the next message, and calls `while_waiting` a few times a second. Raises
+        `EOFError` if the process has died."""
         try:
             # The child's death causes no EOF while one of its forks holds the pipe, so poll.
             while not self._pipe.poll(_CHECK_S):
                 if not self.is_alive and not self._pipe.poll():
                     raise EOFError
+                if while_waiting is not None:
+                    while_waiting()
             return receive(self._pipe)
         except OSError as error:
             raise EOFError from error
@@ -152,13 +161,23 @@ class ChildProcess:
             pass  # The pipe is closed already.
 
     def kill(self, reason: str) -> None:
+        """Kills the process and the programs that its handlers have started."""
         if self.killed_for is None:
             self.killed_for = reason
         with contextlib.suppress(ValueError):  # another thread has closed it
+            self._kill_group()
             self._process.kill()
 
+    def _kill_group(self) -> None:
+        assert self._process.pid is not None
+        kill_group(self._process.pid, has_ended=not self._process.is_alive())
+
     def close(self) -> None:
-        """Kills the process if it still runs, and frees its resources."""
+        """Kills what remains of the process and its programs, and frees its resources."""
+        self._kill_group()
+        self._close_process()
+
+    def _close_process(self) -> None:
         self._process.kill()
         self._join(KILL_S)
         with self._lock:
@@ -167,10 +186,11 @@ class ChildProcess:
             self._process.close()
 
     def stop(self) -> None:
-        """Asks the process to exit, between two jobs."""
-        self.send("stop", [])
+        """Asks the process to exit, between two jobs. Its programs keep running."""
+        if not self.send("stop", []):  # The process has died while it was idle.
+            self._kill_group()
         self._join(_STOP_S)
-        self.close()
+        self._close_process()
 
     def _join(self, seconds: float) -> None:
         """Polls until the child exits. One long `Process.join` would also wait for its forks."""
@@ -256,6 +276,9 @@ CANCEL_GRACE_MS = 5_000
 """How long a cancelled handler may take to return before its process is killed."""
 AT_EXIT_MS = 3_000
 """How long the end of the program waits for handlers, if the worker was not closed."""
+SLOW_START_MS = 30_000
+"""A process that is not ready after this time is reported. It is not killed, because an import may
+load a large model."""
 MAX_DEATHS = 3
 """The worker stops if that many processes in a row die before they are ready."""
 
@@ -318,6 +341,8 @@ class ProcessExecutor(ThreadExecutor):
         self._close_for_error = setup.close_for_error
         self._children: dict[Slot, ChildProcess] = {}
         self._deaths = 0
+        #: the slots whose processes have exceeded `SLOW_START_MS`
+        self._slow_starts: set[Slot] = set()
         self._kill_at: dict[Slot, PendingKill] = {}
         self._at_exit = partial(_kill_at_exit, weakref.ref(self))
 
@@ -392,15 +417,17 @@ class ProcessExecutor(ThreadExecutor):
     def _start_child(self, slot: Slot) -> bool:
         """Starts a process, and returns whether it has become ready."""
         number = self.slots.index(slot)
-        child = self._children[slot] = ChildProcess(
-            f"{CHILD_NAME}-{self._name}-{number}", self._settings
-        )
+        settings = self._settings._replace(test_databases=databases_of_test())
+        late_ms = self._engine.clock.timeline_ms() + SLOW_START_MS
+        child = self._children[slot] = ChildProcess(f"{CHILD_NAME}-{self._name}-{number}", settings)
         if self.stopping:
             child.kill(CLOSING)
         try:
-            message = child.receive()
+            message = child.receive(partial(self._check_start, slot, late_ms))
         except EOFError:
             message = None
+        finally:
+            self._end_start(slot)
         if message is not None and message.kind == "ready":
             child.is_ready = True
             self._deaths = 0
@@ -426,6 +453,28 @@ class ProcessExecutor(ThreadExecutor):
         # The worker is about to close. Sleep, so that the slot does not start processes in a loop.
         self._sleep(50)
         return False
+
+    def _check_start(self, slot: Slot, late_ms: int) -> None:
+        """Reports a process that is still not ready at `late_ms`. Slots share one report."""
+        if self._engine.clock.timeline_ms() < late_ms:
+            return
+        problem = (
+            f"a process of worker {self._name!r} is not ready after {SLOW_START_MS / 1000:g} s, "
+            "and takes no jobs: it is still importing the main module or the handler. Put code "
+            'that does not return, such as a server, under `if __name__ == "__main__":`'
+        )
+        with self._lock:
+            is_first = not self._slow_starts
+            self._slow_starts.add(slot)
+            self.status.problem = problem
+        if is_first:
+            log(_log, logging.WARNING, "%s", problem)
+
+    def _end_start(self, slot: Slot) -> None:
+        with self._lock:
+            self._slow_starts.discard(slot)
+            if not self._slow_starts:
+                self.status.problem = None
 
     def _remove_child(self, slot: Slot, child: ChildProcess) -> None:
         if self._children.get(slot) is child:

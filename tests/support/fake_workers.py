@@ -15,6 +15,7 @@ class FakeStatus:
     is_paused = paused = False
     loop = None
     _id_suffix = ""
+    problem = None
 
     name = "w"
     concurrency = 2

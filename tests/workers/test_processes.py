@@ -124,7 +124,7 @@ def test_an_exception_in_a_process_is_reported_with_type_text_and_traceback(
         "exit": ("unrecoverable", "SystemExit: 3", 1),
         "connection": ("max_attempts_exceeded", "ConnectionError: no route", 2),
     }
-    assert [type(e).__name__ for e in failed][-2:] == ["ConnectionError", "HandlerError"]
+    assert [type(e).__name__ for e in failed][-2:] == ["ConnectionError", "SerializationError"]
 
 
 @pytest.mark.slow

@@ -80,6 +80,7 @@ def report_from(
             f"the storage has failed since {storage.failing_since.isoformat()}: {storage.error}"
         )
     problems += context.faults.problems()
+    problems += filter(None, (entry.status.problem for entry in context.workers.entries()))
     if behind_ms >= context.periods.scheduler_late_after:
         problems.append(f"the background thread is {behind_ms / 1000:g} s late")
     problems += [

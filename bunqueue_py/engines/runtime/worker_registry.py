@@ -66,6 +66,10 @@ class WorkerStatus(Protocol):
     def last_seen_ms(self) -> int:
         """When it last gave a sign of life, while it holds jobs."""
 
+    @property
+    def problem(self) -> str | None:
+        """Why it cannot run jobs. Only the worker's own process knows that."""
+
     def running(self) -> Sequence[RunningHandler]:
         """The handlers that have not returned."""
 

@@ -1,0 +1,81 @@
+"""Keeps the worker processes of a Django test away from the project's real databases and mail.
+
+Django's test runner changes the settings only in its own process, whereas a worker process loads
+them afresh. So the parent tells each new process where the test databases are.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from importlib import import_module
+from typing import Any, NoReturn
+
+from bunqueue_py._util.callers import in_django_test
+from bunqueue_py.errors import UnrecoverableError
+
+Databases = dict[str, dict[str, Any]]
+"""For each alias, the settings that say which database it is."""
+
+_ADDRESS = ("NAME", "USER", "PASSWORD", "HOST", "PORT")
+
+
+def databases_of_test() -> Databases | None:
+    """The databases that this process uses now; `None` outside a Django test."""
+    if not in_django_test():
+        return None
+    configured = import_module("django.db").connections.settings
+    return {alias: {key: each[key] for key in _ADDRESS} for alias, each in configured.items()}
+
+
+def enter_django_test(databases: Databases) -> bool:
+    """Gives this worker process the test's databases and Django's test environment, which sends no
+    mail. Returns False if the settings cannot be loaded yet."""
+    try:
+        _ = import_module("django.conf").settings.DATABASES
+    except Exception:  # The application may prepare its settings when it is imported.
+        return False
+    if not in_django_test():
+        import_module("django.test.utils").setup_test_environment()
+    connections = import_module("django.db").connections
+    # An import may have connected to a real database already.
+    connections.close_all()
+    obstacles = {}
+    for alias, settings in connections.settings.items():
+        if settings["OPTIONS"].get("pool") and hasattr(connections[alias], "close_pool"):
+            connections[alias].close_pool()
+        obstacles[alias] = _obstacle(settings, databases.get(alias))
+        settings.update(databases.get(alias, {}))
+    signals = import_module("django.db.backends.signals")
+    signals.connection_created.connect(partial(_guard, obstacles), weak=False)
+    return True
+
+
+def _obstacle(settings: dict[str, Any], of_test: dict[str, Any] | None) -> str | None:
+    """Why this process must not use the database with those settings; `None` if it may."""
+    name = str((of_test or settings)["NAME"])
+    if name == ":memory:" or "mode=memory" in name:
+        return (
+            "it is in the memory of the test's process. Give it a file with "
+            '"TEST": {"NAME": "test.sqlite3"} in DATABASES, or run the task on the Harness'
+        )
+    # The runner creates only the test databases that its tests ask for.
+    if name == str(settings["NAME"]) and name != str(settings["TEST"]["NAME"]):
+        return (
+            "it is not a test database. Use a TransactionTestCase that lists it in `databases`, "
+            "or pytest's django_db(transaction=True)"
+        )
+    return None
+
+
+def _guard(obstacles: dict[str, str | None], connection: Any, **signal: Any) -> None:
+    """Makes the queries of a new connection fail if there is an obstacle. Tasks that do not use
+    that database can still run."""
+    obstacle = obstacles.get(connection.alias)
+
+    def refuse(*query: Any) -> NoReturn:
+        raise UnrecoverableError(
+            f"in a test, a worker process cannot use the database {connection.alias!r}: {obstacle}"
+        )
+
+    if obstacle is not None:
+        connection.execute_wrappers.insert(0, refuse)

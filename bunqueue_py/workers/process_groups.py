@@ -1,0 +1,73 @@
+"""Ends the programs that a handler has started together with its worker process.
+
+Each worker process leads a session, and so a process group, which its programs inherit. Killing
+the group kills them all. A group within the terminal's session would not do, because the terminal
+suspends a background group when one of its programs reads input or changes the terminal's modes.
+
+Windows has no such groups. There, the programs outlive the worker process.
+"""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import signal
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import NoReturn
+
+
+@contextmanager
+def own_process_group() -> Iterator[None]:
+    """Surrounds all the work of a worker process. From now on, Ctrl-C does not end the process:
+    its parent decides when it ends."""
+    if sys.platform == "win32":
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGBREAK, signal.SIG_IGN)
+    else:
+        # Programs would inherit `SIG_IGN`, whereas a handler is reset to the default for them.
+        signal.signal(signal.SIGINT, lambda number, frame: None)
+        with suppress(PermissionError):  # The main module has made a group when it was imported.
+            os.setsid()
+    _kill_group_with_parent(True)
+    try:
+        yield
+    finally:
+        _kill_group_with_parent(False)
+
+
+def _kill_group_with_parent(enabled: bool) -> None:
+    """Asks Linux to kill this group when the parent's end of multiprocessing's pipe is closed.
+
+    A thread of the worker process also watches the parent, but cannot act while a handler keeps the
+    GIL. A supervisor that kills the parent's group would then leave this process running.
+    """
+    parent = multiprocessing.parent_process()
+    if sys.platform == "linux" and parent is not None:
+        import fcntl
+
+        with suppress(OSError):  # A sandbox may refuse these calls.
+            fcntl.fcntl(parent.sentinel, fcntl.F_SETOWN, -os.getpid())
+            fcntl.fcntl(parent.sentinel, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, os.O_ASYNC if enabled else 0)
+
+
+def exit_as_orphan() -> NoReturn:
+    """Ends this worker process and its programs, because the parent has ended."""
+    kill_group(os.getpid(), has_ended=False)
+    os._exit(1)
+
+
+def kill_group(pid: int, *, has_ended: bool) -> None:
+    """Kills the group of the worker process `pid`, if it has one. `has_ended`: the process itself
+    has ended, so the system may have given its id to another process."""
+    if sys.platform != "win32":
+        if has_ended:
+            # An id is not reused while its group has members. So if a process has this id, the
+            # group is not ours.
+            with suppress(ProcessLookupError):
+                os.getpgid(pid)
+                return
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(pid, signal.SIGKILL)
