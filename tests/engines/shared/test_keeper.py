@@ -249,7 +249,7 @@ def test_a_program_whose_keeper_cannot_start_says_so_and_owns_the_file(monkeypat
 @pytest.mark.parametrize("change", ["newer", "gone"])
 def test_a_keeper_gives_up_if_a_deployment_has_replaced_the_package(change):
     package = Path("release/bunqueue_py")
-    shutil.copytree(ROOT / "bunqueue_py", package)
+    shutil.copytree(ROOT / "bunqueue_py", package, copy_function=shutil.copyfile)
     code = """
         import logging
         logging.basicConfig(stream=sys.stdout)

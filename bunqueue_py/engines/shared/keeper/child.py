@@ -22,6 +22,7 @@ from bunqueue_py.engines.runtime.webhooks import as_json
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.engines.shared.protocol import this_process
 from bunqueue_py.errors import StorageError
+from bunqueue_py.model.events import log
 from bunqueue_py.model.import_path import ByPath
 from bunqueue_py.model.timing import Backoff
 from bunqueue_py.storage.sqlite.storage import StorageSettings
@@ -135,7 +136,11 @@ class Keeper:
                 case messages.Logged():
                     _pass_on(message.attributes)
                 case messages.Question():
-                    self._unsent.put(messages.Answer(message.number, self._answer(message.subject)))
+                    # A log handler may raise while a broken back-off is logged. Without an answer,
+                    # the keeper uses the default back-off.
+                    with suppress(Exception):
+                        value = self._answer(message.subject)
+                        self._unsent.put(messages.Answer(message.number, value))
                 case messages.Closed():
                     self._closed = message
         if self._is_inherited:  # Under gevent, this thread goes on in a forked child.
@@ -183,11 +188,12 @@ class Keeper:
             backoff = Backoff("custom", fn=ByPath(subject.path))
             return backoff.wait_ms(subject.retry, subject.error, SystemIds().random) / 1000
         try:
-            text = as_json(self._serializer.loads(subject.data))
+            body = as_json(self._serializer.loads(subject.data))
         except Exception:  # The application's serializer may raise anything.
-            _log.exception("a job's result could not be decoded for a webhook")
-            text = None
-        return math.nan if text is None else json.loads(text)
+            text = "a job's result could not be decoded for a webhook"
+            log(_log, logging.ERROR, text, exc_info=True)
+            return math.nan
+        return math.nan if body is None else json.loads(body)
 
 
 def _start_process(path: str) -> Any:
