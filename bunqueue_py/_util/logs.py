@@ -1,9 +1,11 @@
-"""Shows the log on stderr, for `bunqueue-py run` and its worker processes."""
+"""Shows the log on stderr, for the commands that run workers, and for their worker processes."""
 
 from __future__ import annotations
 
 import logging
 import os
+import sys
+from typing import Any
 
 from bunqueue_py._util.display import visible_lines
 
@@ -35,11 +37,25 @@ def show(level: str | None) -> None:
     os.environ[_LEVEL] = level or ""
     root = logging.getLogger()
     if not root.handlers:
-        root.addHandler(handler := logging.StreamHandler())
+        loggers = _loggers_in_django_settings()
+        # The records of these loggers would otherwise appear twice.
+        handled = [logging.Filter(name) for name in loggers if loggers[name].get("handlers")]
+        handler = logging.StreamHandler()
         handler.setFormatter(Formatter())
-        level = level or "INFO"
+        handler.addFilter(lambda record: not any(each.filter(record) for each in handled))
+        root.addHandler(handler)
+        if "level" not in loggers.get("", {}):
+            level = level or "INFO"
     if level:
         root.setLevel(level)
+
+
+def _loggers_in_django_settings() -> dict[str, Any]:
+    """The loggers that a Django project's `LOGGING` configures. The root logger has no name."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    if settings is None or not settings.configured or not isinstance(settings.LOGGING, dict):
+        return {}
+    return {"": settings.LOGGING.get("root", {}), **settings.LOGGING.get("loggers", {})}
 
 
 def show_as_in_parent() -> None:

@@ -8,13 +8,11 @@ from typing import NoReturn
 
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.version import library_version
-from bunqueue_py.cli import adding, commands, monitoring, schedules, services, storage
+from bunqueue_py.cli import adding, commands, monitoring, running, schedules, services, storage
 from bunqueue_py.cli.app import APP
 from bunqueue_py.cli.inputs import STATES, number, seconds, state_name
 from bunqueue_py.cli.output import without_password
 from bunqueue_py.client.default_manager import DATA_PATH
-
-_LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 
 
 def parse(arguments: list[str]) -> Namespace:
@@ -179,17 +177,8 @@ def _parser() -> ArgumentParser:
     option("--json", action="store_true", default=SUPPRESS, help="print JSON")
 
     option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
-    option(
-        "target", nargs="?", metavar="MODULE:NAME", help="a Tasks, its workers(...), or a Worker"
-    )
-    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
-    option("--queue", action="append", help="only this queue of the Tasks; may be repeated")
-    option("--concurrency", **count, help="concurrent jobs per queue (default: 1)")
-    option(
-        "--executor",
-        choices=("thread", "process"),
-        help="for tasks that set no executor (default: thread)",
-    )
+    running.add_options(option)
+    running.add_backend_option(option)
 
     option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")
     option("--port", **count, default=0, help="default: a free port")

@@ -89,11 +89,17 @@ def _fields(scheduler: Scheduler) -> dict[str, Any]:
     return {name: getattr(scheduler, name) for name in names.split()}
 
 
+def describe_timing(scheduler: Scheduler) -> str:
+    if scheduler.every is None:
+        return f"{scheduler.cron} ({scheduler.tz})"
+    return f"every {time_span(scheduler.every)}"
+
+
 def _row(scheduler: Scheduler, now: datetime) -> list[str]:
-    every, last = scheduler.every, scheduler.last_run_at
+    last = scheduler.last_run_at
     return [
         _full_name(scheduler),
-        f"{scheduler.cron} ({scheduler.tz})" if every is None else f"every {time_span(every)}",
+        describe_timing(scheduler),
         f"{scheduler.runs:,}",
         f"{scheduler.skipped:,}",
         "-" if last is None else f"{time_span((now - last).total_seconds())} ago",

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack
-from typing import TYPE_CHECKING, Literal
+from contextlib import ExitStack, suppress
+from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Self, TypedDict
 
+from bunqueue_py._util import forks
 from bunqueue_py.model.handler_options import ErrorClasses, Hook
 from bunqueue_py.types import Duration, RateLimit, Recycle
 
 if TYPE_CHECKING:
+    import asyncio
+    from concurrent.futures import Future
+
+    from bunqueue_py.workers.lifespan import Lifespan
     from bunqueue_py.workers.worker import Worker
 
 
@@ -35,7 +40,7 @@ class TaskWorkerOptions(TypedDict, total=False):
 class TaskWorkers:
     """The workers of `Tasks.workers`, which start and close together. Use it like a `Worker`: in a
     `with` or `async with` block, by `start()` and `close()`, or by `run()`. Iterating gives each
-    `Worker`."""
+    `Worker`. All async tasks that do not run in processes share one event loop."""
 
     def __init__(
         self,
@@ -50,32 +55,69 @@ class TaskWorkers:
             raise TypeError("TaskWorkers needs either sync_schedules or apply_plans")
         self._workers = workers
         self._sync_schedules = given[0]
+        #: the functions of `Tasks.lifespan`, each with its definition
+        self._lifespan_functions: Sequence[tuple[Callable[[], Any], object]] = ()
+        self._lifespan: Lifespan | None = None
 
     def __iter__(self) -> Iterator[Worker]:
         return iter(self._workers)
 
     def start(self) -> Self:
-        """Stores the declared limits and schedules, and starts the workers."""
-        self._sync_schedules()
-        with ExitStack() as started:
-            for worker in self:
-                started.enter_context(worker)
-            started.pop_all()
+        """Runs the lifespan functions up to their `yield`, stores the declared limits and
+        schedules, and starts the workers."""
+        self._begin_lifespan()
+        self._start_workers(lambda worker: worker.start())
         return self
 
+    def _begin_lifespan(self, loop: asyncio.AbstractEventLoop | None = None) -> Lifespan | None:
+        # The workers of an inert manager never start: a worker process has imported their module.
+        if self._lifespan is None and not self._workers[0]._engine.is_inert:
+            with forks.barrier:  # A forked child could never finish this import.
+                from bunqueue_py.workers.lifespan import Lifespan
+
+            functions = [function for function, _ in self._lifespan_functions]
+            self._lifespan = Lifespan(self._workers, functions)
+            self._lifespan.begin(loop)
+        return self._lifespan
+
+    def _start_workers(self, start: Callable[[Worker], object]) -> None:
+        with ExitStack() as undo:
+            undo.callback(self._abort_lifespan)
+            if self._lifespan is not None:
+                self._lifespan.wait_until_open()
+            self._sync_schedules()
+            for worker in self:
+                start(worker)
+                undo.callback(worker.close)
+            undo.pop_all()
+
+    def _abort_lifespan(self) -> None:
+        lifespan, self._lifespan = self._lifespan, None
+        if lifespan is not None:
+            lifespan.abort()
+            lifespan.wait_for_end(0, force=not lifespan.opened.done())
+
+    def _raise_lifespans_error(self) -> None:
+        if self._lifespan is not None and (error := self._lifespan.error) is not None:
+            self._lifespan.error = None
+            raise error
+
     def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
-        """Closes all workers; see `Worker.close`."""
+        """Closes all workers; see `Worker.close`. Then runs the rest of the lifespan functions, and
+        raises the first error of these."""
         from bunqueue_py.workers.worker import close_together
 
-        return close_together(self._workers, timeout, force)
+        returned = close_together(self._workers, timeout, force)
+        self._raise_lifespans_error()
+        return returned
 
     def run(self) -> None:
         """Starts the workers, and blocks until SIGINT or SIGTERM, or until one of them has ended;
         see `Worker.run`."""
         from bunqueue_py.workers.worker import run_until_closed
 
-        self._sync_schedules()
-        run_until_closed(self._workers)
+        run_until_closed(self._workers, self.start, self._begin_lifespan)
+        self._raise_lifespans_error()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -84,14 +126,49 @@ class TaskWorkers:
         self.close()
 
     async def __aenter__(self) -> Self:
-        self._sync_schedules()
-        async with AsyncExitStack() as started:
-            for worker in self:
-                await started.enter_async_context(worker)
-            started.pop_all()
+        import asyncio
+
+        lifespan = self._begin_lifespan(asyncio.get_running_loop())
+        try:
+            if lifespan is not None:
+                await asyncio.wait([_awaitable(lifespan.opened)])
+            self._start_workers(lambda worker: worker._start_on_loop())
+        except BaseException:
+            self._abort_lifespan()
+            if lifespan is not None and lifespan.opened.done():
+                await _end_of(lifespan, 0)
+            raise
         return self
 
     async def __aexit__(self, *error: object) -> None:
         import asyncio
 
+        if self._workers[0]._engine.executor_class is not None:
+            self.close()  # The Harness never waits, and runs the lifespan on the test's thread.
+            return
         await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
+        if self._lifespan is not None:
+            timeout_ms = self._workers[0]._options.close_timeout_ms
+            await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
+        self._raise_lifespans_error()
+
+
+def _awaitable(future: Future[None]) -> asyncio.Future[None]:
+    """An asyncio future that is done when this one is, and never has an error."""
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    done: asyncio.Future[None] = loop.create_future()
+
+    def set_done(_: object) -> None:
+        with suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(done.set_result, None)
+
+    future.add_done_callback(set_done)
+    return done
+
+
+async def _end_of(lifespan: Lifespan, timeout_s: float | None) -> None:
+    import asyncio
+
+    await asyncio.wait([_awaitable(lifespan.ended)], timeout=lifespan.seconds_to_wait(timeout_s))

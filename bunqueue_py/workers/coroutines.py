@@ -1,5 +1,5 @@
-"""Runs coroutine handlers of a worker as tasks of one event loop: the worker's own loop, on a
-thread, or the caller's loop."""
+"""Runs coroutine handlers of a worker as tasks of one event loop: the worker's own loop, one that
+it shares with the other workers of its tasks, or the caller's loop."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context
 from typing import Any
 
-from bunqueue_py._util.sync import ExitForkedChild, ThreadPool, join_thread, spawn
-from bunqueue_py.clock import new_event_loop
+from bunqueue_py._util.sync import ExitForkedChild, ThreadPool
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.errors import (
@@ -28,6 +27,7 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import IN_BATCH
+from bunqueue_py.workers.event_loop import GRACE_MS, LoopThread, SharedLoop
 from bunqueue_py.workers.executor import (
     Executor,
     ExecutorSetup,
@@ -47,8 +47,6 @@ from bunqueue_py.workers.outcomes import (
     outcomes_of_batch,
 )
 
-GRACE_MS = 250
-"""How long a cancelled task may take to end."""
 MAX_CLAIM = 256
 """Maximum number of jobs claimed at once."""
 CHECK_S = 0.25
@@ -112,7 +110,7 @@ class AsyncExecutor(Executor):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._source: Source
         #: set when a call has ended, and at a pause or stop
-        self._changed: asyncio.Event
+        self._changed = asyncio.Event()
         #: the calls by token; a batch is listed under each of its tokens. Only the loop adds calls
         self._calls: dict[str, HandlerCall] = {}
         self._running_calls: set[HandlerCall] = set()
@@ -129,7 +127,9 @@ class AsyncExecutor(Executor):
         #: when the heartbeat pinged the loop; `None` once the loop has answered
         self._pinged_ms: int | None = None
         self._loop_thread_id: int | None = None
-        self._thread: threading.Thread | None = None
+        #: set for the workers of a `TaskWorkers`, before they start
+        self.shared_loop: SharedLoop | None = None
+        self._own_loop: LoopThread | None = None
         self._context: Context = Context()
         self._serve_task: asyncio.Task[None] | None = None
         self._shutdown_task: asyncio.Task[Any] | None = None
@@ -150,48 +150,27 @@ class AsyncExecutor(Executor):
     # -- lifecycle -----------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Starts the executor on its own event loop, on a new thread."""
-        ready = threading.Event()
-        self._thread = spawn(f"{self._name}-loop", lambda: self._run_loop(ready))
-        # Wait for the thread to set `self._loop`, which the other methods need.
-        ready.wait()
+        """Starts the executor on the shared loop, or else on a loop and thread of its own."""
+        shared = self.shared_loop
+        if shared is None:
+            shared = self._own_loop = LoopThread(f"{self._name}-loop", self._report, self._abort)
+        # Do not wait for the loop, which another worker's handler may be blocking. Set `_loop`
+        # afterwards, so that no other callback of this executor comes first.
+        shared.loop.call_soon_threadsafe(self._start_serving)
+        self._loop = self.status.loop = shared.loop
 
     def start_on_running_loop(self) -> None:
         """Starts the executor on the running event loop, with the caller's context variables."""
         self._context = copy_context()
-        self._begin(asyncio.get_running_loop())
+        self._start_serving()
 
-    def _begin(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _start_serving(self) -> None:
+        self._loop = self.status.loop = asyncio.get_running_loop()
         self._loop_thread_id = threading.get_ident()
         self._source = Source(self._engine, self._engine.async_handle())
-        self._changed = asyncio.Event()
-        self._serve_task = self._context.copy().run(loop.create_task, self._serve())
-        self._loop = self.status.loop = loop
-
-    def _run_loop(self, ready: threading.Event) -> None:
-        loop = new_event_loop()
-        try:
-            try:
-                loop.run_until_complete(self._begin_on_loop())
-            finally:
-                ready.set()
-            serve_task = self._serve_task
-            while serve_task is not None and not serve_task.done():
-                try:
-                    loop.run_until_complete(serve_task)
-                except BaseException as error:  # SystemExit in a task that a handler has started
-                    self._report(error)
-            _cancel_remaining_tasks(loop)
-            loop.run_until_complete(loop.shutdown_asyncgens())
-            loop.run_until_complete(loop.shutdown_default_executor())
-        except BaseException as error:  # a handler may have stopped or closed the loop
-            self._report(error)
-        finally:
-            loop.close()
-            self._abort()
-
-    async def _begin_on_loop(self) -> None:
-        self._begin(asyncio.get_running_loop())
+        self._serve_task = self._context.copy().run(asyncio.create_task, self._serve())
+        if (own_loop := self._own_loop) is not None:
+            self._serve_task.add_done_callback(lambda _: own_loop.stop())
 
     def pause(self) -> None:
         """Takes no more jobs until `resume`."""
@@ -241,8 +220,8 @@ class AsyncExecutor(Executor):
     def _wait(self, deadline: int | None) -> bool:
         now = self._engine.clock.timeline_ms
         seconds = None if deadline is None else max(0, deadline - now()) / 1000
-        if self._thread is not None:
-            return join_thread(self._thread, seconds)
+        if self._own_loop is not None:
+            return self._own_loop.join(seconds)
         while not self._done.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
             # A loop that was closed never sets `_done`, so check for that here.
             if self._loop_is_stuck:
@@ -257,7 +236,7 @@ class AsyncExecutor(Executor):
     def _loop_is_stuck(self) -> bool:
         """Whether the application's loop is closed, or cannot run while this thread waits."""
         loop = self._loop
-        if loop is None or self._thread is not None or self._done.is_set():
+        if loop is None or self._own_loop is not None or self._done.is_set():
             return False
         on_loop_thread = self._loop_thread_id == threading.get_ident()
         return loop.is_closed() or (on_loop_thread and not loop.is_running())
@@ -329,7 +308,7 @@ class AsyncExecutor(Executor):
     async def _serve(self) -> None:
         collected = False
         try:
-            # If the loop starts tasks eagerly, this lets `_begin` finish first.
+            # If the loop starts tasks eagerly, this lets `_start_serving` finish first.
             await asyncio.sleep(0)
             await self._claim_until_stopped()
             if self._isolated and self._is_open:
@@ -762,12 +741,3 @@ def _is_current(task: asyncio.Task[None] | None) -> bool:
         return asyncio.current_task() is task
     except RuntimeError:  # no loop runs here
         return False
-
-
-def _cancel_remaining_tasks(loop: asyncio.AbstractEventLoop) -> None:
-    """Cancels tasks that handlers have started and not awaited."""
-    tasks = asyncio.all_tasks(loop)
-    for task in tasks:
-        task.cancel()
-    if tasks:
-        loop.run_until_complete(asyncio.wait(tasks, timeout=GRACE_MS / 1000))

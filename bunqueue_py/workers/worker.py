@@ -10,10 +10,11 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Literal, get_args
+from typing import TYPE_CHECKING, Any, Literal, cast, get_args
 
 from typing_extensions import Self
 
+from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
 from bunqueue_py._util.sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
 from bunqueue_py.client.base_manager import BaseManager
@@ -31,6 +32,7 @@ from bunqueue_py.model.handler_options import (
     checked_hooks,
     checked_rate,
     checked_retry_rules,
+    name_of_function,
 )
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import MAX_PER_WINDOW
@@ -57,6 +59,8 @@ from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
 
 if TYPE_CHECKING:
     from bunqueue_py.workers.coroutines import AsyncExecutor
+    from bunqueue_py.workers.event_loop import SharedLoop
+    from bunqueue_py.workers.lifespan import Lifespan
 
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -206,6 +210,11 @@ class Worker(Emitter[WorkerEvent]):
         self._unfinished: list[str] = []
         #: a close has reached its timeout while it waited for handlers
         self._close_timed_out = False
+        self._has_coroutines = checked.is_async and self._options.executor != "process"
+        self._lifespan: Lifespan | None = None
+        #: The commands print these names at the start, in place of the worker's own log line.
+        self._handler_names = _names_of(handler)
+        self._logs_start = True
         self._executor = _make_executor(
             ExecutorSetup(
                 engine=engine,
@@ -280,10 +289,17 @@ class Worker(Emitter[WorkerEvent]):
             # Stop the threads that have started, because a caller whose `start` fails will not.
             self.close(force=True)
             raise
-        text = "%r has started and runs up to %d jobs at once"
-        log(_log, logging.INFO, text, self, self._options.concurrency)
+        if self._logs_start:
+            jobs = counted(self._options.concurrency, "job")
+            log(_log, logging.INFO, "%r has started and runs up to %s at once", self, jobs)
         self._emit("ready")
         return self
+
+    def _join_lifespan(self, lifespan: Lifespan, loop: SharedLoop | None) -> None:
+        """Called before the start, if the worker belongs to a `TaskWorkers`."""
+        self._lifespan = lifespan
+        if self._has_coroutines:
+            cast("AsyncExecutor", self._executor).shared_loop = loop
 
     def __enter__(self) -> Self:
         return self.start()
@@ -358,7 +374,7 @@ class Worker(Emitter[WorkerEvent]):
         up to `close_timeout`, a second one does not. Earlier signal handlers are restored at the
         end. Raises the error that stopped the worker, if any, such as a process that cannot import
         the handler."""
-        run_until_closed([self])
+        run_until_closed([self], self.start)
 
     def _endless_wait_message(self, call: str) -> str:
         return (
@@ -453,6 +469,15 @@ class Worker(Emitter[WorkerEvent]):
             return True
         now = self._engine.clock.timeline_ms
         deadline = None if timeout_ms is None else now() + timeout_ms
+        returned = self._close_until(deadline)
+        if self._lifespan is not None and not self._executor.runs_caller:
+            self._lifespan.worker_ended(self)
+            remaining = None if deadline is None else (deadline - now()) / 1000
+            self._lifespan.wait_for_end(remaining, force=force)
+        return returned
+
+    def _close_until(self, deadline: int | None) -> bool:
+        now = self._engine.clock.timeline_ms
         if not self._set_stopping():
             self._finish()
             return True
@@ -549,6 +574,10 @@ class Worker(Emitter[WorkerEvent]):
         self._emit("error", error)
 
 
+def _names_of(handler: Any) -> list[str]:
+    return list(handler) if isinstance(handler, Mapping) else [name_of_function(handler)]
+
+
 def _make_executor(
     setup: ExecutorSetup, handler: Any, checked: CheckedHandler
 ) -> ThreadExecutor | AsyncExecutor:
@@ -613,9 +642,10 @@ def _check_combination(options: WorkerOptions, checked: CheckedHandler, in_harne
 SIGNALS = [signal.SIGINT, signal.SIGTERM]
 if sys.platform == "win32":
     SIGNALS.append(signal.SIGBREAK)  # Ctrl-Break: the only one that can be sent to one program
-_ENDED, _ONE_ENDED = 0, 255
-"""The bytes that tell `_run_until_signal` that all workers, or one, have ended. Any other byte is
-the number of a signal."""
+# The bytes that wake `_run_until_signal`. Any other byte is the number of a signal.
+_ENDED = 0
+_MAY_START = 254
+_ONE_ENDED = 255
 
 
 def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
@@ -633,19 +663,29 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
     return returned
 
 
-def run_until_closed(workers: Sequence[Worker]) -> None:
-    """`Worker.run` for several workers of a manager. If one of them ends, all do."""
+def run_until_closed(
+    workers: Sequence[Worker],
+    start: Callable[[], object],
+    begin_lifespan: Callable[[], Lifespan | None] = lambda: None,
+) -> None:
+    """`Worker.run` for several workers of a manager. If one of them ends, all do. `start` starts
+    them, and is called once the lifespan has opened or failed."""
     engine = workers[0]._engine
     if engine.executor_class is not None:
         raise BunqueueError(workers[0]._endless_wait_message("run()"))
     if not engine.is_inert:
-        _run_until_signal(workers)
+        check_process(engine)
+        _run_until_signal(workers, start, begin_lifespan)
     for worker in workers:
         if worker._fatal_error is not None:
             raise worker._fatal_error
 
 
-def _run_until_signal(workers: Sequence[Worker]) -> None:
+def _run_until_signal(
+    workers: Sequence[Worker],
+    start: Callable[[], object],
+    begin_lifespan: Callable[[], Lifespan | None],
+) -> None:
     """Starts the workers and waits until they have ended. The first signal closes them, on another
     thread; the second one closes them without waiting for handlers."""
     # Wait on a socket, into which Python writes the number of each signal. A thread that waits for
@@ -669,14 +709,16 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
 
     # Catch signals before the workers start, because the first handler may already send one.
     with reader, writer, _signals_written_to(writer):
-        for worker in workers:
-            worker.start()._when_ended(lambda: report(_ONE_ENDED))
+        lifespan = begin_lifespan()
+        _report_changes(workers, lifespan, report)
         closer = None
         while True:
             for byte in reader.recv(256):
                 signals += byte in SIGNALS
                 running -= byte == _ONE_ENDED
-                if byte == _ENDED or not running:
+                if byte == _MAY_START and not signals:
+                    start()
+                if byte == _ENDED or (not running and lifespan is None):
                     # The program may exit after this call, so let the listeners finish first.
                     for worker in workers:
                         if worker._ended.is_set():
@@ -687,6 +729,19 @@ def _run_until_signal(workers: Sequence[Worker]) -> None:
                     return
                 if closer is None and (signals or running < len(workers)):
                     closer = spawn(f"{workers[0].name}-closer", close)
+
+
+def _report_changes(
+    workers: Sequence[Worker], lifespan: Lifespan | None, report: Callable[[int], None]
+) -> None:
+    """Has `report` called when the workers may start, and as they end."""
+    if lifespan is None:
+        report(_MAY_START)
+    else:
+        lifespan.opened.add_done_callback(lambda _: report(_MAY_START))
+        lifespan.ended.add_done_callback(lambda _: report(_ENDED))
+    for worker in workers:
+        worker._when_ended(lambda: report(_ONE_ENDED))
 
 
 @contextlib.contextmanager

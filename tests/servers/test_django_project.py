@@ -131,7 +131,7 @@ def test_the_command_runs_tasks_of_other_processes_until_sigterm(
 ) -> None:
     python(project, "manage.py", "migrate")
     with serve(project, "manage", "bunqueue") as command:
-        command.read_until("runs until SIGTERM", 2)
+        command.read_until("runs until SIGTERM")
         python(project, "manage.py", "shell", "-c", VISIT)
         command.read_until("Welcome, ada")
         command.read_until("waiting for the end")

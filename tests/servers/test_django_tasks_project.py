@@ -60,7 +60,7 @@ def test_the_django_command_finds_tasks_and_runs_them_on_threads_and_processes(
     project: Path,
 ) -> None:
     with serve(project, "manage", "bunqueue", "--app", "shop.jobs:tasks") as command:
-        command.read_until("runs until SIGTERM", 2)
+        command.read_until("runs until SIGTERM")
         command.read_until("the jobs are .*jobs.db")
         shell(project, VISIT)
         assert command.stop() == 0
@@ -75,6 +75,93 @@ def test_the_command_line_sets_django_up(project: Path, monkeypatch: pytest.Monk
         assert code == 0, output
 
 
+LOGGING_PROJECT = """
+import logging
+from shop.jobs import tasks
+
+@tasks.periodic(every=3600, immediately=True)
+def talk():
+    logging.getLogger("shop.mail").info("a line for the project's handler")
+    logging.getLogger("shop.sms").info("a line for the command's handler")
+
+workers = tasks.workers(close_timeout=1800)
+"""
+LOGGING = """
+LOGGING = {
+    "version": 1,
+    "handlers": {"console": {"class": "logging.StreamHandler"}},
+    "loggers": {"shop.mail": {"handlers": ["console"]}},
+}
+"""
+on_todays_manual = pytest.mark.parametrize("manual", [ROOT / "docs"], ids=["docs"])
+
+
+@pytest.mark.parametrize("command", [["manage", "bunqueue"], ["bunqueue_py", "run"]], ids=" ".join)
+@on_todays_manual
+@pytest.mark.posix
+def test_both_commands_take_workers_find_the_tasks_of_apps_and_show_the_log(
+    project: Path, command: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "shop.settings")
+    (project / "shop" / "service.py").write_text(LOGGING_PROJECT)
+    with (project / "shop" / "settings.py").open("a") as settings:
+        settings.write(LOGGING)
+    with serve(project, *command, "shop.service:workers") as server:
+        server.read_until("queue 'reports', concurrency 1 in processes: count_users")
+        server.read_until("INFO shop.sms: a line for the command's handler")
+        assert len(server.read_until("a line for the project's handler")) == 1
+
+
+HARNESS_TESTS = """
+from django.contrib.auth.models import Group
+from django.test import TestCase
+from bunqueue_py import QueueManager, Tasks
+from bunqueue_py.testing import Harness
+
+tasks, seen = Tasks(QueueManager()), []
+
+@tasks.lifespan
+async def count_around():
+    yield
+    seen.append(await Group.objects.acount())
+
+@tasks.task(queue="async")
+async def count_async():
+    return await Group.objects.acount()
+
+@tasks.task
+def count():
+    return Group.objects.count()
+
+class Counting(TestCase):
+    def setUp(self):
+        Group.objects.create(name="staff")
+        harness = Harness(immediate=True, raise_errors=True)
+        for context in (harness, tasks.on(harness.manager)):
+            context.__enter__()
+            self.addCleanup(context.__exit__, None, None, None)
+
+    def test_plain(self):
+        with tasks.workers():
+            assert [count.delay().result(), count_async.delay().result()] == [1, 1]
+        assert seen.pop() == 1
+
+    async def test_async(self):
+        async with tasks.workers():
+            assert [await (await each.aio.delay()) for each in (count, count_async)] == [1, 1]
+        assert seen.pop() == 1
+"""
+
+
+@on_todays_manual
+def test_plain_and_async_tasks_on_the_harness_see_the_rows_of_plain_and_async_tests(
+    project: Path,
+) -> None:
+    (project / "counting.py").write_text(HARNESS_TESTS)
+    code, output = run(project, "manage.py", "test", "counting")
+    assert (code, "Ran 2 tests" in output) == (0, True), output
+
+
 def test_the_command_line_continues_if_the_django_settings_cannot_be_loaded(tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text("raise SystemExit('imported')")
     _, output = run(tmp_path, "-m", "bunqueue_py", "run", "app:tasks", DJANGO_SETTINGS_MODULE="no")
@@ -86,10 +173,10 @@ BAD_ARGUMENTS = """
 from django.core.management import CommandError, call_command
 
 for arguments, expected in [
-    (["--app", "shop.tasks:greeting"], "--app: shop.tasks:greeting must be a Tasks"),
-    (["--app", "shop.jobs:missing"], "--app: shop.jobs:missing cannot be imported"),
-    (["--app", "missing:tasks"], "--app: missing:tasks cannot be imported"),
-    (["--app", "shop.jobs"], "--app: 'shop.jobs' is not MODULE:NAME"),
+    (["--app", "shop.tasks:greeting"], "shop.tasks:greeting must be a Tasks"),
+    (["--app", "shop.jobs:missing"], "shop.jobs:missing cannot be imported"),
+    (["--app", "missing:tasks"], "missing:tasks cannot be imported"),
+    (["--app", "shop.jobs"], "'shop.jobs' is not MODULE:NAME"),
     (["--app", "shop.jobs:tasks", "--queue", "other"], "queue 'other' has no task"),
     (["--app", "shop.jobs:tasks", "--backend", "other"], "not allowed with argument --app"),
     ([], "--app"),

@@ -1,0 +1,140 @@
+"""Runs an application's workers. Both `bunqueue-py run` and `manage.py bunqueue` use this."""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Callable, Mapping
+from importlib import import_module
+from typing import Any, NamedTuple
+
+from bunqueue_py._util import logs
+from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.service_start import starting_service
+from bunqueue_py.cli.announcement import Announcement
+from bunqueue_py.cli.app import import_from_here, search_current_folder
+from bunqueue_py.cli.inputs import number, seconds
+from bunqueue_py.cli.liveness import AliveFile
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.tasks import Tasks, TaskWorkers
+from bunqueue_py.workers.django_support import set_up_django
+from bunqueue_py.workers.worker import Worker
+
+_LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
+_WORKER_OPTIONS = ("concurrency", "executor", "close_timeout")
+_DJANGO_APP = "bunqueue_py.django"
+
+
+def add_options(option: Callable[..., object]) -> None:
+    """Adds the arguments of both commands, except for `--app`. `option` is `add_argument`."""
+    option(
+        "target", nargs="?", metavar="MODULE:NAME", help="a Tasks, its workers(...), or a Worker"
+    )
+    option("--queue", action="append", help="only this queue; may be repeated")
+    option("--concurrency", type=number, metavar="N", help="concurrent jobs per queue (default: 1)")
+    option(
+        "--executor",
+        choices=("thread", "process"),
+        help="for tasks that set no executor (default: thread)",
+    )
+    option(
+        "--close-timeout",
+        type=seconds,
+        metavar="TIME",
+        help="how long a shutdown waits for running jobs (default: 30 s)",
+    )
+    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
+    option("--alive-file", metavar="PATH", help="touch this file while no worker is stuck")
+
+
+def add_backend_option(option: Callable[..., object]) -> None:
+    option("--backend", metavar="ALIAS", help="run the Django tasks of this key of TASKS")
+
+
+def named_target(arguments: Mapping[str, Any]) -> str | None:
+    """The MODULE:NAME of the arguments, if they have one."""
+    paths = {arguments["target"], arguments["app"]} - {None}
+    if len(paths) + bool(arguments["backend"]) > 1:
+        raise ValidationError(
+            "name the application once: as MODULE:NAME, with --app, or with --backend"
+        )
+    return paths.pop() if paths else None
+
+
+class Service(NamedTuple):
+    """Workers that are ready to run."""
+
+    target: TaskWorkers | Worker
+    alive_file: str | None
+
+    def run(self, say: Callable[[str], None]) -> None:
+        """Blocks until SIGTERM or Ctrl-C. `say` prints the lines that tell what runs."""
+        # In a pipe or a file, the lines that tasks print would otherwise appear only at the exit.
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(line_buffering=True)
+        workers = [self.target] if isinstance(self.target, Worker) else list(self.target)
+        with AliveFile(self.alive_file, workers):
+            Announcement(workers, say).begin()
+            self.target.run()
+
+
+def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
+    """Imports the object at `path`, or without one finds the Django backend, and creates the
+    workers. Raises `ValidationError`."""
+    with starting_service():
+        search_current_folder()
+        set_up_django()
+        source: Any
+        if path is None:
+            source = _find_backend(arguments["backend"] or "default")
+        else:
+            _import_tasks_of_django_apps()
+            source = import_from_here(path)
+        # This follows the imports, so that the application's own logging.basicConfig() wins.
+        logs.show(arguments["log_level"])
+        queues = arguments["queue"] or []
+        options = {name: arguments[name] for name in _WORKER_OPTIONS if arguments[name] is not None}
+        if path is None or isinstance(source, Tasks):
+            source = source.workers(*queues, **options)
+        elif not isinstance(source, (TaskWorkers, Worker)):
+            raise ValidationError(
+                f"{path} must be a Tasks, its workers(...) or a Worker, not {shown(source)}"
+            )
+        elif options or queues:
+            raise ValidationError(
+                f"{path} is already configured; worker options apply only to a Tasks object"
+            )
+    if path is None:
+        for worker in source:
+            worker._handler_names = ["any Django task"]
+    return Service(source, arguments["alive_file"])
+
+
+def _django_apps() -> Any:
+    """Django's registry of apps, or `None` if Django is not set up."""
+    apps = getattr(sys.modules.get("django.apps"), "apps", None)
+    return apps if apps is not None and apps.ready else None
+
+
+def _import_tasks_of_django_apps() -> None:
+    apps = _django_apps()
+    if apps is not None and apps.is_installed(_DJANGO_APP):
+        import_module("django.utils.module_loading").autodiscover_modules("tasks")
+
+
+def _find_backend(alias: str) -> Any:
+    if _django_apps() is None:
+        raise ValidationError("--backend needs a Django project: set DJANGO_SETTINGS_MODULE")
+    try:
+        backend_class = import_module(f"{_DJANGO_APP}.backend").Backend
+        backends = import_module(f"{_DJANGO_APP}.packages").task_backends
+    except ImportError as error:
+        raise ValidationError(
+            f"name a Tasks object, as in --app shop.jobs:tasks. {error}"
+        ) from error
+    if alias not in backends or not isinstance(backends[alias], backend_class):
+        raise ValidationError(
+            f'TASKS[{alias!r}] needs the BACKEND "{_DJANGO_APP}.Backend". To run a Tasks object '
+            "instead, name it with --app"
+        )
+    return backends[alias]

@@ -1,0 +1,105 @@
+"""The event loops on which coroutine handlers and async lifespans run."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol
+
+from bunqueue_py._util.sync import join_thread, spawn
+from bunqueue_py.clock import new_event_loop
+
+GRACE_MS = 250
+"""How long a cancelled task may take to end."""
+
+
+class SharedLoop(Protocol):
+    """The event loop of all workers of a `TaskWorkers`."""
+
+    loop: asyncio.AbstractEventLoop
+
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        """Runs the coroutine on the loop, and blocks until it has returned or raised."""
+
+    def close(self) -> None:
+        """Ends the loop, if it is ours, and waits for that."""
+
+
+class ApplicationsLoop:
+    """A `SharedLoop` that the application runs on one of its own threads."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        with contextlib.closing(coroutine):  # If the loop is closed, the coroutine never starts.
+            return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
+
+    def close(self) -> None:
+        """The loop belongs to the application."""
+
+
+class LoopThread(ApplicationsLoop):
+    """A `SharedLoop` on a thread of its own. `report` gets errors that end up in the loop itself.
+    `on_end` is called on the thread after the loop is closed."""
+
+    def __init__(
+        self,
+        name: str,
+        report: Callable[[BaseException], None],
+        on_end: Callable[[], None] = lambda: None,
+    ) -> None:
+        super().__init__(new_event_loop())
+        self._report = report
+        self._on_end = on_end
+        self._stopped: asyncio.Future[None] = self.loop.create_future()
+        try:
+            self._thread: threading.Thread = spawn(name, self._run)
+        except BaseException:
+            self.loop.close()
+            raise
+
+    def stop(self) -> None:
+        """Ends the loop soon. Any thread may call this."""
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            self.loop.call_soon_threadsafe(self._set_stopped)
+
+    def _set_stopped(self) -> None:
+        if not self._stopped.done():
+            self._stopped.set_result(None)
+
+    def join(self, seconds: float | None) -> bool:
+        """Returns whether the thread has ended in time."""
+        return join_thread(self._thread, seconds)
+
+    def close(self) -> None:
+        self.stop()
+        self.join(None)
+
+    def _run(self) -> None:
+        try:
+            while not self._stopped.done():
+                try:
+                    self.loop.run_until_complete(self._stopped)
+                except BaseException as error:  # SystemExit in a task that a handler has started
+                    self._report(error)
+            end_remaining_work(self.loop)
+        except BaseException as error:  # A handler may have stopped the loop.
+            self._report(error)
+        finally:
+            self.loop.close()
+            self._on_end()
+
+
+def end_remaining_work(loop: asyncio.AbstractEventLoop) -> None:
+    """Cancels the tasks that handlers have started and not awaited, and ends their async generators
+    and threads. The loop must not be running."""
+    tasks = asyncio.all_tasks(loop)
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        loop.run_until_complete(asyncio.wait(tasks, timeout=GRACE_MS / 1000))
+    loop.run_until_complete(loop.shutdown_asyncgens())
+    loop.run_until_complete(loop.shutdown_default_executor())

@@ -1,0 +1,207 @@
+"""`Lifespan`: what the workers of a `TaskWorkers` share, from before their first job until after
+their last. That is one event loop, and whatever the functions of `@tasks.lifespan` have opened.
+
+A thread of its own runs both halves of those functions. So they see the same thread before and
+after their `yield`, whichever thread starts or closes the workers. The Harness has no threads, and
+runs them on the test's thread.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Sequence
+from concurrent import futures
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextvars import Context
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py._util.sync import join_thread, running_loop, spawn
+from bunqueue_py.client.listeners import check_process
+from bunqueue_py.clock import wait_in_steps
+from bunqueue_py.model.events import log
+from bunqueue_py.model.handler_options import is_async_hook
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from bunqueue_py.workers.event_loop import SharedLoop
+    from bunqueue_py.workers.worker import Worker
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+CLEAN_UP_S = 5.0
+"""How long a close waits for the lifespan functions, even if its own timeout has passed."""
+FORCED_S = 1.0
+"""How long a forced close waits for them."""
+LOOP_S = 0.25
+"""Replaces `CLEAN_UP_S` if there are no lifespan functions, and only the loop has to end."""
+
+
+class Lifespan:
+    """Opens when `begin` is called, and closes when all workers have ended or after `abort`.
+
+    `opened` gets the error of a function that raises before its `yield`. `error` is that of a
+    function that raises after it.
+    """
+
+    def __init__(self, workers: Sequence[Worker], functions: Sequence[Callable[[], Any]]) -> None:
+        self._workers = workers
+        self._functions = tuple(functions)
+        self._running = set(workers)
+        self._all_ended = threading.Event()
+        self._loop: SharedLoop | None = None
+        self._thread: threading.Thread | None = None
+        self._open_parts = ExitStack()
+        self._has_timed_out = False
+        self.opened = _uncancellable_future()
+        self.ended = _uncancellable_future()
+        self.error: BaseException | None = None
+
+    def begin(self, applications_loop: asyncio.AbstractEventLoop | None = None) -> None:
+        """Starts to open. Without `applications_loop`, the workers get a new event loop."""
+        check_process(self._workers[0]._engine)
+        is_harness = self._workers[0]._engine.executor_class is not None
+        self._loop = self._new_loop(applications_loop)
+        for worker in self._workers:
+            worker._join_lifespan(self, self._loop)
+        has_own_loop = self._loop is not None and applications_loop is None
+        if is_harness or not (self._functions or has_own_loop):
+            self._open()
+        else:
+            self._thread = spawn("lifespan", self._run, serves_application=True)
+        for worker in self._workers:
+            worker._when_ended(partial(self.worker_ended, worker))
+
+    def _new_loop(self, applications_loop: asyncio.AbstractEventLoop | None) -> SharedLoop | None:
+        first = self._workers[0]
+        has_coroutines = any(worker._has_coroutines for worker in self._workers)
+        if not has_coroutines and not any(map(is_async_hook, self._functions)):
+            return None
+        if first._engine.executor_class is not None:
+            return first._engine.executor_class.loop_class()  # type: ignore[no-any-return]
+        from bunqueue_py.workers.event_loop import ApplicationsLoop, LoopThread
+
+        if applications_loop is not None:
+            return ApplicationsLoop(applications_loop)
+        return LoopThread("tasks-loop", first._report)
+
+    def wait_until_open(self) -> None:
+        """Raises the error of a function that has failed before its `yield`."""
+        wait_in_steps(lambda seconds: bool(futures.wait([self.opened], seconds).done), None)
+        self.opened.result()
+
+    def abort(self) -> None:
+        """Closes although not all workers have ended, because some of them could not start."""
+        self._all_ended.set()
+        if self._thread is None:
+            self._close()
+
+    def seconds_to_wait(self, timeout_s: float | None, *, force: bool = False) -> float | None:
+        """How long a close with this timeout waits for `ended`."""
+        least_s = CLEAN_UP_S if self._functions else LOOP_S
+        if force:
+            return min(least_s, FORCED_S)
+        return None if timeout_s is None else max(least_s, timeout_s)
+
+    def wait_for_end(self, timeout_s: float | None, *, force: bool = False) -> None:
+        """Waits for the clean-up if it is due, and if the caller would not block it."""
+        if self._thread in (None, threading.current_thread()) or not self._all_ended.is_set():
+            return
+        if self._has_timed_out or (self._loop is not None and running_loop() is self._loop.loop):
+            return
+        assert self._thread is not None
+        if join_thread(self._thread, self.seconds_to_wait(timeout_s, force=force)):
+            return
+        self._has_timed_out = True
+        if self._functions:
+            log(_log, logging.WARNING, "the workers are closed, but their lifespan has not ended")
+
+    def worker_ended(self, worker: Worker) -> None:
+        """May be called several times for one worker, on any thread."""
+        self._running.discard(worker)
+        if not self._running:
+            self.abort()
+
+    def _run(self) -> None:
+        self._open()
+        self._all_ended.wait()
+        self._close()
+
+    def _open(self) -> None:
+        if self._loop is not None:
+            self._open_parts.callback(self._loop.close)
+        try:
+            for function in self._functions:
+                self._open_parts.callback(self._run_second_half, self._run_first_half(function))
+        except BaseException as error:  # The thread that starts the workers raises it.
+            self.abort()
+            self.opened.set_exception(error)
+        else:
+            self.opened.set_result(None)
+
+    def _run_first_half(self, function: Callable[[], Any]) -> Callable[[], object]:
+        """Runs the function up to its `yield`. Returns a callable that runs the rest."""
+        if not is_async_hook(function):
+            block = contextmanager(function)()
+            variables = Context()
+            variables.run(block.__enter__)
+            return partial(variables.run, block.__exit__, None, None, None)
+        loop = self._loop
+        assert loop is not None
+        held = _HeldOpen(function)
+        loop.run(held.open())
+        return lambda: loop.run(held.close())
+
+    def _run_second_half(self, second_half: Callable[[], object]) -> None:
+        try:
+            second_half()
+        except BaseException as error:  # The other functions must still clean up.
+            self.error = self.error or error
+            log(_log, logging.ERROR, "a lifespan raised after its yield", exc_info=error)
+
+    def _close(self) -> None:
+        self._open_parts.close()
+        with suppress(futures.InvalidStateError):  # Another thread was first.
+            self.ended.set_result(None)
+
+
+class _HeldOpen:
+    """Runs both halves of an async lifespan function in one asyncio task, as task groups and cancel
+    scopes require."""
+
+    def __init__(self, function: Callable[[], Any]) -> None:
+        import asyncio
+
+        self._context = asynccontextmanager(function)()
+        self._may_close = asyncio.Event()
+        self._task: asyncio.Task[None]
+
+    async def open(self) -> None:
+        import asyncio
+
+        is_open: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._task = Context().run(asyncio.create_task, self._hold(is_open))
+        await asyncio.wait([is_open, self._task], return_when=asyncio.FIRST_COMPLETED)
+        if not is_open.done():
+            await self._task
+
+    async def _hold(self, is_open: asyncio.Future[None]) -> None:
+        await self._context.__aenter__()
+        is_open.set_result(None)
+        try:
+            await self._may_close.wait()
+        finally:
+            await self._context.__aexit__(None, None, None)
+
+    async def close(self) -> None:
+        self._may_close.set()
+        await self._task
+
+
+def _uncancellable_future() -> futures.Future[None]:
+    """A cancelled coroutine would otherwise cancel the future that it awaits."""
+    future: futures.Future[None] = futures.Future()
+    future.set_running_or_notify_cancel()
+    return future

@@ -1,0 +1,153 @@
+"""`bunqueue-py run`: its first lines, its options, the lifespan and the liveness probe."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.engines.shared.keepers import service, write_app
+from tests.support import ROOT
+from tests.support.commands import COMMAND
+from tests.support.freezing import frozen
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+RUN = [*COMMAND, "run", "shop:tasks"]
+APP = """
+import asyncio
+from bunqueue_py.cli import liveness
+
+liveness.INTERVAL_S = liveness.LOOP_S = 0.2
+liveness.OVERDUE_MS = 0
+tasks = Tasks("jobs.db", attempts=1)
+
+def wait_for(name):
+    while not os.path.exists(name):
+        time.sleep(0.01)
+
+@tasks.task
+def wait():
+    print("the task waits")
+    wait_for("go")
+
+@tasks.periodic(cron="0 3 * * *", tz="Europe/Rome")
+def report(): ...
+
+@tasks.task(queue="mail")
+async def block():
+    wait_for("go")
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    write_app(APP)
+
+
+def push(queue, name, **options):
+    with QueueManager("jobs.db", share="join") as manager:
+        return manager.push(queue, {}, name=name, **options)
+
+
+def test_the_first_lines_say_what_runs_and_a_shutdown_keeps_its_timeout():
+    with service(*RUN, "--concurrency", "2", "--close-timeout", "100ms") as worker:
+        assert [line.partition(" bunqueue_py: ")[2] for line in worker.log.splitlines()] == [
+            f"the jobs are in the file {Path('jobs.db').absolute()}",
+            "queue 'default', concurrency 2 on threads: report, wait",
+            "queue 'default', schedules: report 0 3 * * * (Europe/Rome)",
+            "queue 'mail', concurrency 2 on the event loop: block",
+            f"process {worker.pid} runs until SIGTERM or Ctrl-C",
+        ]
+        job = push("default", "wait")
+        worker.await_log("the task waits")
+        worker.process.terminate()
+        assert worker.process.wait(20) == 0  # The default timeout is longer.
+    with QueueManager("jobs.db") as manager:
+        assert manager.get_job(job.id).attempts_made == 0
+
+
+def test_the_command_exits_with_the_error_of_a_lifespan():
+    write_app(APP + "@tasks.lifespan\nasync def pool():\n    raise OSError('no pool')\n    yield")
+    done = subprocess.run(RUN, capture_output=True, text=True, timeout=TIMEOUT)
+    assert done.returncode == 1
+    assert done.stderr.endswith("OSError: no pool\n")
+    assert "runs until" not in done.stderr
+
+
+SLOW_LIFESPAN = """
+@tasks.lifespan
+def slow():
+    print("opening")
+    wait_for("open")
+    yield
+    print("closing")
+    wait_for("never")
+"""
+
+
+def test_a_signal_during_the_start_takes_no_job_and_a_second_one_does_not_wait_for_the_lifespan():
+    write_app(APP + SLOW_LIFESPAN)
+    with service(*RUN, ready="opening") as worker:
+        push("default", "wait")
+        worker.process.terminate()
+        Path("open").touch()
+        worker.await_log("closing")
+        worker.process.send_signal(signal.SIGINT)
+        assert worker.process.wait(20) == 0
+    assert "the task waits" not in worker.log
+
+
+def documented_probe():
+    """The probe of the manual, for the file `alive` in the current folder."""
+    page = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
+    command = re.search(r"livenessProbe:\s+exec:\s+command: (.*)", page)[1]
+    return json.loads(command.replace("/tmp/alive", "alive"))
+
+
+def is_alive():
+    return subprocess.run(documented_probe()).returncode == 0
+
+
+def let_minutes_pass():
+    """Ages the file as if nothing had touched it for a while."""
+    os.utime("alive", (time.time() - 180,) * 2)  # noqa: TID251
+
+
+def test_the_liveness_probe_fails_only_while_this_worker_is_stuck():
+    with service(*RUN, "--alive-file", "alive") as worker:
+        with frozen(worker.process):
+            let_minutes_pass()
+            assert not is_alive()
+        until(is_alive, "the worker has resumed")
+
+        for queue, name, why in [
+            ("default", "wait", "all handlers of queue 'default' still run after their timeouts"),
+            ("mail", "block", "a task blocks the event loop"),
+        ]:
+            push(queue, name, timeout=0.1)
+            worker.await_log(why)
+            let_minutes_pass()
+            assert not is_alive()
+            Path("go").touch()
+            until(is_alive, "the handler has returned")
+            Path("go").unlink()
+
+        for _ in range(3):
+            push("default", "wait")
+        until(lambda: worker.log.count("the task waits") == 2, "the worker is busy")
+        let_minutes_pass()
+        until(is_alive, "a backlog does not count")
+
+
+def test_an_alive_file_that_cannot_be_written_is_refused():
+    done = subprocess.run([*RUN, "--alive-file", "no/alive"], capture_output=True, timeout=TIMEOUT)
+    assert done.returncode == 2
