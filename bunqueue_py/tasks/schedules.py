@@ -106,7 +106,8 @@ class ScheduleUpkeep:
                 worker._when_ended(self._stop_after_last_worker)
 
     def _stop_after_last_worker(self) -> None:
-        if not any(worker.is_running for worker in self._workers):
+        # When workers close together, one can end before it is marked as closed.
+        if not any(each.is_running and not each._ended.is_set() for each in self._workers):
             self._stopped.set()
             assert self._thread is not None
             join_thread(self._thread, 1)

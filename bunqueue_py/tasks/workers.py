@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Self, TypedDict
 
-from bunqueue_py._util import forks
 from bunqueue_py.model.handler_options import ErrorClasses, Hook
 from bunqueue_py.types import Duration, RateLimit, Recycle
 
@@ -72,8 +71,7 @@ class TaskWorkers:
     def _begin_lifespan(self, loop: asyncio.AbstractEventLoop | None = None) -> Lifespan | None:
         # The workers of an inert manager never start: a worker process has imported their module.
         if self._lifespan is None and not self._workers[0]._engine.is_inert:
-            with forks.barrier:  # A forked child could never finish this import.
-                from bunqueue_py.workers.lifespan import Lifespan
+            from bunqueue_py.workers.lifespan import Lifespan
 
             functions = [function for function, _ in self._lifespan_functions]
             self._lifespan = Lifespan(self._workers, functions)

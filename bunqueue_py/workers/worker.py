@@ -41,6 +41,7 @@ from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 from bunqueue_py.workers.django_support import closing_connections
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown
 from bunqueue_py.workers.hooks import with_hooks
+from bunqueue_py.workers.lifespan import Lifespan
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
@@ -60,7 +61,6 @@ from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
 if TYPE_CHECKING:
     from bunqueue_py.workers.coroutines import AsyncExecutor
     from bunqueue_py.workers.event_loop import SharedLoop
-    from bunqueue_py.workers.lifespan import Lifespan
 
 
 _log = logging.getLogger("bunqueue_py.worker")
