@@ -141,6 +141,7 @@ nav:
           - internals/decisions/observing.md
           - internals/decisions/one-engine-one-path.md
           - internals/decisions/one-lock-per-shard.md
+          - internals/decisions/overlapping-releases.md
           - internals/decisions/packages.md
           - internals/decisions/stack-frames.md
           - internals/decisions/repair-after-exceptions.md
