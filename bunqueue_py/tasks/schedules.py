@@ -16,6 +16,7 @@ import socket
 import threading
 import zlib
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.sync import join_thread, spawn, wait_for_event
@@ -26,11 +27,15 @@ from bunqueue_py.model.schedule import Scheduler, option_parts
 
 if TYPE_CHECKING:
     from bunqueue_py.job import Job
+    from bunqueue_py.model.figures import WorkerInfo
     from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.schedules")
 
-CHECK_MS = 10_000
+CHECK_MS = 5_000
+SILENT_CHECKS = 3
+"""A worker counts as dead once this many checks in a row have found its `last_seen` unchanged. A
+live worker is seen at least every 10 s, and PostgreSQL learns of that within another second."""
 UNKNOWN_JOB_MS = 300_000
 """How long a scheduled job waits for a worker that knows its task."""
 
@@ -85,6 +90,8 @@ class ScheduleUpkeep:
         self._uncontested: set[Key] = set()
         #: the queues that had workers of another release at the last update
         self._contested_queues: set[str] = set()
+        #: by worker id: its `last_seen`, and how many checks in a row have found that unchanged
+        self._silences: dict[str, tuple[datetime, int]] = {}
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -124,12 +131,21 @@ class ScheduleUpkeep:
                     throttle.error("the check of the schedules", error)
 
     def update(self, *, at_start: bool = False) -> None:
+        try:
+            self._update(at_start)
+        except Exception:
+            # Other workers could not reach the storage either, so their silence proves nothing.
+            self._silences = {}
+            self._uncontested = set()
+            raise
+
+    def _update(self, at_start: bool) -> None:
         queues = {each._queue for each in self._workers if at_start or each.is_running}
         if not queues:
             return
         stored = self._list_own(queues)
         declared = {key for key in self._declared.schedules if key[0] in queues}
-        self._contested_queues, unknown = self._queues_of_other_workers()
+        self._contested_queues, unknown = self._queues_of_other_workers(at_start)
         uncontested = {
             key
             for key in stored
@@ -162,15 +178,27 @@ class ScheduleUpkeep:
                 own[each.queue, each.id] = each
         return own
 
-    def _queues_of_other_workers(self) -> tuple[set[str], set[str]]:
+    def _live_workers(self, at_start: bool) -> list[WorkerInfo]:
+        """Returns the workers that still send heartbeats. A killed worker becomes stale too late,
+        so only the first check, which has nothing to compare with, relies on `stale`."""
+        workers = self._manager.backend.worker_infos()
+        silences = {}
+        for worker in workers:
+            last_seen, checks = self._silences.get(worker.id, (None, 0))
+            checks = checks + 1 if worker.last_seen == last_seen else 0
+            silences[worker.id] = (worker.last_seen, checks)
+        self._silences = silences
+        if at_start:
+            return [each for each in workers if not each.stale]
+        return [each for each in workers if silences[each.id][1] < SILENT_CHECKS]
+
+    def _queues_of_other_workers(self, at_start: bool) -> tuple[set[str], set[str]]:
         """The queues of the live workers that declare other schedules, and the queues of those that
         may come from an older library, which does not say what it declares."""
         contested: set[str] = set()
         unknown: set[str] = set()
         this_process = (socket.gethostname(), os.getpid())
-        for worker in self._manager.backend.worker_infos():
-            if worker.stale:
-                continue
+        for worker in self._live_workers(at_start):
             (queue,) = worker.queues
             _, separator, digest = worker.id.rpartition("@")
             suffix = separator + digest

@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from bunqueue_py._util.callers import level_of_application
-from bunqueue_py._util.durations import to_ms
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
@@ -83,7 +82,7 @@ class Simulation:
         self.restartable: list[tuple[Worker, str, Any, dict[str, Any]]] = []
         #: the runs whose workers have died: the job's id, and its failed attempts until then
         self.orphans: set[tuple[str, int]] = set()
-        self._upkeep = SteppedUpkeep(to_ms(config.worker_stale_after, "worker_stale_after"))
+        self._upkeep = SteppedUpkeep()
         self.runs = 0
         #: how many handlers are on the stack now
         self.handlers_running = 0

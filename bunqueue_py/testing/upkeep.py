@@ -7,14 +7,16 @@ from collections.abc import Iterable
 from bunqueue_py.engines.runtime.alarms import NEVER
 from bunqueue_py.workers.worker import Worker
 
+ACTIVE_MS = 60_000
+"""How long the upkeep runs after a change. The schedules settle within half of that time."""
+
 
 class SteppedUpkeep:
     """The upkeep only runs for a while after a worker has started or ended. Otherwise a simulated
-    year would stop three million times to find that nothing has changed."""
+    year would stop six million times to find that nothing has changed."""
 
-    def __init__(self, stale_after_ms: int) -> None:
+    def __init__(self) -> None:
         self.due_ms = NEVER
-        self._stale_after_ms = stale_after_ms
         self._interval_ms = 0
         self._until_ms = 0
 
@@ -23,8 +25,7 @@ class SteppedUpkeep:
             if worker._upkeep is not None:
                 self._interval_ms = worker._upkeep.interval_ms
                 self.due_ms = min(self.due_ms, now + self._interval_ms)
-                # A lost worker must become stale, and then two updates must agree.
-                self._until_ms = now + self._stale_after_ms + 3 * self._interval_ms
+                self._until_ms = now + ACTIVE_MS
 
     def run(self, workers: Iterable[Worker], now: int) -> None:
         self.due_ms = now + self._interval_ms if now < self._until_ms else NEVER

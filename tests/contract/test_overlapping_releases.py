@@ -6,7 +6,8 @@ import threading
 
 import pytest
 
-from bunqueue_py import QueueManager, Tasks
+from bunqueue_py import QueueManager, StorageError, Tasks
+from bunqueue_py.testing import hang
 from tests.support.waiting import until
 
 HOUR = {"every": 3600}
@@ -105,20 +106,55 @@ def test_workers_for_named_queues_leave_other_queues_alone(h):
 
 
 @pytest.mark.not_on("shared", reason="a connected worker stays listed after lose_worker")
-def test_a_killed_worker_keeps_its_schedules_only_until_it_is_stale(h):
-    (old,) = release(h, manager=h.manager, removed=HOUR)
-    release(h)
-    h.advance(seconds=120)
+def test_the_schedules_of_a_killed_worker_are_replaced_within_30_seconds(h):
+    (old,) = release(h, manager=h.manager, removed=HOUR, changed=HOUR)
+    release(h, changed={"every": 600})
+    h.advance(seconds=121)
     h.lose_worker(old)
+    h.advance(seconds=15)
+    assert stored(h) == {"removed": 3600, "changed": 3600}
+    h.advance(seconds=14)
+    assert stored(h) == {"changed": 600}
+
+
+def test_a_worker_with_a_long_job_keeps_its_schedules(h):
+    tasks = Tasks(h.manager, queue="q")
+
+    @tasks.periodic(name="long", immediately=True, **HOUR)
+    def long():
+        return hang()
+
+    tasks.workers(lock_duration=600).start()
+    h.run_until_idle()
+    release(h)
+    h.manager.schedulers.pause("q", "code:long")
     h.advance(seconds=60)
+    assert h.manager.counts("q").active == 1
+    assert h.manager.schedulers.get("q", "code:long").paused
+
+
+def test_the_checks_before_an_outage_confirm_no_removal_after_it(h, monkeypatch):
+    def unreachable(**options):
+        raise StorageError("the server does not answer")
+
+    old = release(h, removed=HOUR)
+    release(h, manager=h.manager)
+    old.close()
+    h.advance(seconds=5)
+    with monkeypatch.context() as patch, pytest.raises(StorageError):
+        patch.setattr(h.manager, "scheduler_list", unreachable)
+        h.advance(seconds=5)
+    h.advance(seconds=5)
+    assert stored(h) == {"removed": 3600}
+    h.advance(seconds=5)
     assert stored(h) == {}
 
 
 def test_a_schedule_is_not_removed_before_its_workers_are_listed(h):
     release(h)
-    h.advance(seconds=9)
+    h.advance(seconds=4)
     release(h, added=HOUR).close()
-    h.advance(seconds=9)
+    h.advance(seconds=4)
     assert stored(h) == {"added": 3600}
 
 
