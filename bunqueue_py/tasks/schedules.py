@@ -23,6 +23,7 @@ from bunqueue_py._util.sync import join_thread, spawn, wait_for_event
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.fail_fast import fail_fast
+from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import Scheduler, option_parts
 
 if TYPE_CHECKING:
@@ -211,6 +212,8 @@ class ScheduleUpkeep:
     def _store(self, key: Key, current: Scheduler | None, at_start: bool) -> None:
         arguments = self._declared.schedules[key]
         before = self._stored.get(key)
+        if before is not None and current is not None:
+            arguments = {**arguments, "job": self._with_stored_tag(arguments["job"], current.job)}
         upsert = self._manager.schedulers.upsert
         if current is None:
             is_restored = not at_start
@@ -221,6 +224,16 @@ class ScheduleUpkeep:
             upsert(*key, **{**arguments, "immediately": False})
             _log.warning("scheduler %r of %r is restored: this worker declares it", key[1], key[0])
         self._stored[key] = upsert(*key, **arguments)
+
+    def _with_stored_tag(self, job: JobSpec, stored: JobSpec) -> JobSpec:
+        """Returns the job with the stored tags, if only the application's tag differs. Workers that
+        load one release from different modules would otherwise overwrite that tag at each check."""
+        tags = set(job.options.get("tags", ())) - {self._declared.tag}
+        stored_tags = stored.options.get("tags", ())
+        if len(stored_tags) != len(tags) + 1 or not tags.issubset(stored_tags):
+            return job
+        options: dict[str, Any] = {**job.options, "tags": stored_tags}
+        return JobSpec(job.name, job.data, **options)
 
     def delay_of_unknown(self, job: Job) -> int | None:
         """See `Executor.delay_of_unknown`."""

@@ -17,9 +17,9 @@ def tick():
     pass
 
 
-def release(h, *queues, is_global=True, manager=None, **schedules):
+def release(h, *queues, is_global=True, manager=None, file="shop.py", **schedules):
     """Starts the workers of a release, by default in a process of their own."""
-    module = {"__file__": "shop.py", "Tasks": Tasks, "manager": manager or h.join()}
+    module = {"__file__": file, "Tasks": Tasks, "manager": manager or h.join()}
     exec("tasks = Tasks(manager, queue='q')", module)
     tasks = module["tasks"] if is_global else module.pop("tasks")
     tasks.task(tick)
@@ -60,6 +60,16 @@ def test_several_workers_of_one_release_do_not_wait_for_each_other(h):
     old.close()
     h.advance(seconds=30)
     assert [each.job.options["attempts"] for each in h.manager.schedulers.list()] == [5]
+
+
+def test_workers_that_load_one_release_from_two_modules_do_not_rewrite_its_schedules(h):
+    release(h, report={**HOUR, "tags": ["mail"]})
+    second = release(h, file="main.py", report={**HOUR, "tags": ["mail"]})
+    before = [each.job.options for each in h.manager.schedulers.list()]
+    # Otherwise the second workers would undo the first workers' change within the same check.
+    second.close()
+    h.advance(seconds=30)
+    assert [each.job.options for each in h.manager.schedulers.list()] == before
 
 
 def test_a_pause_survives_the_start_of_another_release(h):
