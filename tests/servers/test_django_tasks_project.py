@@ -284,8 +284,9 @@ raise SystemExit(f"disabled: {[name for name in names if name.startswith(('other
     [
         (["bunqueue_py.django"], ["-c", "import django; django.setup(); import app"]),
         ([], ["-m", "bunqueue_py", "run", "app:tasks"]),
+        (["bunqueue_py.django"], ["-c", "from django import setup; setup(); setup(); import app"]),
     ],
-    ids=["with the app", "under the command line"],
+    ids=["with the app", "under the command line", "after a second setup"],
 )
 def test_the_logging_setting_does_not_disable_the_loggers_of_the_library(tmp_path, apps, command):
     (tmp_path / "settings.py").write_text(f"{LOGGING_SETTINGS}INSTALLED_APPS = {apps}")
