@@ -45,8 +45,7 @@ def enter_django_test(databases: Databases) -> bool:
             connections[alias].close_pool()
         obstacles[alias] = _obstacle(settings, databases.get(alias))
         settings.update(databases.get(alias, {}))
-    signals = import_module("django.db.backends.signals")
-    signals.connection_created.connect(partial(_guard, obstacles), weak=False)
+    _guard(connections, obstacles)
     return True
 
 
@@ -67,15 +66,25 @@ def _obstacle(settings: dict[str, Any], of_test: dict[str, Any] | None) -> str |
     return None
 
 
-def _guard(obstacles: dict[str, str | None], connection: Any, **signal: Any) -> None:
-    """Makes the queries of a new connection fail if there is an obstacle. Tasks that do not use
-    that database can still run."""
-    obstacle = obstacles.get(connection.alias)
+def _guard(connections: Any, obstacles: dict[str, str | None]) -> None:
+    """Makes connecting to a database fail if there is an obstacle. Tasks that do not use that
+    database can still run. Django's hook for queries would not do, because `copy`, `callproc` and
+    the driver's own cursor bypass it."""
+    create_connection = connections.create_connection
 
-    def refuse(*query: Any) -> NoReturn:
-        raise UnrecoverableError(
-            f"in a test, a worker process cannot use the database {connection.alias!r}: {obstacle}"
-        )
+    def guarded(connection: Any) -> Any:
+        obstacle = obstacles.get(connection.alias)
+        if obstacle is not None:
+            connection.connect = partial(_refuse, connection.alias, obstacle)
+        return connection
 
-    if obstacle is not None:
-        connection.execute_wrappers.insert(0, refuse)
+    # Django creates a connection object for each thread, and this thread may have some already.
+    connections.create_connection = lambda alias: guarded(create_connection(alias))
+    for connection in connections.all(initialized_only=True):
+        guarded(connection)
+
+
+def _refuse(alias: str, obstacle: str) -> NoReturn:
+    raise UnrecoverableError(
+        f"in a test, a worker process cannot use the database {alias!r}: {obstacle}"
+    )

@@ -32,8 +32,9 @@ tasks = Tasks(attempts=1)
 def read(alias):
     if alias == "mail":
         return settings.EMAIL_BACKEND
+    # The driver's own cursor bypasses Django's hooks for queries, as `copy` and `callproc` do.
     with connections[alias].cursor() as cursor:
-        return cursor.execute("select name from origin").fetchone()[0]
+        return cursor.cursor.execute("select name from origin").fetchone()[0]
 
 
 @tasks.task(queue="thread")
