@@ -67,18 +67,18 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[Sequence[A
 
 
 def _pack(error: BaseException, depth: int) -> _Packed:
-    """`depth`: how many levels of causes and members to include."""
+    """`depth`: how many levels of causes to include."""
     text, stack = describe(error)
-    cause = plain_attribute(error, "__cause__")
-    context = plain_attribute(error, "__context__")
-    if cause is not None or plain_attribute(error, "__suppress_context__"):
+    cause = _original(error, "__cause__")
+    context = _original(error, "__context__")
+    if cause is not None or _original(error, "__suppress_context__"):
         context = None
-    notes = plain_attribute(error, "__notes__")
+    notes = _original(error, "__dict__").get("__notes__")
     if type(notes) is not list:
         notes = []
     frames = [
         (str(frame.f_globals.get("__name__")), frame.f_code.co_filename, frame.f_code.co_name, line)
-        for frame, line in application_frames(plain_attribute(error, "__traceback__"))
+        for frame, line in application_frames(_original(error, "__traceback__"))
     ]
     return _Packed(
         text=text,
@@ -95,6 +95,11 @@ def _pack(error: BaseException, depth: int) -> _Packed:
         context=_pack(context, depth - 1) if depth and context is not None else None,
         members=[_pack(member, 0) for member in members_of(error)],
     )
+
+
+def _original(error: BaseException, name: str) -> Any:
+    """An attribute as Python has stored it, even if the application's class overrides the name."""
+    return vars(BaseException)[name].__get__(error)
 
 
 def _library_attribute(error: BaseException) -> Any:
