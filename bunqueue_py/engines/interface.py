@@ -294,6 +294,10 @@ class Engine(Operations):
         """Called when a worker's settings have changed, for engines whose other processes would
         not learn of it otherwise."""
 
+    def report_problem(self, status: WorkerStatus, problem: str | None) -> None:
+        """Like `report_workers`, for `status.problem`. The worker repeats the call while the
+        problem lasts, so that a new owner of a shared file learns of the problem too."""
+
     @abstractmethod
     def beat_at(self, due_ms: int) -> None:
         """Makes the heartbeat thread call the workers' ticks no later than that time."""

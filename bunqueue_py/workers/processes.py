@@ -469,12 +469,16 @@ class ProcessExecutor(ThreadExecutor):
             self.status.problem = problem
         if is_first:
             log(_log, logging.WARNING, "%s", problem)
+        self._engine.report_problem(self.status, problem)
 
     def _end_start(self, slot: Slot) -> None:
         with self._lock:
+            is_last = self._slow_starts == {slot}
             self._slow_starts.discard(slot)
-            if not self._slow_starts:
+            if is_last:
                 self.status.problem = None
+        if is_last:
+            self._engine.report_problem(self.status, None)
 
     def _remove_child(self, slot: Slot, child: ChildProcess) -> None:
         if self._children.get(slot) is child:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bunqueue_py import JobFailedError, Queue, QueueManager, Recycle, Worker
+from bunqueue_py import JobFailedError, PostgresStorage, Queue, QueueManager, Recycle, Worker
 from bunqueue_py.workers import processes
 from tests.support import ROOT
 from tests.support.processes import SIGKILL, runs
@@ -37,6 +37,13 @@ def interrupt(job):
 
 def group(job):
     raise ExceptionGroup("several", [KeyError(1), ValueError(2)])
+
+class Shadowing(Exception):
+    __cause__ = "not an exception"
+    __notes__ = __context__ = property(lambda self: 1 / 0)
+
+def shadow(job):
+    raise Shadowing("the message")
 
 if __name__ == "__main__":
     from bunqueue_py import Queue, QueueManager, Worker
@@ -114,6 +121,15 @@ def test_the_substitute_of_a_builtin_exception_reaches_the_owner_of_a_file(path,
                 job.result(timeout=TIMEOUT)
 
 
+def test_an_exception_that_overrides_its_cause_and_notes_does_not_end_the_process(
+    queue, pids
+) -> None:
+    with Worker(queue, "tools:shadow", executor="process"):
+        job = queue.add("shadow", attempts=1)
+        with pytest.raises(JobFailedError, match="Shadowing: the message"):
+            job.result(timeout=TIMEOUT)
+
+
 SLOW_IMPORT = """
 import pathlib, time
 
@@ -125,22 +141,40 @@ def handler(job):
 """
 
 
-@pytest.mark.parametrize("share", ["owner", "connected"])
-def test_a_slow_import_is_reported_and_not_killed(
-    tmp_path, path, monkeypatch, caplog, share
-) -> None:
+@pytest.fixture
+def check_slow_import(tmp_path, monkeypatch, caplog):
+    """Returns a function that runs a worker with a slow import on its first manager, and checks
+    the health reports of both managers."""
     (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(processes, "SLOW_START_MS", 100)
-    with QueueManager(path, share=True) as owner, QueueManager(path, share="join") as connected:
-        manager = owner if share == "owner" else connected
+
+    def check(manager: QueueManager, other: QueueManager) -> None:
         queue = Queue("q", manager)
         job = queue.add("n")
         with Worker(queue, "slow_import:handler", executor="process", concurrency=2):
-            until(lambda: not manager.health().ok, "the problem is reported")
-            (problem,) = manager.health().problems
+            until(lambda: not other.health().ok, "the problem is reported")
+            (problem,) = other.health().problems
             assert "is not ready after" in problem
+            assert manager.health().problems == (problem,)
             (tmp_path / "go").touch()
             assert job.result(timeout=TIMEOUT) == "done"
-            until(lambda: manager.health().ok, "the problem has ended")
-    assert caplog.text.count("is not ready after") == 1
+            until(lambda: manager.health().ok and other.health().ok, "the problem has ended")
+        assert caplog.text.count("is not ready after") == 1
+
+    return check
+
+
+@pytest.mark.parametrize("share", ["owner", "connected"])
+def test_a_slow_import_is_reported_and_not_killed(path, check_slow_import, share) -> None:
+    with QueueManager(path, share=True) as owner, QueueManager(path, share="join") as connected:
+        if share == "owner":
+            check_slow_import(owner, connected)
+        else:
+            check_slow_import(connected, owner)
+
+
+def test_a_slow_import_is_reported_through_postgres(address, schema, check_slow_import) -> None:
+    storage = PostgresStorage(address, schema=schema)
+    with QueueManager(storage) as manager, QueueManager(storage) as other:
+        check_slow_import(manager, other)

@@ -4,7 +4,7 @@ maintenance tasks cover only this process."""
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres import reasons
@@ -133,6 +133,10 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
 
 
 def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
+    return _infos_from(engine.session.workers())
+
+
+def _infos_from(workers: list[dict[str, Any]]) -> list[WorkerInfo]:
     same = "id name concurrency host pid active processed failed stale".split()
     return [
         WorkerInfo(
@@ -143,7 +147,7 @@ def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
             job_ids=tuple(worker["job_ids"]),
             overdue=worker.get("overdue", 0),
         )
-        for worker in engine.session.workers()
+        for worker in workers
     ]
 
 
@@ -153,7 +157,8 @@ def health_report(engine: PostgresEngine) -> HealthReport:
     if outage is None or not engine.runs_threads:
         try:
             with call_timeout(HEALTH_S):
-                workers, outage = worker_infos(engine), None
+                workers = engine.session.workers()
+            outage = None
         except StorageError as error:
             outage = engine.db.outage or Outage(context.now(), str(error))
     storage = StorageStatus(True)
@@ -161,10 +166,11 @@ def health_report(engine: PostgresEngine) -> HealthReport:
         storage = StorageStatus(True, ms_to_datetime(outage.since_ms), outage.error)
     engine.db.forget_old_failures()
     problems = [*engine.checks.problems(), *engine.maintenance.schedule_problems.values()]
+    # Workers of an older release do not report a problem.
+    problems += filter(None, (worker.get("problem") for worker in workers))
     behind_ms = engine.loop.behind_ms(context.now()) if engine.runs_threads else 0
-    return health.report_from(
-        context, storage, workers, engine.checks.overdue(context.now()), behind_ms, problems
-    )
+    overdue = engine.checks.overdue(context.now())
+    return health.report_from(context, storage, _infos_from(workers), overdue, behind_ms, problems)
 
 
 def verify(engine: PostgresEngine) -> Report:

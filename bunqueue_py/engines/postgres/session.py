@@ -147,7 +147,7 @@ def _worker_status(engine: PostgresEngine, entry: WorkerEntry, now: int) -> dict
     }
 
 
-_STATUS = ("name", "concurrency", "active", "busy", "processed", "failed", "paused")
+_STATUS = ("name", "concurrency", "active", "busy", "processed", "failed", "paused", "problem")
 
 
 class EventFeed:

@@ -68,7 +68,7 @@ class WorkerStatus(Protocol):
 
     @property
     def problem(self) -> str | None:
-        """Why it cannot run jobs. Only the worker's own process knows that."""
+        """Why it cannot run jobs, for `health()`."""
 
     def running(self) -> Sequence[RunningHandler]:
         """The handlers that have not returned."""
