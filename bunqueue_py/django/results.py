@@ -7,7 +7,6 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from datetime import datetime
-from traceback import format_exception
 from typing import Any
 
 from django.conf import settings
@@ -18,7 +17,7 @@ from bunqueue_py._util.display import with_error_type
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error
-from bunqueue_py.model.tracebacks import as_text
+from bunqueue_py.model.tracebacks import application_traceback, as_text
 from bunqueue_py.types import Attempt, JobState
 
 # Each package has its own classes.
@@ -108,7 +107,7 @@ def finished(
     status, errors = types.TaskResultStatus.SUCCESSFUL, running.errors
     if error is not None:
         status = types.TaskResultStatus.FAILED
-        traceback = "".join(format_exception(error))
+        traceback = application_traceback(error)
         errors = [*errors, _task_error(types, type_of_error(error), traceback)]
     result = replace(running, status=status, errors=errors, finished_at=_in_project_time(at))
     return _with_value(result, value)

@@ -80,6 +80,13 @@ def _drop_callers(summary: TracebackException, error: Any) -> None:
             return
 
 
+def application_traceback(error: BaseException) -> str:
+    """Returns what Python prints for the exception, beginning at the application's code."""
+    whole = TracebackException.from_exception(error, limit=-_MAX_FRAMES)
+    _drop_callers(whole, error)
+    return "".join(whole.format())
+
+
 def traceback_lines(error: BaseException, trace: TracebackType | None, text: str) -> list[str]:
     """Formats an exception with its causes, notes and members. `text` is its own line."""
     try:
