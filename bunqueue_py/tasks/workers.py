@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Self, TypedDict
@@ -13,7 +13,6 @@ from bunqueue_py.types import Duration, RateLimit, Recycle
 
 if TYPE_CHECKING:
     import asyncio
-    from concurrent.futures import Future
 
     from bunqueue_py.workers.lifespan import Lifespan
     from bunqueue_py.workers.worker import Worker
@@ -70,7 +69,9 @@ class TaskWorkers:
 
     def _begin_lifespan(self, loop: asyncio.AbstractEventLoop | None = None) -> Lifespan | None:
         # The workers of an inert manager never start: a worker process has imported their module.
-        if self._lifespan is None and not self._workers[0]._engine.is_inert:
+        # Closed workers refuse to start.
+        may_start = not self._workers[0]._engine.is_inert and not any(w.is_closed for w in self)
+        if self._lifespan is None and may_start:
             from bunqueue_py.workers.lifespan import Lifespan
 
             functions = [function for function, _ in self._lifespan_functions]
@@ -126,14 +127,16 @@ class TaskWorkers:
     async def __aenter__(self) -> Self:
         import asyncio
 
+        from bunqueue_py.workers.lifespan import awaitable
+
         lifespan = self._begin_lifespan(asyncio.get_running_loop())
         try:
             if lifespan is not None:
-                await asyncio.wait([_awaitable(lifespan.opened)])
+                await asyncio.wait([awaitable(lifespan.opened)])
             self._start_workers(lambda worker: worker._start_on_loop())
         except BaseException:
             self._abort_lifespan()
-            if lifespan is not None and lifespan.opened.done():
+            if lifespan is not None:
                 await _end_of(lifespan, 0)
             raise
         return self
@@ -151,22 +154,9 @@ class TaskWorkers:
         self._raise_lifespans_error()
 
 
-def _awaitable(future: Future[None]) -> asyncio.Future[None]:
-    """An asyncio future that is done when this one is, and never has an error."""
-    import asyncio
-
-    loop = asyncio.get_running_loop()
-    done: asyncio.Future[None] = loop.create_future()
-
-    def set_done(_: object) -> None:
-        with suppress(RuntimeError):  # The loop is closed.
-            loop.call_soon_threadsafe(done.set_result, None)
-
-    future.add_done_callback(set_done)
-    return done
-
-
 async def _end_of(lifespan: Lifespan, timeout_s: float | None) -> None:
     import asyncio
 
-    await asyncio.wait([_awaitable(lifespan.ended)], timeout=lifespan.seconds_to_wait(timeout_s))
+    from bunqueue_py.workers.lifespan import awaitable
+
+    await asyncio.wait([awaitable(lifespan.ended)], timeout=lifespan.seconds_to_wait(timeout_s))

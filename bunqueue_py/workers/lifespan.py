@@ -18,8 +18,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.sync import join_thread, running_loop, spawn
+from bunqueue_py.client.django_connections import like_a_request
 from bunqueue_py.client.listeners import check_process
 from bunqueue_py.clock import wait_in_steps
+from bunqueue_py.errors import BunqueueError
 from bunqueue_py.model.events import log
 from bunqueue_py.model.handler_options import is_async_hook
 
@@ -49,8 +51,9 @@ class Lifespan:
     def __init__(self, workers: Sequence[Worker], functions: Sequence[Callable[[], Any]]) -> None:
         self._workers = workers
         self._functions = tuple(functions)
+        self._is_harness = workers[0]._engine.executor_class is not None
         self._running = set(workers)
-        self._all_ended = threading.Event()
+        self._all_ended = _uncancellable_future()
         self._loop: SharedLoop | None = None
         self._thread: threading.Thread | None = None
         self._open_parts = ExitStack()
@@ -62,12 +65,11 @@ class Lifespan:
     def begin(self, applications_loop: asyncio.AbstractEventLoop | None = None) -> None:
         """Starts to open. Without `applications_loop`, the workers get a new event loop."""
         check_process(self._workers[0]._engine)
-        is_harness = self._workers[0]._engine.executor_class is not None
         self._loop = self._new_loop(applications_loop)
         for worker in self._workers:
             worker._join_lifespan(self, self._loop)
         has_own_loop = self._loop is not None and applications_loop is None
-        if is_harness or not (self._functions or has_own_loop):
+        if self._is_harness or not (self._functions or has_own_loop):
             self._open()
         else:
             self._thread = spawn("lifespan", self._run, serves_application=True)
@@ -93,8 +95,9 @@ class Lifespan:
         self.opened.result()
 
     def abort(self) -> None:
-        """Closes although not all workers have ended, because some of them could not start."""
-        self._all_ended.set()
+        """Closes, and cancels an async function that has not reached its `yield`. Called when all
+        workers have ended, or some of them cannot start."""
+        _set_done(self._all_ended)
         if self._thread is None:
             self._close()
 
@@ -107,7 +110,7 @@ class Lifespan:
 
     def wait_for_end(self, timeout_s: float | None, *, force: bool = False) -> None:
         """Waits for the clean-up if it is due, and if the caller would not block it."""
-        if self._thread in (None, threading.current_thread()) or not self._all_ended.is_set():
+        if self._thread in (None, threading.current_thread()) or not self._all_ended.done():
             return
         if self._has_timed_out or (self._loop is not None and running_loop() is self._loop.loop):
             return
@@ -116,7 +119,8 @@ class Lifespan:
             return
         self._has_timed_out = True
         if self._functions:
-            log(_log, logging.WARNING, "the workers are closed, but their lifespan has not ended")
+            text = "the workers are closed, but their lifespan or event loop has not ended"
+            log(_log, logging.WARNING, text)
 
     def worker_ended(self, worker: Worker) -> None:
         """May be called several times for one worker, on any thread."""
@@ -126,7 +130,7 @@ class Lifespan:
 
     def _run(self) -> None:
         self._open()
-        self._all_ended.wait()
+        self._all_ended.result()
         self._close()
 
     def _open(self) -> None:
@@ -143,16 +147,23 @@ class Lifespan:
 
     def _run_first_half(self, function: Callable[[], Any]) -> Callable[[], object]:
         """Runs the function up to its `yield`. Returns a callable that runs the rest."""
-        if not is_async_hook(function):
-            block = contextmanager(function)()
-            variables = Context()
-            variables.run(block.__enter__)
-            return partial(variables.run, block.__exit__, None, None, None)
-        loop = self._loop
-        assert loop is not None
-        held = _HeldOpen(function)
-        loop.run(held.open())
-        return lambda: loop.run(held.close())
+        if is_async_hook(function):
+            assert self._loop is not None
+            held = _HeldOpen(function, self._loop, self._close_workers)
+            held.open(self._all_ended)
+            return held.close
+        block = contextmanager(function)()
+        run: Callable[..., object] = Context().run
+        if not self._is_harness:
+            run = like_a_request(run)
+        run(block.__enter__)
+        return partial(run, block.__exit__, None, None, None)
+
+    def _close_workers(self, error: BaseException) -> None:
+        """Jobs would otherwise run without what the function had opened."""
+        if not self._is_harness:  # The Harness has no thread that could close them.
+            for worker in self._workers:
+                worker._close_for_error(error)
 
     def _run_second_half(self, second_half: Callable[[], object]) -> None:
         try:
@@ -163,41 +174,99 @@ class Lifespan:
 
     def _close(self) -> None:
         self._open_parts.close()
-        with suppress(futures.InvalidStateError):  # Another thread was first.
-            self.ended.set_result(None)
+        _set_done(self.ended)
 
 
 class _HeldOpen:
     """Runs both halves of an async lifespan function in one asyncio task, as task groups and cancel
-    scopes require."""
+    scopes require. `on_early_error` is called if the function fails while it waits at its `yield`,
+    which happens if a task of its task group raises.
 
-    def __init__(self, function: Callable[[], Any]) -> None:
+    The coroutines do not raise the function's error, because `SystemExit` would stop the loop.
+    """
+
+    def __init__(
+        self,
+        function: Callable[[], Any],
+        loop: SharedLoop,
+        on_early_error: Callable[[BaseException], None],
+    ) -> None:
         import asyncio
 
         self._context = asynccontextmanager(function)()
+        self._loop = loop
+        self._on_early_error = on_early_error
         self._may_close = asyncio.Event()
         self._task: asyncio.Task[None]
+        self._error: BaseException | None = None
 
-    async def open(self) -> None:
+    def open(self, aborted: futures.Future[None]) -> None:
+        """Cancels the function if `aborted` is done before the function reaches its `yield`."""
+        if self._loop.run(self._open(aborted)):
+            return
+        if aborted.done():
+            raise BunqueueError("the workers were closed during their start") from self._error
+        self._raise_error()
+
+    def close(self) -> None:
+        self._loop.run(self._close())
+        self._raise_error()
+
+    def _raise_error(self) -> None:
+        if self._error is not None:
+            raise self._error
+
+    async def _open(self, aborted: futures.Future[None]) -> bool:
         import asyncio
 
         is_open: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._task = Context().run(asyncio.create_task, self._hold(is_open))
-        await asyncio.wait([is_open, self._task], return_when=asyncio.FIRST_COMPLETED)
+        outcomes = [is_open, self._task]
+        await asyncio.wait([*outcomes, awaitable(aborted)], return_when=asyncio.FIRST_COMPLETED)
         if not is_open.done():
-            await self._task
+            self._task.cancel()
+            await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
+        return is_open.done()
 
     async def _hold(self, is_open: asyncio.Future[None]) -> None:
-        await self._context.__aenter__()
-        is_open.set_result(None)
-        try:
-            await self._may_close.wait()
-        finally:
-            await self._context.__aexit__(None, None, None)
+        import asyncio
 
-    async def close(self) -> None:
+        try:
+            await self._context.__aenter__()
+            is_open.set_result(None)
+            with suppress(asyncio.CancelledError):
+                await self._may_close.wait()
+            await self._context.__aexit__(None, None, None)
+        except GeneratorExit:
+            raise  # This task is being garbage-collected with its loop.
+        except BaseException as error:
+            self._error = error
+            if is_open.done() and not self._may_close.is_set():
+                self._on_early_error(error)
+
+    async def _close(self) -> None:
         self._may_close.set()
         await self._task
+
+
+def awaitable(future: futures.Future[None]) -> asyncio.Future[None]:
+    """An asyncio future that is done when this one is, and never has an error."""
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    done: asyncio.Future[None] = loop.create_future()
+
+    def set_done(_: object) -> None:
+        with suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(done.set_result, None)
+
+    future.add_done_callback(set_done)
+    return done
+
+
+def _set_done(future: futures.Future[None]) -> None:
+    with suppress(futures.InvalidStateError):  # Another thread was first.
+        future.set_result(None)
 
 
 def _uncancellable_future() -> futures.Future[None]:

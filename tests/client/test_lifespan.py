@@ -1,13 +1,14 @@
 """`@tasks.lifespan`, and the one event loop of a `tasks.workers()`, for each way to run them."""
 
 import asyncio
+import sys
 import threading
 from contextlib import contextmanager
 from contextvars import ContextVar
 
 import pytest
 
-from bunqueue_py import QueueManager, Tasks, ValidationError
+from bunqueue_py import BunqueueError, QueueManager, Tasks, ValidationError
 from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT, until
 
@@ -218,3 +219,88 @@ def test_only_a_generator_function_is_a_lifespan(tasks):
     for function in (nothing, wrapped):
         with pytest.raises(ValidationError, match="generator function"):
             tasks.lifespan(function)
+
+
+def test_closed_workers_do_not_open_the_lifespan(tasks):
+    story = []
+
+    @tasks.lifespan
+    def around():
+        story.append("opened")
+        yield
+
+    tasks.task(nothing)
+    workers = tasks.workers()
+    workers.close()
+    with pytest.raises(BunqueueError, match="closed"):
+        workers.start()
+    assert story == []
+
+
+@pytest.mark.parametrize("way", ["close", "cancel"])
+def test_a_shutdown_cancels_an_async_lifespan_that_is_still_opening(way, tasks):
+    begun, cancelled = threading.Event(), threading.Event()
+
+    @tasks.lifespan
+    async def connect():
+        begun.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.set()
+        yield
+
+    tasks.task(nothing)
+    workers = tasks.workers()
+
+    async def main():
+        start = asyncio.create_task(workers.__aenter__())
+        assert await asyncio.to_thread(begun.wait, TIMEOUT)
+        if way == "close":
+            await asyncio.to_thread(workers.close, 0)
+        else:
+            start.cancel()
+        await asyncio.wait([start], timeout=TIMEOUT)
+        assert cancelled.is_set()
+        with pytest.raises(BunqueueError if way == "close" else asyncio.CancelledError):
+            start.result()
+
+    asyncio.run(main())
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs asyncio.TaskGroup")
+def test_the_workers_close_if_a_task_group_of_the_lifespan_fails(tasks):
+    may_fail = asyncio.Event()
+
+    async def listen():
+        await may_fail.wait()
+        raise ConnectionError("no broker")
+
+    @tasks.lifespan
+    async def background():
+        async with asyncio.TaskGroup() as group:
+            group.create_task(listen())
+            yield
+
+    @tasks.task
+    async def break_connection():
+        may_fail.set()
+
+    workers = tasks.workers().start()
+    break_connection.delay()
+    until(lambda: all(worker.is_closed for worker in workers), "the workers are closed")
+    with pytest.raises(Exception, match="TaskGroup"):
+        workers.close()
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_an_async_lifespan_may_exit_the_program(way, tasks, caplog):
+    @tasks.lifespan
+    async def check():
+        sys.exit("no settings")
+        yield
+
+    tasks.task(nothing)
+    with pytest.raises(SystemExit, match="no settings"):
+        run_workers(way, tasks)
+    assert "raised" not in caplog.text
