@@ -713,8 +713,10 @@ def _run_until_signal(
         _report_changes(workers, lifespan, report)
         closer = None
         while True:
-            for byte in reader.recv(256):
-                signals += byte in SIGNALS
+            received = reader.recv(256)
+            # Count signals first, so that workers do not start if a signal is already waiting.
+            signals += sum(byte in SIGNALS for byte in received)
+            for byte in received:
                 running -= byte == _ONE_ENDED
                 if byte == _MAY_START and not signals:
                     start()
