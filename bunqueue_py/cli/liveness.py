@@ -28,21 +28,22 @@ OVERDUE_MS = 1_000
 
 class AliveFile:
     """Within the block, touches the file every second while no worker is stuck. Does nothing
-    without a path."""
+    without a path. Raises `ValidationError` if the file cannot be written."""
 
     def __init__(self, path: str | None, workers: Sequence[Worker]) -> None:
         self._path = None if path is None else Path(path).absolute()
         self._workers = workers
         self._stopped = threading.Event()
-
-    def __enter__(self) -> None:
         if self._path is None:
             return
         try:
             self._path.touch()
         except OSError as error:
             raise ValidationError(f"--alive-file cannot be written: {error}") from None
-        spawn("alive-file", self._keep_touching)
+
+    def __enter__(self) -> None:
+        if self._path is not None:
+            spawn("alive-file", self._keep_touching)
 
     def __exit__(self, *error: object) -> None:
         self._stopped.set()
@@ -64,8 +65,10 @@ class AliveFile:
 
 def _why_stuck(worker: Worker) -> str | None:
     """Says why the worker cannot start another job, however long one waits."""
+    if worker.is_closed:
+        return None  # The shutdown has its own time limit.
     if not worker.is_running:
-        return None  # The start and the shutdown have their own time limits.
+        return "the workers have not started yet"
     status = worker._executor.status
     if status.loop is not None:
         has_run = threading.Event()

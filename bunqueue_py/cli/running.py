@@ -65,16 +65,16 @@ class Service(NamedTuple):
     """Workers that are ready to run."""
 
     target: TaskWorkers | Worker
-    alive_file: str | None
+    workers: list[Worker]
+    alive_file: AliveFile
 
     def run(self, say: Callable[[str], None]) -> None:
         """Blocks until SIGTERM or Ctrl-C. `say` prints the lines that tell what runs."""
         # In a pipe or a file, the lines that tasks print would otherwise appear only at the exit.
         if isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(line_buffering=True)
-        workers = [self.target] if isinstance(self.target, Worker) else list(self.target)
-        with AliveFile(self.alive_file, workers):
-            Announcement(workers, say).begin()
+        with self.alive_file:
+            Announcement(self.workers, say).begin()
             self.target.run()
 
 
@@ -94,7 +94,9 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
         logs.show(arguments["log_level"])
         queues = arguments["queue"] or []
         options = {name: arguments[name] for name in _WORKER_OPTIONS if arguments[name] is not None}
-        if path is None or isinstance(source, Tasks):
+        if path is None:
+            source = _workers_of_backend(source, queues, options)
+        elif isinstance(source, Tasks):
             source = source.workers(*queues, **options)
         elif not isinstance(source, (TaskWorkers, Worker)):
             raise ValidationError(
@@ -104,10 +106,18 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
             raise ValidationError(
                 f"{path} is already configured; worker options apply only to a Tasks object"
             )
-    if path is None:
-        for worker in source:
-            worker._handler_names = ["any Django task"]
-    return Service(source, arguments["alive_file"])
+    workers = [source] if isinstance(source, Worker) else list(source)
+    return Service(source, workers, AliveFile(arguments["alive_file"], workers))
+
+
+def _workers_of_backend(backend: Any, queues: list[str], options: dict[str, Any]) -> TaskWorkers:
+    try:
+        workers: TaskWorkers = backend.workers(*queues, **options)
+    except TypeError as error:  # The settings name an unknown worker option.
+        raise ValidationError(str(error)) from error
+    for worker in workers:
+        worker._handler_names = ["any Django task"]
+    return workers
 
 
 def _django_apps() -> Any:

@@ -133,7 +133,7 @@ def test_the_liveness_probe_fails_only_while_this_worker_is_stuck():
             ("default", "wait", "all handlers of queue 'default' still run after their timeouts"),
             ("mail", "block", "a task blocks the event loop"),
         ]:
-            push(queue, name, timeout=0.1)
+            push(queue, name, timeout=0.1, attempts=1)  # A retry would hang again.
             worker.await_log(why)
             let_minutes_pass()
             assert not is_alive()
@@ -146,6 +146,16 @@ def test_the_liveness_probe_fails_only_while_this_worker_is_stuck():
         until(lambda: worker.log.count("the task waits") == 2, "the worker is busy")
         let_minutes_pass()
         until(is_alive, "a backlog does not count")
+
+
+def test_the_liveness_probe_fails_while_a_lifespan_hangs_at_the_start():
+    write_app(APP + SLOW_LIFESPAN.replace('wait_for("never")', ""))
+    with service(*RUN, "--alive-file", "alive", ready="have not started") as worker:
+        let_minutes_pass()
+        assert not is_alive()
+        Path("open").touch()
+        worker.await_log("runs until SIGTERM")
+        until(is_alive, "the workers have started")
 
 
 def test_an_alive_file_that_cannot_be_written_is_refused():

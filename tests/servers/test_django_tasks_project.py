@@ -112,6 +112,44 @@ def test_both_commands_take_workers_find_the_tasks_of_apps_and_show_the_log(
         assert len(server.read_until("a line for the project's handler")) == 1
 
 
+@on_todays_manual
+def test_an_error_in_the_applications_module_keeps_its_traceback(project: Path) -> None:
+    (project / "broken.py").write_text("len(7)")
+    code, output = run(project, "manage.py", "bunqueue", "broken:tasks")
+    assert (code, 'broken.py", line 1' in output) == (1, True), output
+
+
+QUERYING_LIFESPAN = """
+import django
+from django.conf import settings
+
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}})
+django.setup()
+from django.db import connections
+from bunqueue_py import QueueManager, Tasks
+
+tasks, used = Tasks(QueueManager()), []
+
+@tasks.lifespan
+def query():
+    used.append(connections["default"])
+    used[0].ensure_connection()
+    yield
+    used[0].ensure_connection()
+
+@tasks.task
+def nothing(): ...
+
+with tasks.workers():
+    print(used[0].connection)
+print(used[0].connection)
+"""
+
+
+def test_a_plain_lifespan_holds_no_connection_while_the_workers_run(tmp_path: Path) -> None:
+    assert python(tmp_path, "-c", QUERYING_LIFESPAN).split() == ["None", "None"]
+
+
 HARNESS_TESTS = """
 from django.contrib.auth.models import Group
 from django.test import TestCase
@@ -179,6 +217,7 @@ for arguments, expected in [
     (["--app", "shop.jobs"], "'shop.jobs' is not MODULE:NAME"),
     (["--app", "shop.jobs:tasks", "--queue", "other"], "queue 'other' has no task"),
     (["--app", "shop.jobs:tasks", "--backend", "other"], "not allowed with argument --app"),
+    (["--app", "shop.jobs:tasks", "--alive-file", "no/alive"], "cannot be written"),
     ([], "--app"),
 ]:
     try:
