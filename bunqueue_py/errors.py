@@ -3,12 +3,9 @@ such as `ValueError`."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from bunqueue_py.types import Duration
+from bunqueue_py.types import Duration
 
 
 class BunqueueError(Exception):

@@ -12,11 +12,12 @@ import os
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from itertools import count
 from os import getpid
 from types import MethodType
-from weakref import ref
+from typing import Any
+from weakref import WeakKeyDictionary, ref
 
 _log = logging.getLogger("bunqueue_py.manager")
 
@@ -30,6 +31,10 @@ missed_hooks = False
 barrier = threading.RLock()
 """`os.fork` waits while another thread holds this. Use it as `forks.barrier`: it is replaced in a
 child."""
+
+WAIT_S = 10.0
+"""How long a fork waits for each lock of `wait_for`. Its holder may be waiting for a disk that
+hangs."""
 
 _MADV_WIPEONFORK = 18
 
@@ -56,6 +61,17 @@ _renewing_pid = 0
 _locks: dict[int, threading.RLock] = {}
 _callbacks: dict[int, Callable[[], object]] = {}
 _numbers = count()
+#: the locks of `wait_for`, by their owners. `barrier` protects this
+_awaited: WeakKeyDictionary[object, tuple[Any, ...]] = WeakKeyDictionary()
+#: releases the locks that each fork in progress holds
+_held_by_forks: list[ExitStack] = []
+
+
+def wait_for(owner: object, *locks: Any) -> None:
+    """Makes `os.fork` wait while another thread holds one of these locks, for as long as `owner`
+    exists. Unlike `barrier`, such a lock delays nothing but forks."""
+    with barrier:
+        _awaited[owner] = locks
 
 
 def on_fork(callback: Callable[[], object]) -> None:
@@ -88,6 +104,7 @@ def _renew(*, hooked: bool) -> None:
         generation += 1
         missed_hooks = missed_hooks or not hooked
         barrier = threading.RLock()
+        _awaited.clear()
         try:
             for callback in _callbacks.copy().values():
                 try:
@@ -103,11 +120,32 @@ def _renew(*, hooked: bool) -> None:
 
 def _before_fork() -> None:
     notice()
-    barrier.acquire()
+    # The holder of an awaited lock may need the barrier, so the barrier comes last. If more locks
+    # have been registered by then, they are awaited too.
+    with ExitStack() as held:
+        seen: list[Any] = []
+        while True:
+            with barrier:
+                new = [each for locks in _awaited.values() for each in locks if each not in seen]
+                if not new:
+                    barrier.acquire()
+                    held.callback(barrier.release)
+                    _held_by_forks.append(held.pop_all())
+                    return
+            for lock in new:
+                if lock.acquire(timeout=WAIT_S):
+                    held.callback(lock.release)
+            seen += new
+
+
+def _release_after_fork() -> None:
+    if _held_by_forks:  # Ctrl-C may have interrupted `_before_fork`.
+        _held_by_forks.pop().close()
 
 
 def _after_fork() -> None:
     global _pid
+    _release_after_fork()
     _pid = 0  # in a new PID namespace, a child can have the id of its parent
     _renew(hooked=True)
 
@@ -115,6 +153,6 @@ def _after_fork() -> None:
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
         before=_before_fork,
-        after_in_parent=lambda: barrier.release(),
+        after_in_parent=_release_after_fork,
         after_in_child=_after_fork,
     )

@@ -26,7 +26,7 @@ import signal
 import sys
 import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import Context, copy_context
 from functools import partial
 from itertools import repeat, starmap
@@ -190,12 +190,31 @@ def make_lock(name: str, rank: int) -> AnyLock:
     return InterruptSafeLock() if sys.version_info[:2] == (3, 14) else threading.Lock()
 
 
+def make_forks_wait(owner: object, *locks: AnyLock) -> None:
+    """`forks.wait_for`, for locks of `make_lock`. A fork takes them in any order."""
+    forks.wait_for(owner, *map(_unchecked, locks))
+
+
+@contextlib.contextmanager
+def delaying_forks() -> Iterator[None]:
+    """A fork in another thread waits for the end of the block; see `forks.wait_for`."""
+    lock = threading.RLock()
+    owner = threading.Event()  # Any object will do, if it ends with the block.
+    with lock:
+        forks.wait_for(owner, lock)
+        yield
+
+
+def _unchecked(lock: AnyLock) -> Any:
+    return lock._inner if isinstance(lock, CheckingLock) else lock
+
+
 def contention(lock: AnyLock) -> Callable[[], bool]:
     """Returns a function that says, without blocking, whether some thread has the lock.
 
     `lock.locked()` would miss a thread that has just got the lock and still waits for the GIL.
     """
-    plain: Any = lock._inner if isinstance(lock, CheckingLock) else lock
+    plain = _unchecked(lock)
     acquire, leave, without_blocking, none = plain.acquire, plain.__exit__, (False,), repeat(None)
 
     def contended() -> bool:

@@ -31,6 +31,7 @@ from bunqueue_py.client.mirrors import QueueMirrors
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.client.schedulers import ManagerSchedulers
 from bunqueue_py.client.step_values import StepWait, has_equal_signal
+from bunqueue_py.engines.interface import Engine, EngineUser, Transaction
 from bunqueue_py.engines.values import NOT_ISSUED, FlowParent
 from bunqueue_py.errors import (
     DuplicateJobError,
@@ -80,10 +81,6 @@ from bunqueue_py.types import (
     LogPage,
     Outcome,
 )
-
-if TYPE_CHECKING:
-    from bunqueue_py.engines.interface import Engine, EngineUser, Transaction
-
 
 _T = TypeVar("_T")
 

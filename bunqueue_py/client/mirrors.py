@@ -17,6 +17,7 @@ from bunqueue_py.client.arguments import (
     name_to_look_up,
 )
 from bunqueue_py.client.queue import DeadLetterQueue, Queue
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.job import DlqEntry, Job
 from bunqueue_py.model.checks import name_of_queue
 from bunqueue_py.model.figures import MinuteCount
@@ -38,7 +39,6 @@ from bunqueue_py.types import (
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
-    from bunqueue_py.engines.interface import Engine
 
 
 class QueueMirrors:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Unpack
 
+from bunqueue_py._util import lazy_types
 from bunqueue_py._util.durations import optional_datetime, timeout_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.arguments import (
@@ -65,14 +66,13 @@ from bunqueue_py.types import (
 )
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.base_manager import BaseManager
     from bunqueue_py.engines.interface import Engine
 
 
 class QueuePart:
     """Base class of `queue.dlq`, `queue.limits` and so on."""
 
-    def __init__(self, manager: BaseManager, queue: str) -> None:
+    def __init__(self, manager: lazy_types.BaseManager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
 
@@ -147,7 +147,7 @@ class QueueGroup(QueuePart):
     """`queue.groups[name]`: one group of a queue. Its settings are kept even when the group has no
     jobs."""
 
-    def __init__(self, manager: BaseManager, queue: str, name: str) -> None:
+    def __init__(self, manager: lazy_types.BaseManager, queue: str, name: str) -> None:
         super().__init__(manager, queue)
         self._name = name
 
@@ -414,7 +414,7 @@ class Queue:
     def __init__(
         self,
         name: Queue | str,
-        manager: BaseManager | None = None,
+        manager: lazy_types.BaseManager | None = None,
         *,
         defaults: JobOptions | None = None,
     ) -> None:
@@ -440,7 +440,7 @@ class Queue:
             self._engine.make_queue(name)
 
     @classmethod
-    def _without_creating(cls, name: str, manager: BaseManager) -> Queue:
+    def _without_creating(cls, name: str, manager: lazy_types.BaseManager) -> Queue:
         """Returns the object for a queue that may not exist, since reading must not create one."""
         queue = cls.__new__(cls)
         queue._manager, queue._name, queue._defaults = manager, name, {}
@@ -467,7 +467,7 @@ class Queue:
         return self._name
 
     @property
-    def manager(self) -> BaseManager:
+    def manager(self) -> lazy_types.BaseManager:
         """The queue's manager."""
         return self._manager
 

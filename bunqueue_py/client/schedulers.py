@@ -4,20 +4,17 @@ times."""
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
+from bunqueue_py._util import lazy_types
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_bool, checked_int, name_of_queue
 from bunqueue_py.model.options import JobSpec, checked_name
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
 from bunqueue_py.model.timing import MAX_RUNS, checked_timing
 from bunqueue_py.types import Duration
-
-if TYPE_CHECKING:
-    from bunqueue_py.client.base_manager import BaseManager
-    from bunqueue_py.client.queue import Queue
-    from bunqueue_py.engines.interface import Engine
-    from bunqueue_py.job import Job
 
 MAX_PREVIEW = 1_000
 
@@ -43,7 +40,7 @@ class QueueSchedulers:
     (0, 1)
     """
 
-    def __init__(self, manager: BaseManager, queue: str) -> None:
+    def __init__(self, manager: lazy_types.BaseManager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
 
@@ -160,7 +157,7 @@ class ManagerSchedulers:
     """`manager.schedulers`: the schedulers of all queues. The methods are those of
     `queue.schedulers`, with the queue (its name or a `Queue`) as first argument."""
 
-    def __init__(self, manager: BaseManager) -> None:
+    def __init__(self, manager: lazy_types.BaseManager) -> None:
         self._manager = manager
 
     def __len__(self) -> int:
@@ -169,41 +166,41 @@ class ManagerSchedulers:
     def __bool__(self) -> bool:
         return True
 
-    def _of(self, queue: Queue | str) -> QueueSchedulers:
+    def _of(self, queue: lazy_types.Queue | str) -> QueueSchedulers:
         return QueueSchedulers(self._manager, name_of_queue(queue))
 
-    def upsert(self, queue: Queue | str, id: str, **options: Any) -> Scheduler:
+    def upsert(self, queue: lazy_types.Queue | str, id: str, **options: Any) -> Scheduler:
         """See `QueueSchedulers.upsert`."""
         return self._of(queue).upsert(id, **options)
 
-    def get(self, queue: Queue | str, id: str) -> Scheduler | None:
+    def get(self, queue: lazy_types.Queue | str, id: str) -> Scheduler | None:
         """See `QueueSchedulers.get`."""
         return self._of(queue).get(id)
 
-    def remove(self, queue: Queue | str, id: str) -> bool:
+    def remove(self, queue: lazy_types.Queue | str, id: str) -> bool:
         """See `QueueSchedulers.remove`."""
         return self._of(queue).remove(id)
 
-    def list(self, queue: Queue | str | None = None) -> Schedulers:
+    def list(self, queue: lazy_types.Queue | str | None = None) -> Schedulers:
         """Returns the schedulers of that queue, or of all queues, sorted by queue and id."""
         return self._manager.scheduler_list(queue)
 
-    def preview(self, queue: Queue | str, id: str, n: int) -> Datetimes:
+    def preview(self, queue: lazy_types.Queue | str, id: str, n: int) -> Datetimes:
         """See `QueueSchedulers.preview`."""
         return self._of(queue).preview(id, n)
 
-    def run_now(self, queue: Queue | str, id: str) -> Job:
+    def run_now(self, queue: lazy_types.Queue | str, id: str) -> Job:
         """See `QueueSchedulers.run_now`."""
         return self._of(queue).run_now(id)
 
-    def pause(self, queue: Queue | str, id: str) -> None:
+    def pause(self, queue: lazy_types.Queue | str, id: str) -> None:
         """See `QueueSchedulers.pause`."""
         self._of(queue).pause(id)
 
-    def resume(self, queue: Queue | str, id: str) -> None:
+    def resume(self, queue: lazy_types.Queue | str, id: str) -> None:
         """See `QueueSchedulers.resume`."""
         self._of(queue).resume(id)
 
-    def history(self, queue: Queue | str, id: str) -> ScheduledJobs:
+    def history(self, queue: lazy_types.Queue | str, id: str) -> ScheduledJobs:
         """See `QueueSchedulers.history`."""
         return self._of(queue).history(id)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from bunqueue_py._util import lazy_types
 from bunqueue_py.engines.rules.stats import (
     COUNTED,
     summed,
@@ -19,10 +20,6 @@ from bunqueue_py.model.figures import (
     Totals,
     sum_totals,
 )
-
-if TYPE_CHECKING:
-    from bunqueue_py.observe.collector import QueueCollector
-
 
 MAX_LABELLED = 100
 """Maximum number of queues with a label of their own."""
@@ -72,7 +69,7 @@ class Metrics:
         """
         return render(self.families())
 
-    def collector(self) -> QueueCollector:
+    def collector(self) -> lazy_types.QueueCollector:
         """The same metrics as a collector for a registry of `prometheus_client`:
         `REGISTRY.register(manager.metrics.collector())`. Raises `ImportError` without the extra
         `metrics`."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, ov
 
 from typing_extensions import Self, TypeVar, Unpack
 
+from bunqueue_py._util import lazy_types
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
@@ -26,7 +27,6 @@ from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     from bunqueue_py.model.handler_options import RetryRules
-    from bunqueue_py.tasks.registry import Tasks
 
 
 P = ParamSpec("P")
@@ -46,7 +46,12 @@ class Task(Generic[P, R, Called]):
     """
 
     def __init__(
-        self, tasks: Tasks, fn: Callable[P, Called], name: str, queue: str, options: dict[str, Any]
+        self,
+        tasks: lazy_types.Tasks,
+        fn: Callable[P, Called],
+        name: str,
+        queue: str,
+        options: dict[str, Any],
     ) -> None:
         update_wrapper(self, fn, updated=())
         self.name, self.queue = name, queue

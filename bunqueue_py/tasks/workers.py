@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Self, TypedDict
 
+from bunqueue_py._util import lazy_types
 from bunqueue_py.model.handler_options import ErrorClasses, Hook
 from bunqueue_py.types import Duration, RateLimit, Recycle
 
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     import asyncio
 
     from bunqueue_py.workers.lifespan import Lifespan
-    from bunqueue_py.workers.worker import Worker
 
 
 class TaskWorkerOptions(TypedDict, total=False):
@@ -42,7 +42,7 @@ class TaskWorkers:
 
     def __init__(
         self,
-        workers: list[Worker],
+        workers: list[lazy_types.Worker],
         sync_schedules: Callable[[], None] | None = None,
         *,
         apply_plans: Callable[[], None] | None = None,
@@ -57,7 +57,7 @@ class TaskWorkers:
         self._lifespan_functions: Sequence[tuple[Callable[[], Any], object]] = ()
         self._lifespan: Lifespan | None = None
 
-    def __iter__(self) -> Iterator[Worker]:
+    def __iter__(self) -> Iterator[lazy_types.Worker]:
         return iter(self._workers)
 
     def start(self) -> Self:
@@ -79,7 +79,7 @@ class TaskWorkers:
             self._lifespan.begin(loop)
         return self._lifespan
 
-    def _start_workers(self, start: Callable[[Worker], object]) -> None:
+    def _start_workers(self, start: Callable[[lazy_types.Worker], object]) -> None:
         with ExitStack() as undo:
             undo.callback(self._abort_lifespan)
             if self._lifespan is not None:

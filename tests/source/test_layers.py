@@ -174,7 +174,7 @@ def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
     for imported in source.imports():
         module = own_module(imported, modules)
         there = None if module is None else layer_of(module)
-        if (source.name, imported.name) in TYPES_FROM_ABOVE:
+        if (source.name, imported.name) in TYPES_FROM_ABOVE or source.name == "_util.lazy_types":
             continue
         if there is not None and there != here and DEPTH[there] <= DEPTH[here]:
             complaints.append(

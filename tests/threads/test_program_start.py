@@ -7,6 +7,7 @@ import textwrap
 import pytest
 
 from bunqueue_py import QueueManager
+from tests.support import ROOT
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
@@ -178,8 +179,15 @@ def test_names_and_former_modules_are_there_before_anything_has_loaded_them(tmp_
 
 
 @pytest.mark.posix
-@pytest.mark.parametrize("first_use", ["bunqueue_py.QueueManager", "bunqueue_py.Tasks().manager"])
-def test_a_fork_waits_for_the_first_use_in_another_thread(tmp_path, first_use):
+@pytest.mark.parametrize(
+    ("first_use", "module"),
+    [
+        ("bunqueue_py.QueueManager", "memory.engine"),
+        ("bunqueue_py.Tasks().manager", "memory.engine"),
+        ("bunqueue_py.Tasks('jobs.db').manager", "shared.server"),
+    ],
+)
+def test_a_fork_waits_for_the_first_use_in_another_thread(tmp_path, first_use, module):
     program = f"""
         import os, signal, sys, threading
         import bunqueue_py
@@ -188,7 +196,7 @@ def test_a_fork_waits_for_the_first_use_in_another_thread(tmp_path, first_use):
 
         class PauseTheImport:
             def find_spec(self, name, path, target=None):
-                if name == "bunqueue_py.engines.memory.engine":
+                if name == "bunqueue_py.engines.{module}":
                     importing.set()
                     forking.wait()
 
@@ -198,9 +206,96 @@ def test_a_fork_waits_for_the_first_use_in_another_thread(tmp_path, first_use):
         importing.wait()
         if not os.fork():
             signal.alarm(10)
-            bunqueue_py.QueueManager().push("q")
+            bunqueue_py.QueueManager("jobs.db", share=True).push("q")
             os._exit(0)
         assert os.wait()[1] == 0
+    """
+    run(tmp_path, program)
+
+
+@pytest.mark.posix
+def test_a_child_that_is_forked_during_a_commit_can_take_the_file_over(tmp_path):
+    program = """
+        import os, sqlite3, threading
+        from bunqueue_py import QueueManager, SqliteStorage
+
+        armed, committing, forking = (threading.Event() for _ in range(3))
+
+        class PausedCommit(sqlite3.Connection):
+            def execute(self, text, *values):
+                if text == "COMMIT" and armed.is_set():
+                    committing.set()
+                    forking.wait()
+                    threading.Event().wait(0.1)  # A fork that does not wait happens now.
+                return super().execute(text, *values)
+
+        connect = sqlite3.connect
+        sqlite3.connect = lambda *args, **options: connect(*args, **options, factory=PausedCommit)
+        manager = QueueManager(SqliteStorage("jobs.db", answer_timeout=15), share=True)
+        armed.set()
+        manager.push("q")
+        committing.wait()
+        os.register_at_fork(before=forking.set)
+        reading, writing = os.pipe()
+        if not os.fork():
+            os.read(reading, 1)
+            os._exit(manager.counts().waiting - 1)
+        manager.close()
+        os.write(writing, b"x")
+        assert os.wait()[1] == 0
+    """
+    run(tmp_path, program)
+
+
+def test_a_signal_handler_can_close_tasks_whose_manager_is_being_opened(tmp_path):
+    program = """
+        import signal
+        import pytest
+        from bunqueue_py import ManagerClosedError, QueueManager, SqliteStorage, Tasks
+
+        class Interrupted(SqliteStorage):
+            def open(self, *args):
+                signal.raise_signal(signal.SIGINT)
+                return super().open(*args)
+
+        tasks, returned = Tasks(Interrupted("jobs.db")), []
+        signal.signal(signal.SIGINT, lambda *_: returned.append(tasks.close()))
+        with pytest.raises(ManagerClosedError):
+            tasks.manager
+        assert returned == [False]
+        QueueManager("jobs.db").close()  # The file has been released.
+    """
+    run(tmp_path, program)
+
+
+def test_the_hints_of_all_public_names_can_be_resolved(tmp_path):
+    program = f"""
+        import inspect, sys, typing
+        import bunqueue_py
+
+        # These come first, while nothing else has loaded the classes that they name.
+        for function in (bunqueue_py.Tasks.__init__, bunqueue_py.Queue.__init__):
+            typing.get_type_hints(function)
+
+        sys.path.append({str(ROOT)!r})
+        from tests.released import signatures
+
+        def check(function, skip=0):
+            typing.get_type_hints(function)
+            return []
+
+        def check_class(name, cls):
+            typing.get_type_hints(cls)
+            for member in dir(cls):
+                if member == "__init__" or not member.startswith("_"):
+                    value = inspect.getattr_static(cls, member)
+                    function = getattr(value, "fget", getattr(value, "__func__", value))
+                    if inspect.isfunction(function) and signatures.is_ours(function):
+                        check(function)
+            return {{name: {{}}}}
+
+        signatures.parameters_of, signatures.describe_class = check, check_class
+        assert len(signatures.describe_package()) > 100
     """
     run(tmp_path, program)
 
