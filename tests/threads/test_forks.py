@@ -130,7 +130,9 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
     code = f"""
     import os
     if {parent_owns}:
-        tasks.manager
+        # The writer's first pass would commit the jobs, if it came late.
+        while not tasks.manager._state.storage.writer._guard_at:
+            os.sched_yield()
     with multiprocessing.get_context("fork").Pool(1) as pool:
         for target in (add, add_bulk, add_flow):
             pool.apply(target)
