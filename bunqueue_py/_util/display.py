@@ -16,6 +16,8 @@ HIDDEN = "(hidden)"
 PATH_MODULES = ("pathlib", "pathlib._local")
 """Paths are recognised by their module, so that a program without paths need not import it."""
 MAX_DEPTH = 100
+MAX_CHARACTERS = 20_000
+"""Longer values are cut."""
 
 _UNSAFE = re.compile(
     r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"

@@ -11,7 +11,13 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, cast
 
-from bunqueue_py._util.display import as_json_value, counted, time_span, with_error_type
+from bunqueue_py._util.display import (
+    MAX_CHARACTERS,
+    as_json_value,
+    counted,
+    time_span,
+    with_error_type,
+)
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli.inputs import STATES, look_up, parse_json, read_text, require_queues
@@ -110,12 +116,18 @@ def show_job(args: Namespace) -> int:
     for title, value in values.items():
         if value is not None:
             lines.append(f"{title:8}{json.dumps(value, ensure_ascii=False)}")
-    print_lines(lines)
+    print_lines([_shortened(line) for line in lines])
     if to_retry:
         say(f"again with: {command_line(args, 'retry', *to_retry)}")
     elif job.finished_at is None and location.why_not_connected is not None:
         say(f"read from the file: {location.why_not_connected}")
     return EXIT_OK
+
+
+def _shortened(line: str) -> str:
+    if len(line) <= MAX_CHARACTERS:
+        return line
+    return f"{line[:MAX_CHARACTERS]} ... (cut; --json prints everything)"
 
 
 def _data_and_result(job: Job) -> dict[str, Any]:

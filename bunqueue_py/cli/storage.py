@@ -50,7 +50,10 @@ def restore_backup(args: Namespace) -> int:
     def agrees(verified: Report) -> bool:
         jobs = counted(verified.jobs.total if verified.jobs else 0, "job")
         say(f"verified {backup}: {jobs}, schema version {verified.schema_version}")
-        return args.yes or confirm(f"Replace {path} with this backup?")
+        if os.path.exists(path):
+            return args.yes or confirm(f"Replace {path} with this backup?")
+        say(f"{path} does not exist, so the restore creates a new file")
+        return args.yes or confirm(f"Create {path} from this backup?")
 
     paths = UnflushedPaths(path, storage._settings.unflushed_dir)
     restored = restore(backup, paths, SystemClock(), agrees)

@@ -13,7 +13,7 @@ from functools import cached_property, partial
 from json.encoder import encode_basestring
 from typing import Any, NamedTuple, cast
 
-from bunqueue_py._util.display import HIDDEN, as_json_value, with_error_type
+from bunqueue_py._util.display import HIDDEN, MAX_CHARACTERS, as_json_value, with_error_type
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
@@ -25,7 +25,6 @@ from bunqueue_py.model.search import SEARCHED_BYTES
 from bunqueue_py.model.steps import Step, StepRow, step_view, value_of
 from bunqueue_py.types import Attempt, LogEntry, TimelineEntry
 
-MAX_CHARACTERS = 20_000
 PREVIEW_CHARACTERS = 100
 STEP_CHARACTERS = 1_000
 MAX_STEPS_SHOWN = 200

@@ -35,6 +35,17 @@ def states(path, ids):
     return [QueueManager.open_readonly(path).get_state(job_id) for job_id in ids]
 
 
+def test_job_cuts_long_data_and_results_except_with_json(run, path):
+    with QueueManager(path, background=False) as manager:
+        job = manager.push("q", "d" * 100_000)
+        manager.ack(manager.pull("q"), "r" * 100_000)
+    code, out, _ = run("job", job.id)
+    assert (code, out.count("--json prints everything")) == (0, 2)
+    assert len(out) < 41_000
+    whole = json.loads(run("job", job.id, "--json")[1])
+    assert (whole["data"], whole["result"]) == ("d" * 100_000, "r" * 100_000)
+
+
 def test_without_a_file_the_error_shows_both_ways_to_specify_one(capsys):
     assert main(["status"]) == 2
     assert "--at FILE, or set BUNQUEUE_DATA_PATH" in capsys.readouterr().err

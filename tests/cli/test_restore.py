@@ -84,6 +84,20 @@ def test_a_restore_after_a_crash_gives_the_backup_and_keeps_the_old_files(run, p
     assert state_of(path) == OLD
 
 
+def test_a_restore_says_when_it_creates_a_new_file(command, path, backup):
+    new = path.with_name("jbos.db")
+    code, out, err = command("restore", backup, "--at", new, "--yes", "--json")
+    assert (code, "creates a new file" in err) == (0, True)
+    assert json.loads(out) == {"restored": str(new), "version": VERSION, "set_aside": None}
+    assert "new file" not in command("restore", backup, "--at", new, "--yes")[2]
+
+
+def test_a_backup_with_swapped_paths_does_not_replace_a_restored_file(command, path, backup):
+    assert command("restore", backup, "--at", path, "--yes")[0] == 0
+    code, _, err = command("backup", path, "--at", backup)
+    assert (code, "swapped" in err) == (3, True)
+
+
 @pytest.mark.slow
 def test_a_restore_sets_the_journal_aside_with_the_file(run, path, tmp_path):
     kill_with_a_journal(path, tmp_path / "backup.db")

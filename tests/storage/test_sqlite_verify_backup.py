@@ -4,9 +4,12 @@ import os
 import pkgutil
 import re
 import sqlite3
+import subprocess
+import sys
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -20,6 +23,7 @@ from bunqueue_py import (
     StorageLockedError,
     ValidationError,
 )
+from tests.support.old_releases import export_release
 from tests.support.sqlite_files import (
     as_root,
     change,
@@ -57,6 +61,14 @@ def filled(path: Path, jobs: int = 3, size: int = 10) -> list[str]:
     with managed(path) as manager:
         added = manager.push_batch("emails", [("welcome", "x" * size)] * jobs)
     return [job.id for job in added]
+
+
+def backed_up(target: Path, jobs: int) -> list[str]:
+    """Makes a backup with that many jobs; their ids."""
+    with TemporaryDirectory() as elsewhere:
+        ids = filled(Path(elsewhere, "jobs.db"), jobs)
+        backup(Path(elsewhere, "jobs.db"), target)
+    return ids
 
 
 def ids_in(path: Path) -> list[str]:
@@ -129,23 +141,53 @@ def test_a_backup_is_consistent_while_the_owner_writes(
     assert look(target, "PRAGMA integrity_check") == [("ok",)]
 
 
-@pytest.mark.parametrize("in_a_checkpoint", [False, True])
-def test_a_backup_replaces_an_older_one_together_with_its_log(
-    path: Path, target: Path, tmp_path: Path, in_a_checkpoint: bool
-) -> None:
+def test_a_backup_replaces_an_older_one_together_with_its_log(path: Path, target: Path) -> None:
     # left where it is, the log would be taken for one of the new copy
     ids = filled(path)
-    with managed(tmp_path / "other.db") as manager:
-        manager.push_batch("emails", [("welcome", "x" * 1000)] * 40)
-        if in_a_checkpoint:
-            with closing(sqlite3.connect(tmp_path / "other.db")) as connection:
-                torn_copy(connection, tmp_path / "other.db", target)
-        else:
-            crash_copy(tmp_path / "other.db", target)
+    other = path.with_name("other.db")
+    backed_up(other, 40)
+    with closing(sqlite3.connect(other, isolation_level=None)) as shell:
+        shell.execute("UPDATE jobs SET priority = 1")
+        crash_copy(other, target)
     assert names(target.parent) == ["copy.db", "copy.db-wal"]
     backup(path, target)
     assert names(target.parent) == ["copy.db"]
     assert ids_in(target) == ids
+
+
+@pytest.mark.parametrize("kind", ["closed", "killed", "killed in a checkpoint", "opened backup"])
+def test_a_backup_never_replaces_a_file_that_a_manager_has_used(
+    path: Path, target: Path, kind: str
+) -> None:
+    backed_up(path, 1)
+    if kind == "opened backup":
+        backup(path, target)
+    live = path.with_name("live.db") if "killed" in kind else target
+    with managed(live) as manager:
+        manager.push_batch("emails", [("welcome", "x" * 1000)] * 40)
+        if kind == "killed":
+            crash_copy(live, target)
+        elif kind == "killed in a checkpoint":
+            with closing(sqlite3.connect(live)) as connection:
+                torn_copy(connection, live, target)
+    with pytest.raises(StorageError, match="has been used as a queue's file"):
+        backup(path, target)
+    assert len(waiting_in(target)) >= 40
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0965dc8", "dc4b5b0"])
+def test_a_backup_replaces_a_backup_of_an_earlier_release_but_not_its_file(
+    path: Path, tmp_path_factory: pytest.TempPathFactory, release: str
+) -> None:
+    old = Path(export_release(release, tmp_path_factory.mktemp("release")))
+    program = "import bunqueue_py as b\nwith b.QueueManager('old.db') as m: m.backup('copy.db')"
+    subprocess.run([sys.executable, "-c", program], cwd=old, check=True)
+    ids = filled(path)
+    backup(path, old / "copy.db")
+    assert ids_in(old / "copy.db") == ids
+    with pytest.raises(StorageError, match="has been used as a queue's file"):
+        backup(path, old / "old.db")
 
 
 def test_a_backup_can_replace_an_empty_file(path: Path, target: Path) -> None:
@@ -218,7 +260,7 @@ def test_a_backup_to_a_file_opened_by_a_manager_is_refused(path: Path, target: P
 @pytest.mark.slow
 def test_a_target_that_a_shell_has_open_is_refused(path: Path, target: Path) -> None:
     filled(path)
-    ids = filled(target, 1)
+    ids = backed_up(target, 1)
     with closing(sqlite3.connect(target, isolation_level=None)) as shell:
         shell.execute("BEGIN")
         shell.execute("SELECT * FROM jobs").fetchall()
@@ -287,7 +329,7 @@ class Interrupt(BaseException):
 def test_an_interrupted_backup_keeps_the_older_one(
     path: Path, target: Path, monkeypatch: pytest.MonkeyPatch, at: str
 ) -> None:
-    newer, older = filled(path), filled(target, 1)
+    newer, older = filled(path), backed_up(target, 1)
     module = f"bunqueue_py.storage.sqlite.database.{at}"
     real = pkgutil.resolve_name(module)
 
@@ -306,7 +348,7 @@ def test_an_interrupted_backup_keeps_the_older_one(
 def test_a_kill_during_a_backup_keeps_the_older_one_and_the_next_attempt_cleans_up(
     path: Path, target: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    newer, older = filled(path), filled(target, 1)
+    newer, older = filled(path), backed_up(target, 1)
 
     def child() -> None:
         monkeypatch.setattr(os, "fsync", lambda _: os.kill(os.getpid(), 9))
@@ -327,7 +369,7 @@ def test_a_kill_during_a_backup_keeps_the_older_one_and_the_next_attempt_cleans_
 def test_a_full_disk_during_a_backup_keeps_the_older_one(path: Path, tmp_path: Path) -> None:
     filled(path, 300, 4000)
     with mounted(tmp_path / "small", "-o", "size=500k") as disk:
-        ids = filled(disk / "copy.db", 1)
+        ids = backed_up(disk / "copy.db", 1)
         with pytest.raises(StorageFullError, match=r"small/copy\.db"):
             backup(path, disk / "copy.db")
         assert names(disk) == ["copy.db"]

@@ -11,6 +11,7 @@ import logging
 import os
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from functools import partial
 from typing import NamedTuple
 
 from bunqueue_py._util.reprs import shown
@@ -38,6 +39,7 @@ from bunqueue_py.storage.sqlite.connection import (
     read_transaction,
     sqlite3,
 )
+from bunqueue_py.storage.sqlite.ownership import open_like
 from bunqueue_py.storage.sqlite.paths import remove_database, replace_file, sync_file, sync_folder
 
 _log = logging.getLogger("bunqueue_py.storage")
@@ -400,37 +402,56 @@ _PAGES = 1000
 """Number of pages that are copied at a time. Ctrl-C takes effect in between."""
 
 
-def copy_database(path: str, target: str) -> None:
+def is_unused_copy(connection: Connection) -> bool:
+    """Whether the database is a backup that no manager has opened.
+
+    SQLite counts the changes to a database's schema in its header. Its backup function counts as
+    one change to the new file, while creating our tables counts as seven. Unlike a mark of our own,
+    this count also identifies the backups that earlier releases have written.
+    """
+    return _pragma(connection, "schema_version") == 1
+
+
+def mark_as_used(connection: Connection) -> None:
+    """Makes `is_unused_copy` false, in the caller's transaction."""
+    if is_unused_copy(connection):
+        # Setting the count directly is ignored where SQLite runs in its defensive mode.
+        connection.execute("CREATE VIEW used AS SELECT 1")
+        connection.execute("DROP VIEW used")
+
+
+def copy_database(path: str, target: str, like: str | None = None) -> None:
     """Copies the database at `path`, and puts the finished copy at `target` in one step. The caller
-    has checked that `target` may be replaced and has no log."""
-    partial = target + _PARTIAL
+    has checked that `target` may be replaced and has no log. The copy gets the permissions and
+    the owner of the file `like`, by default those of the database."""
+    unfinished = target + _PARTIAL
     try:
-        remove_database(partial)
-        read_transaction(path, lambda source: _copy(source, path, partial))
-        sync_file(partial)
-        replace_file(partial, target)
+        read_transaction(path, lambda source: _copy(source, path, unfinished, like or path))
+        sync_file(unfinished)
+        replace_file(unfinished, target)
         sync_folder(os.path.dirname(target))
     except OSError as error:
         raise explained(error, target) from error
     finally:
         with suppress(OSError):  # Do not hide the first error. The next copy deletes the file.
-            remove_database(partial)
+            remove_database(unfinished)
 
 
-def _copy(source: Connection, path: str, partial: str) -> None:
-    remove_database(partial)  # `read_transaction` may call this a second time
+def _copy(source: Connection, path: str, unfinished: str, like: str) -> None:
+    remove_database(unfinished)  # A kill or an earlier try of `read_transaction` may have left it.
     # This read begins the transaction. So the copy is of one snapshot, and need not start again
     # when the owner commits.
     header = read_header(source)
     check_header(header, path, newest=header.version)  # every version can be copied
-    with closing(open_connection(partial, "mode=rwc")) as copy:
+    open(unfinished, "xb", opener=partial(open_like, like)).close()
+    with closing(open_connection(unfinished, "mode=rw")) as copy:
         try:
             # An unfinished copy is deleted, so it needs neither a journal nor syncing.
             copy.execute("PRAGMA journal_mode = OFF").fetchall()
             copy.execute("PRAGMA synchronous = OFF").fetchall()
             source.backup(copy, pages=_PAGES, progress=lambda *_: None)
         except sqlite3.Error as error:
-            failure = explained(error, partial)
+            failure = explained(error, unfinished)
             if isinstance(failure, StorageFullError):
                 raise failure from error
             raise  # `read_transaction` reports other errors with the path of the source.

@@ -182,7 +182,7 @@ def backup(path: str, target: PathInput, clock: Clock) -> str:
     """Copies the database at the real path `path`, as one consistent snapshot, to `target`. Returns
     the real path of the copy once it is on disk. The owner can write meanwhile.
 
-    `target` is a new file, or a bunqueue_py database that no manager has open. The finished copy
+    `target` is a new file, or an older backup that no manager has ever opened. The finished copy
     replaces it in one step; after an error it is as it was.
     """
     real = usable_path(absolute(target, "target"), "target")
@@ -206,6 +206,11 @@ def _check_replaceable(real: str) -> None:
             return  # The caller may have created the empty file with `tempfile`.
         if read_transaction(real, read_header).application_id != database.APPLICATION_ID:
             raise StorageError(f"{shown(real)} is a database of another application")
+        if not read_transaction(real, database.is_unused_copy):
+            raise StorageError(
+                f"{shown(real)} is not a backup, or has been used as a queue's file since. Check "
+                "that the file to copy and the target are not swapped"
+            )
         if has_log(real):
             remove_log(real)
     except (*SQLITE_ERRORS, StorageError) as error:

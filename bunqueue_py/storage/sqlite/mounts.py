@@ -22,6 +22,9 @@ _SQLITE_BYTES = 1 << 30, 512
 """The start and length of the range that SQLite locks."""
 _OWNER_BYTE = sum(_SQLITE_BYTES) + 1, 1
 
+_NO_FILE = -1, -1
+"""A device and inode that no file has, so that `_open` never reuses the descriptor."""
+
 _unclosed: dict[int, tuple[int, int]] = {}
 """Descriptors that could not be closed yet, with the device and inode of their files."""
 
@@ -52,8 +55,11 @@ class FileLock:
         if sys.platform == "linux" and descriptor is not None:
             with suppress(OSError):
                 _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
-            status = os.fstat(descriptor)
-            _unclosed[descriptor] = status.st_dev, status.st_ino
+            try:
+                status = os.fstat(descriptor)
+                _unclosed[descriptor] = status.st_dev, status.st_ino
+            except OSError:  # The file system has shut down.
+                _unclosed[descriptor] = _NO_FILE
             # Closing a descriptor ends all of SQLite's locks on that file in this process. So the
             # descriptor stays open while any connection, such as a read-only view, holds a lock.
             for unused in list(_unclosed):
@@ -61,7 +67,8 @@ class FileLock:
                     if _is_in_use(unused):
                         _unclosed[unused] = identity
                     else:
-                        os.close(unused)
+                        with suppress(OSError):
+                            os.close(unused)
 
     def disown(self) -> None:
         """In a forked child: closes its copy of the descriptor. The parent keeps the lock."""

@@ -12,6 +12,7 @@ import os
 import shutil
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 from itertools import count
 from typing import NamedTuple
 
@@ -28,7 +29,7 @@ from bunqueue_py.storage.sqlite.connection import (
     has_log,
     read_header,
 )
-from bunqueue_py.storage.sqlite.ownership import Ownership, give_access_like
+from bunqueue_py.storage.sqlite.ownership import Ownership, open_like
 from bunqueue_py.storage.sqlite.paths import (
     log_files,
     remove_database,
@@ -89,9 +90,7 @@ def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str 
     path, staged = paths.path, paths.path + ".restoring"
     aside = next(name for n in count(1) if not _files_of(name := f"{path}.replaced-{n}"))
     try:
-        _stage(backup, staged, clock)
-        if os.path.exists(path):
-            give_access_like(path, staged)
+        _stage(backup, staged, clock, like=path if os.path.exists(path) else backup)
         _copy_aside(path, aside)
         _detach_log(path, aside)
         replace_file(staged, path)
@@ -110,14 +109,15 @@ def _files_of(path: str) -> list[str]:
     return [name for name in names if os.path.lexists(name)]
 
 
-def _stage(backup: str, staged: str, clock: Clock) -> None:
+def _stage(backup: str, staged: str, clock: Clock, like: str) -> None:
     remove_database(staged)
-    database.copy_database(backup, staged)
+    database.copy_database(backup, staged, like)
     with closing(connect_writable(staged)) as connection:
         connection.execute("BEGIN")
         # The backup may be a crashed database that an earlier restore set aside with its journal.
         journal.replay(connection, backup, unflushed.last_opening(connection))
         unflushed.outdate_unflushed(connection, clock.wall_ms())
+        database.mark_as_used(connection)
         connection.execute("COMMIT")
     maintenance.remove_log(staged)
 
@@ -129,9 +129,9 @@ def _copy_aside(path: str, aside: str) -> None:
         # The database comes last, so that an interrupted copy never lacks its log.
         for name in filter(os.path.exists, (*log_files(path), path + journal.SUFFIX, path)):
             copy = aside + name.removeprefix(path)
-            shutil.copyfile(name, copy)
+            with open(name, "rb") as old, open(copy, "xb", opener=partial(open_like, name)) as new:
+                shutil.copyfileobj(old, new)
             sync_file(copy)
-            give_access_like(name, copy)
         sync_folder(os.path.dirname(path))
     except BaseException:
         _remove_copy(aside)
