@@ -222,11 +222,22 @@ class Tags:
         elif models.is_model(kind):
             if (dumped := models.dump(child)) is None:
                 return self._open_model(child)
-            unset = {path: ["list", *names] for path, names in dumped[1].items()}
-            top.put(["model", self._names[kind], dumped[0], unset])
+            top.put(self._encode_model(child, *dumped))
         else:
             return _OpenContainer(child, _stored_fields(child), ["dataclass", self._names[kind]])
         return None
+
+    def _encode_model(self, model: Any, text: str, unset: models.Unset) -> Any:
+        """Encodes a model that its own JSON, `text`, has reproduced in this process."""
+        if models.has_computed_state(model):
+            # A value that cannot be stored, such as a compiled pattern, is left to the reader.
+            with suppress(_Refusal, SerializationError):
+                opened = self._open_model(model)
+                for name, part in opened.items:
+                    opened.out += [name, self.encode(part)]
+                return opened.out
+        lists = {path: ["list", *names] for path, names in unset.items()}
+        return ["model", self._names[type(model)], text, lists]
 
     def _open_model(self, model: Any) -> _OpenContainer:
         try:

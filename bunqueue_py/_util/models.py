@@ -8,6 +8,7 @@ import json
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from contextvars import Context
 from datetime import datetime, time
 from enum import Enum
 from functools import cached_property, lru_cache
@@ -19,6 +20,7 @@ Unset = dict[str, list[str]]
 """By the path of a model within the outermost one: its fields that were not set explicitly."""
 
 _SCALARS = frozenset({str, int, bool, type(None)})
+_CONTAINERS = frozenset({dict, list, set})
 
 
 class ModelError(Exception):
@@ -40,9 +42,30 @@ def dump(model: Any) -> tuple[str, Unset] | None:
     for by_alias in (True, False):
         with suppress(Exception):  # The model's validators and serializers may raise anything.
             text = model.model_dump_json(by_alias=by_alias, round_trip=True, warnings=False)
-            if _is_same(model, load(type(model), text, unset)):
+            # Validators and factories will not find the caller's context variables in a worker.
+            if _is_same(model, Context().run(load, type(model), text, unset)):
                 return text, unset
     return None
+
+
+def has_computed_state(value: Any) -> bool:
+    """Whether a model in `value` has an excluded field or a private attribute whose value is not a
+    constant default. The JSON lacks that value, so the reader would have to compute it again, and
+    could get another one: from the date, the host or the current thread."""
+    for _, model in _models_in(value):
+        excluded = {name: field for name, field in _fields(model).items() if field.exclude}
+        hidden = excluded | getattr(type(model), "__private_attributes__", {})
+        parts = _parts(model)
+        if any(name in parts and not _is_constant(parts[name], hidden[name]) for name in hidden):
+            return True
+    return False
+
+
+def _is_constant(value: Any, declared: Any) -> bool:
+    if declared.default_factory is None:
+        with suppress(Exception):  # The value's own `==` may raise anything.
+            return _is_same(value, declared.default)
+    return declared.default_factory is type(value) and type(value) in _CONTAINERS and not value
 
 
 def load(cls: Any, text: str, unset: Unset) -> Any:
@@ -66,10 +89,12 @@ def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     fields, values = _fields(model), _parts(model)
     as_json, extra = [], list(model.__pydantic_extra__ or ())
     for name in fields:
+        if type(values[name]) in _SCALARS or has_computed_state(values[name]):
+            continue
         with suppress(Exception):  # The caller stores the value with tags, or says why it cannot.
             adapter, value = _adapter(cls, name), [values[name]]
             text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
-            if type(value[0]) not in _SCALARS and _is_same(value, adapter.validate_json(text)):
+            if _is_same(value, Context().run(adapter.validate_json, text)):
                 values[name] = text.decode()[1:-1]
                 as_json.append(name)
     aliases = {n: f.serialization_alias for n, f in fields.items() if f.serialization_alias}
@@ -88,7 +113,8 @@ def _check_complete(model: Any) -> None:
     for name in model.__pydantic_extra__ or ():
         if name in fields or name in cls.__private_attributes__:
             raise ModelError("an extra value has the name of a declared attribute.", f".{name}")
-    for name in () if _is_row(cls) else vars(model):
+    # A `RootModel` has no slot for its private attributes, and keeps them beside its field.
+    for name in () if _is_row(cls) else vars(model).keys() - {"__pydantic_private__"}:
         if name not in fields and not isinstance(getattr_static(cls, name, None), cached_property):
             raise ModelError("the attribute is not a field and would be lost.", f".{name}")
 
@@ -120,7 +146,9 @@ def load_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> Any:
         "__pydantic_private__": private if cls.__private_attributes__ else None,
     }
     for name, part in state.items():
-        object.__setattr__(model, name, part)
+        # On a `RootModel`, the class supplies `None`. Setting it would add a stray attribute.
+        if part is not None or not getattr(cls, "__pydantic_root_model__", False):
+            object.__setattr__(model, name, part)
     return _with_unset(model, notes["unset"])
 
 
