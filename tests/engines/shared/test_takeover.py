@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,24 +15,27 @@ from bunqueue_py import (
     Ack,
     BacklogFullError,
     BulkAddError,
+    Deduplication,
     FlowNode,
     FlowProducer,
+    JobNotFoundError,
     JobSpec,
     JobState,
-    LockError,
     ManagerConfig,
     Queue,
     QueueManager,
     StorageError,
 )
 from bunqueue_py.engines.memory.engine import MemoryEngine
-from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.operations import REPLAY, Operations, Replay
 from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.engines.shared.protocol import Request
 from bunqueue_py.engines.shared.takeover import Takeover
-from bunqueue_py.engines.shared.transport import Disconnected
+from bunqueue_py.engines.shared.transport import Disconnected, NotSent
+from bunqueue_py.model.no_waiting import without_waiting
+from bunqueue_py.model.settings import DlqSettings, StallSettings
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import until
@@ -381,8 +384,7 @@ def test_an_unanswered_end_of_a_run_does_not_end_the_next_run(
     if reverse:
         sharers.survivors.reverse()
     sharers.die_in_next_call(made=True, meanwhile=lambda: runs.append(sharers.second.pull("q")))
-    with suppress(LockError):
-        getattr(manager, end)(first, *(["no"] if end == "fail" else []))
+    assert getattr(manager, end)(first, *(["no"] if end == "fail" else []))
     assert manager.pull("q") is None
     assert sharers.second.ack(runs[0]).applied
     assert job.refresh().attempts_made == (end == "fail")
@@ -601,3 +603,208 @@ def test_a_completed_and_deleted_job_does_not_return(sharers: Sharers) -> None:
     sharers.owner.ack(sharers.owner.pull("q"))
     sharers.change_owner()
     assert sharers.joined.pull("q") is None
+
+
+# -- runs that another call has ended --------------------------------------------------------------
+
+
+@pytest.mark.parametrize("pulled_again", [False, True])
+def test_a_cancelled_run_is_not_adopted_after_a_retry(sharers: Sharers, pulled_again: bool) -> None:
+    manager = sharers.joined
+    job = manager.push("q")
+    manager.cancel(manager.pull("q").id)
+    job.retry()
+    sharers.clock.advance(seconds=1)
+    run = sharers.second.pull("q") if pulled_again else None
+    sharers.change_owner()
+    assert sharers.second.ack(run or sharers.second.pull("q")).applied
+
+
+def test_a_run_that_was_released_by_its_owners_name_is_not_adopted(sharers: Sharers) -> None:
+    job = sharers.joined.push("q")
+    sharers.joined.pull("q", owner="me")
+    sharers.second.release_owner("me")
+    sharers.tell()
+    sharers.change_owner()
+    assert job.refresh().state == JobState.WAITING
+
+
+def test_a_parent_does_not_fail_for_the_cancelled_run_of_a_retried_child(sharers: Sharers) -> None:
+    manager = sharers.joined
+    child = FlowNode("children", "child", attempts=1)
+    flow = FlowProducer(manager).add(FlowNode("q", "parent", children=[child]))
+    run = manager.pull("children")
+    manager.cancel(run.id)
+    manager.retry(run.id)
+    flow.job.retry()
+    sharers.change_owner()
+    sharers.commit()
+    sharers.survivors = []
+    sharers.change_owner()
+    assert sharers.owner.get_state(flow.job.id) == JobState.WAITING_CHILDREN
+
+
+# -- changes whose reply is lost -------------------------------------------------------------------
+
+
+def prepare_change(name: str, manager: QueueManager) -> Callable[[], object]:
+    """Returns a call that returns a true value if it is made once."""
+    other = Queue("other", manager)
+    job = other.add("job", delay=60, deduplication=Deduplication("key"))
+    dependent = other.add("job", depends_on=[job.id])
+    other.schedulers.upsert("tick", every=10)
+    failed = manager.push("dead")
+    failed.discard()
+    dead_letters = Queue("dead", manager).dlq
+    manager.push("q", attempts=2)
+    run = manager.pull("q", lock_duration=None)
+    return {
+        "cancel": lambda: manager.cancel(run.id),
+        "remove_job": job.remove,
+        "retry_job": failed.retry,
+        "promote": job.promote,
+        "discard": job.discard,
+        "update_data": lambda: job.update_data("new"),
+        "change_priority": lambda: job.change_priority(5),
+        "change_delay": lambda: job.change_delay(5),
+        "remove_dependency": lambda: dependent.remove_dependency(job),
+        "release_key": lambda: other.deduplication.release("key"),
+        "retry_dead_letter": lambda: dead_letters.retry(failed),
+        "remove_dead_letter": lambda: dead_letters.remove(failed),
+        "remove_schedule": lambda: other.schedulers.remove("tick"),
+        "fail": lambda: manager.fail(run.id, "no").applied,
+    }[name]
+
+
+CONDITIONAL = [name for name, replay in REPLAY.items() if replay is Replay.CONDITIONAL]
+
+
+@pytest.mark.parametrize("name", [*CONDITIONAL, "fail"])
+def test_an_unanswered_change_is_not_reported_as_refused(sharers: Sharers, name: str) -> None:
+    change = prepare_change(name, sharers.joined)
+    sharers.die_in_next_call(made=True)
+    with pytest.raises(StorageError, match="may have taken effect"):
+        change()
+
+
+@pytest.mark.parametrize("name", [*CONDITIONAL, "fail"])
+def test_the_next_owner_makes_a_change_that_was_not_made(sharers: Sharers, name: str) -> None:
+    change = prepare_change(name, sharers.joined)
+    sharers.die_in_next_call(made=False)
+    assert change()
+
+
+def test_a_call_that_reached_no_owner_gets_its_own_error(sharers: Sharers) -> None:
+    def has_died(message: Any, *, waits: float) -> Any:
+        sharers.change_owner()
+        raise NotSent
+
+    sharers.joined._engine.calls.link.call = has_died
+    with pytest.raises(JobNotFoundError):
+        sharers.joined.remove("unknown")
+
+
+SETTINGS: dict[str, tuple[Any, ...]] = {
+    "set_paused": ("q", True),
+    "set_group_paused": ("q", "group", True),
+    "set_concurrency": ("q", None, 2),
+    "set_rate": ("q", None, 2, 1000, None),
+    "clear_rate": ("q", None),
+    "cool_down": ("q", None, 1000),
+    "configure_stalls": ("q", StallSettings()),
+    "configure_dead_letters": ("q", DlqSettings()),
+}
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_an_unanswered_setting_succeeds(sharers: Sharers, name: str) -> None:
+    sharers.die_in_next_call(made=True)
+    assert getattr(sharers.joined.backend, name)(*SETTINGS[name]) is None
+
+
+def test_unanswered_changes_of_a_scheduler_succeed(sharers: Sharers) -> None:
+    schedulers = Queue("q", sharers.joined).schedulers
+    sharers.die_in_next_call(made=True)
+    schedulers.upsert("tick", every=10)
+    sharers.die_in_next_call(made=True)
+    schedulers.pause("tick")
+    assert schedulers.get("tick").paused
+
+
+@pytest.mark.parametrize("attempts", [1, 2])
+def test_an_unanswered_fail_gets_its_first_outcome(sharers: Sharers, attempts: int) -> None:
+    job = sharers.joined.push("q", attempts=attempts)
+    run = sharers.joined.pull("q")
+    sharers.die_in_next_call(made=True)
+    result = sharers.joined.backend.fail(run.id, run.token, "no", (), "no", unrecoverable=False)
+    assert result.outcome.applied
+    assert result.will_retry == (attempts == 2)
+    assert job.refresh().attempts_made == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "args"),
+    [("release", (0,)), ("wait_for_children", ()), ("suspend", ("sleep", "nap", 0))],
+)
+def test_an_unanswered_end_gets_its_first_outcome_after_the_next_run_has_begun(
+    sharers: Sharers, name: str, args: tuple[Any, ...]
+) -> None:
+    dependency = sharers.joined.push("other")
+    sharers.joined.ack(sharers.joined.pull("other"))
+    sharers.joined.push("q", depends_on=[dependency.id])
+    first = sharers.joined.pull("q")
+    runs = []
+    sharers.survivors.reverse()
+    sharers.die_in_next_call(made=True, meanwhile=lambda: runs.append(sharers.second.pull("q")))
+    assert getattr(sharers.joined.backend, name)(first.id, first.token, *args) is True
+    assert sharers.second.ack(runs[0]).applied
+
+
+# -- outcomes that a caller has seen ---------------------------------------------------------------
+
+TOO_LARGE_FOR_THE_JOURNAL = "x" * 1_500_000
+
+
+def complete_without_saving(sharers: Sharers) -> None:
+    """Completes a job, as a worker has done just before it waits for the commit."""
+    run = sharers.owner.pull("q")
+    with without_waiting():
+        sharers.owner.ack(run, TOO_LARGE_FOR_THE_JOURNAL)
+
+
+@pytest.mark.parametrize("wait", ["result", "wait_until_empty"])
+@pytest.mark.parametrize("process", ["owner", "joined"])
+def test_a_large_result_survives_a_kill_once_a_wait_has_returned(
+    sharers: Sharers, monkeypatch: pytest.MonkeyPatch, process: str, wait: str
+) -> None:
+    monkeypatch.setattr(Writer, "commit_changes", Writer.step)
+    manager = getattr(sharers, process)
+    job = manager.push("q")
+    complete_without_saving(sharers)
+    if wait == "result":
+        job.result()
+    else:
+        manager.wait_until_empty("q")
+    sharers.change_owner()
+    assert sharers.owner.get_state(job.id) == JobState.COMPLETED
+
+
+@pytest.mark.parametrize("process", ["owner", "joined"])
+def test_a_large_result_survives_a_kill_once_a_coroutine_has_it(
+    sharers: Sharers, monkeypatch: pytest.MonkeyPatch, process: str
+) -> None:
+    monkeypatch.setattr(Writer, "commit_changes", Writer.step)
+    manager = getattr(sharers, process)
+    job = manager.push("q")
+    complete_without_saving(sharers)
+
+    async def wait() -> None:
+        result = asyncio.ensure_future(manager.backend.wait_for_result_async(job.id, None))
+        while not result.done():
+            sharers.tell()
+            await asyncio.sleep(0.001)
+        assert result.result() == TOO_LARGE_FOR_THE_JOURNAL
+
+    asyncio.run(wait())
+    sharers.change_owner()
+    assert sharers.owner.get_state(job.id) == JobState.COMPLETED

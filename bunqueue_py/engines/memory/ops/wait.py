@@ -1,4 +1,9 @@
-"""Waiting for a job's outcome, or for a queue to be empty."""
+"""Waiting for a job's outcome, or for a queue to be empty.
+
+The call that ends a job wakes the waiting callers before it logs the change. A wait therefore makes
+the change survive a kill before it returns. Otherwise the caller could act on a result, and the job
+could still run again.
+"""
 
 from __future__ import annotations
 
@@ -8,11 +13,17 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops import archive, reasons
-from bunqueue_py.engines.memory.ops.locking import check_status, look_up
+from bunqueue_py.engines.memory.ops.locking import (
+    check_status,
+    log_changes,
+    log_or_commit,
+    log_without_waiting,
+    look_up,
+)
 from bunqueue_py.engines.memory.ops.push import ensure_queue
 from bunqueue_py.engines.memory.ops.query import decode_result
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.shard import Watcher
+from bunqueue_py.engines.memory.shard.shard import CLOSED, Watcher
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.runtime.alarms import NEVER
@@ -36,12 +47,16 @@ def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
     watcher = Watcher(Waiter())
     queue = _watch(state, job_id, watcher)
     if queue is None:
+        if not _log_outcome(state, job_id, None):
+            log_or_commit(state)
         return _past_outcome(state, job_id)
     try:
         if watcher.outcome is None:
             if timeout_ms != 0:
                 _warn_of_endless_wait(state, queue, job_id, blocking=True)
             _sleep_until_resolved(state, watcher, job_id, timeout_ms)
+        if not _log_outcome(state, job_id, queue):
+            log_or_commit(state)
         return _read_outcome(state, job_id, watcher)
     finally:
         if watcher.outcome is None:
@@ -57,6 +72,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
     watcher = Watcher(None, lambda: _set_in_loop(loop, done))
     queue = _watch(state, job_id, watcher)
     if queue is None:
+        if not _log_outcome(state, job_id, None):
+            await asyncio.to_thread(log_changes, state)
         return _past_outcome(state, job_id)
     alarm = None if timeout_ms is None else loop.call_later(timeout_ms / 1000, done.set)
     try:
@@ -66,6 +83,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             await done.wait()
         if watcher.outcome is None:
             raise _unfinished(state, job_id, blocking=False)
+        if not _log_outcome(state, job_id, queue):
+            await asyncio.to_thread(log_changes, state)
         return _read_outcome(state, job_id, watcher)
     except GeneratorExit:
         # The coroutine is garbage collected, maybe under this very lock; see `pull_async`.
@@ -78,6 +97,22 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
     finally:
         if alarm is not None:
             alarm.cancel()
+
+
+def _log_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
+    """Logs the end of the job. Returns `False` if the caller must wait for a commit instead.
+    `queue` is `None` if the job is not in memory."""
+    if state.storage is None:
+        return True
+    if queue is None:
+        tombstone = state.tombstones.get(job_id)
+        queue = None if tombstone is None else state.queues.get(tombstone.queue)
+    if queue is not None:
+        # The call that ends the job may still hold the lock, and may not have marked the change.
+        with queue.lock:
+            if queue.shard.status == CLOSED:
+                return True  # The close writes all changes.
+    return log_without_waiting(state)
 
 
 def call_when_done(
@@ -127,7 +162,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
             with queue.lock:
                 check_status(state, queue.shard)
                 if queue.is_idle:
-                    return
+                    break
                 waiter.rearm()
                 if waiter not in queue.empty_waiters:
                     queue.empty_waiters.append(waiter)
@@ -143,6 +178,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
         with queue.lock:
             if waiter in queue.empty_waiters:
                 queue.empty_waiters.remove(waiter)
+    log_or_commit(state)
 
 
 def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
