@@ -312,9 +312,8 @@ class TransactionAdder(Adder):
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         engine, schema = self._engine, self._engine.storage.schema
         engine.check_open()
-        # outside the transaction, or all other users of a new queue would wait for its end
         for name in {unit["queue"] for unit in new.units} - self._queues:
-            engine.db.repeatable("make_queue", name)
+            self._need_queue(name)
             self._queues.add(name)
         now = str(engine.context.now()) if getattr(engine.clock, "is_virtual", False) else ""
         as_json = "convert_from(%s, 'UTF8')::jsonb"
@@ -324,6 +323,15 @@ class TransactionAdder(Adder):
         if isinstance(answer, dict):
             raise error_from(answer)
         return answer
+
+    def _need_queue(self, name: str) -> None:
+        """Looks for the queue through the application's connection. Behind a pooler, transactions
+        such as this one may hold all connections, and leave none for the manager."""
+        table = f'"{self._engine.storage.schema}".queue'
+        query = f"select count(*)::text from {table} where name = convert_from(%s, 'UTF8')"
+        if ask(self._connection, query, name.encode()) == "0":
+            # Create the queue outside the transaction, or its other users would wait for the end.
+            self._engine.db.repeatable("make_queue", name)
 
 
 def _identity_of(app_connection: Any) -> Any:

@@ -1,15 +1,20 @@
-"""Behind pgbouncer in transaction mode, where each call may get another session of the server."""
+"""Behind pgbouncer in transaction mode, where each call may get another session of the server.
 
+The step `postgres` of `.ci/run` fails without pgbouncer, so these tests are never skipped there.
+"""
+
+import asyncio
 import os
 import shutil
 import subprocess
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
 
-from bunqueue_py import PostgresStorage, QueueEvents, QueueManager, Worker
+from bunqueue_py import PostgresStorage, QueueEvents, QueueManager, Tasks, Worker, steps
 from bunqueue_py.testing import Harness
 from tests.support.postgres_server import Server, needs_programs
 from tests.support.waiting import TIMEOUT, until
@@ -23,6 +28,9 @@ pytestmark = [
     pytest.mark.skipif(not PGBOUNCER, reason="pgbouncer is not installed"),
 ]
 
+POOL = 3
+THREADS = 2 * POOL
+
 SETTINGS = """
 [databases]
 postgres = host={folder} user=postgres
@@ -31,7 +39,7 @@ unix_socket_dir = {folder}
 listen_port = 6432
 auth_type = any
 pool_mode = transaction
-default_pool_size = 3
+default_pool_size = {pool}
 server_round_robin = 1
 server_login_retry = 0.2
 server_check_query =
@@ -50,7 +58,7 @@ def pooler(server):
     server.sql("drop schema if exists bunqueue cascade")
     server.log.write_text("")
     settings, socket = server.folder / "pgbouncer.ini", server.folder / ".s.PGSQL.6432"
-    settings.write_text(SETTINGS.format(folder=server.folder))
+    settings.write_text(SETTINGS.format(folder=server.folder, pool=POOL))
     with subprocess.Popen([PGBOUNCER, "-q", settings], user=server.user) as process:
         try:
             address = f"{server.address}&port=6432"
@@ -82,6 +90,64 @@ def test_jobs_results_and_events_pass_between_managers(server, pooler, direct):
         until(lambda: runner.health().ok, "it is healthy")
         assert adder.verify().ok
     assert "statement: prepare" not in server.log.read_text()
+
+
+def confirm(number):
+    """A task that no worker runs."""
+
+
+def test_joined_adds_commit_while_their_transactions_hold_the_whole_pool(pooler):
+    pool_is_full = threading.Barrier(POOL, timeout=TIMEOUT)
+
+    def request(number):
+        with psycopg.connect(pooler) as db:
+            db.execute("select 1")
+            pool_is_full.wait()
+            with manager.joining(db):
+                task.delay(number)
+
+    with QueueManager(PostgresStorage(pooler, timeout=5)) as manager:
+        manager.push("mail", -1)
+        task = Tasks(manager, queue="mail").task(confirm)
+        with ThreadPoolExecutor(THREADS) as threads:
+            list(threads.map(request, range(THREADS)))
+        assert manager.counts("mail").waiting == THREADS + 1
+
+
+@pytest.mark.parametrize("kind", ["threads", "asyncpg"])
+def test_steps_commit_while_their_transactions_hold_the_whole_pool(server, pooler, kind):
+    pool_is_full = threading.Barrier(POOL, timeout=TIMEOUT)
+
+    def sell(db):
+        pool_is_full.wait()
+        manager.push("mail")
+
+    def handler(job):
+        with psycopg.connect(pooler) as db:
+            steps.transaction("sell", db, sell)
+
+    async def sell_async(db):
+        await asyncio.to_thread(pool_is_full.wait)
+        await manager.aio.push("mail")
+
+    async def async_handler(job):
+        import asyncpg  # Unlike `importorskip`, this cannot leave the test out unnoticed.
+
+        options = {"user": "postgres", "port": 6432, "statement_cache_size": 0}
+        db = await asyncpg.connect(host=str(server.folder), **options)
+        try:
+            await steps.aio.transaction("sell", db, sell_async)
+        finally:
+            await db.close()
+
+    with QueueManager(PostgresStorage(pooler, timeout=5)) as manager:
+        manager.push("mail")
+        jobs = [manager.push("q", attempts=1) for _ in range(THREADS)]
+        chosen = handler if kind == "threads" else async_handler
+        with Worker("q", chosen, manager=manager, concurrency=THREADS):
+            for job in jobs:
+                job.result(TIMEOUT)
+        assert manager.counts("mail").waiting == THREADS + 1
 
 
 def test_processes_that_wait_for_an_upgrade_leave_the_pool_to_the_workers(server, pooler):
