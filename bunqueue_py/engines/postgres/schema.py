@@ -125,6 +125,8 @@ class _Schema(SchemaConnection):
         """Returns whether this process has raised the level. Also repairs a renamed schema."""
         if level >= CURRENT and not self.is_renamed():
             return False
+        if level.version and level < CURRENT:
+            self._warn_of_subscribers()
         read_level = partial(self._checked_level, serializer, virtual_clock)
         steps = Upgrade(self, read_level, serializer, virtual_clock)
         try:
@@ -142,6 +144,19 @@ class _Schema(SchemaConnection):
             f"{self.place} has {level}, and this role cannot upgrade it to {CURRENT} ({problem}): "
             "run `bunqueue-py upgrade` with the role that owns the schema"
         )
+
+    def _warn_of_subscribers(self) -> None:
+        query = (
+            "select string_agg(distinct pubname, ', ') from pg_publication_tables "
+            "where schemaname = $1"
+        )
+        if publications := self.value(query, self.name):
+            _log.warning(
+                "%s needs an upgrade, and is part of a publication (%s). A subscriber that has not "
+                "been upgraded first may stop replicating all tables, until it has the new columns",
+                self.place,
+                publications,
+            )
 
     def _check_writable(self) -> None:
         self._check_rights()

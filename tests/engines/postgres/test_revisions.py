@@ -115,6 +115,26 @@ def test_a_new_schema_gets_all_revisions_without_a_warning(
     assert (stored_level(storage), caplog.text) == (NEXT, "")
 
 
+def test_the_upgrade_of_a_published_schema_warns_of_its_subscribers(
+    storage, later_release, sql, schema, caplog
+):
+    open_once(storage)
+    with later_release(COLUMN):
+        open_once(storage)
+    assert "subscriber" not in caplog.text
+    sql(f"update {schema}.bunqueue_schema set revision = {NOW.revision}")
+    sql(f"create publication {schema}_copy for table {schema}.tally")
+    try:
+        open_once(storage)
+        assert "subscriber" not in caplog.text
+        with later_release(COLUMN):
+            open_once(storage)
+    finally:
+        sql(f"drop publication {schema}_copy")
+    assert f"{schema}_copy" in caplog.text
+    assert "subscriber" in caplog.text
+
+
 def test_new_objects_inherit_the_grants(as_app, storage, later_release, sql, schema):
     with later_release(TABLE, FUNCTIONS):
         open_once(storage)
