@@ -68,6 +68,19 @@ def is_in_race() -> bool:
     return handler is not task and _races(handler, task)
 
 
+async def leave_eager_start() -> None:
+    """Yields once if the caller's task may have been started eagerly. If that task ended before its
+    creator awaits it, the creator would go on without a pause, and could not be cancelled."""
+    import asyncio
+
+    handler = HANDLER_TASK.get()
+    if handler is None or handler is _current_task():
+        return
+    has_factory = asyncio.get_running_loop().get_task_factory() is not None
+    if has_factory or getattr(handler.get_coro(), "cr_running", False):
+        await asyncio.sleep(0)
+
+
 def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
     """Called by the asyncio task whose step has ended the run. As soon as that task is done,
     cancels the handler, unless the task's exception is going to reach the handler anyway."""

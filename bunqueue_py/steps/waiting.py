@@ -14,6 +14,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import WaitForChildren
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.steps import Suspension, failure_value
+from bunqueue_py.steps.side_tasks import leave_eager_start
 from bunqueue_py.steps.tracking import Children, StepCall
 from bunqueue_py.types import Duration
 
@@ -114,5 +115,6 @@ class Child(Generic[R]):
 
     async def _result(self) -> R:
         with StepCall("result", self._name, waits=True) as call:
+            await leave_eager_start()
             await call.manager._call_async(lambda: await_child(call, self.id))
         return call.value()  # type: ignore[no-any-return]

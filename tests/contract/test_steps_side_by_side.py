@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from bunqueue_py import RunEnded, StepFailedError, UnrecoverableError, steps
+from bunqueue_py import FlowNode, RunEnded, StepFailedError, UnrecoverableError, steps
 
 needs_task_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs TaskGroup")
 
@@ -112,6 +112,30 @@ def test_a_handler_does_not_go_on_before_all_its_waits_are_over(h, both):
     job.signal("b")
     h.run_until_idle()
     assert (job.refresh().state, seen) == ("completed", [RunEnded, "went on"])
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs eager tasks")
+@pytest.mark.parametrize("wait", ["sleep", "signal", "child"])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_handler_stops_at_a_wait_in_a_task_that_starts_eagerly(h, wait, is_nested):
+    seen = []
+
+    async def gather(waiting):
+        await asyncio.sleep(0)
+        seen.append(await asyncio.gather(waiting, return_exceptions=True))
+
+    async def handler(job):
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        if wait == "child":
+            waiting = await steps.aio.start("part", FlowNode("parts", "part"))
+        elif wait == "sleep":
+            waiting = steps.aio.sleep("pause", 60)
+        else:
+            waiting = steps.aio.wait("answer", 60)
+        await (asyncio.create_task(gather(waiting)) if is_nested else gather(waiting))
+
+    job = run(h, handler)
+    assert (job.finished_at, seen) == (None, [])
 
 
 def test_a_race_is_refused_even_if_a_signal_has_come(h):
