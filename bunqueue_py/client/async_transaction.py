@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.async_connections import ConnectionBridge
@@ -11,13 +11,16 @@ from bunqueue_py.storage.async_connections import ConnectionBridge
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
     from bunqueue_py.engines.interface import Transaction
+    from bunqueue_py.job import Job
+    from bunqueue_py.model.flow_node import FlowPlan
 
 _T = TypeVar("_T")
 
 
 class AsyncTransaction:
     """Runs the asynchronous adds of the block in the application's transaction. Synchronous adds
-    arrive at `push`, `push_batch` and `add_flows`, which refuse them."""
+    arrive at `push`, `push_batch` and `add_flows`, which refuse them unless SQLAlchemy has called
+    the code that adds."""
 
     def __init__(self, manager: BaseManager, connection: Any) -> None:
         import asyncio
@@ -60,14 +63,24 @@ class AsyncTransaction:
             transaction = await self.begin()
             return await self._bridge.run(in_transaction)
 
-    def push(self, *arguments: Any) -> NoReturn:
-        raise _refusal("`await task.aio.delay(...)`, `queue.aio.add` or `manager.aio.push`")
+    def push(self, *arguments: Any) -> Job:
+        instead = "`await task.aio.delay(...)`, `queue.aio.add` or `manager.aio.push`"
+        return self._add_synchronously(lambda to: to.push(*arguments), instead)
 
-    def push_batch(self, *arguments: Any) -> NoReturn:
-        raise _refusal("`await queue.aio.add_bulk(...)` or `manager.aio.push_batch`")
+    def push_batch(self, *arguments: Any) -> list[Job]:
+        instead = "`await queue.aio.add_bulk(...)` or `manager.aio.push_batch`"
+        return self._add_synchronously(lambda to: to.push_batch(*arguments), instead)
 
-    def add_flows(self, *arguments: Any, chain: bool) -> NoReturn:
-        raise _refusal("`await queue.aio.add(...)` with depends_on, or add the flow afterwards")
+    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
+        instead = "`await queue.aio.add(...)` with depends_on, or add the flow afterwards"
+        return self._add_synchronously(lambda to: to.add_flows(plan, chain=chain), instead)
+
+    def _add_synchronously(self, write: Callable[[Transaction], _T], instead: str) -> _T:
+        def call() -> _T:
+            assert self._transaction is not None
+            return write(self._transaction)
+
+        return self._bridge.wait_in_sqlalchemy(lambda: self.add(call), _refusal(instead))
 
 
 def _refusal(instead: str) -> ValidationError:

@@ -26,6 +26,10 @@ _log = logging.getLogger("bunqueue_py.worker")
 
 _COMMIT_REFUSED = "BQ100"
 """The SQLSTATE of a commit before the step is stored; see `begin_step_joined`."""
+_ABORTED = "25P02"
+"""The SQLSTATE of a statement in a transaction that an earlier error has aborted."""
+_MAX_FLUSHES = 100
+"""The listeners of a flush may change more objects. SQLAlchemy's commit has the same limit."""
 
 
 class _AlreadyStored(Exception):
@@ -40,9 +44,9 @@ def run(call: StepCall, connection: Any, fn: Callable[[], Any]) -> None:
             step.begin(connection)
             with adding_with_all_managers(partial(_JoinedAdds, connection)), call.function:
                 result = fn()
-            step.check_can_commit()
-            if hasattr(connection, "flush"):  # An SQLAlchemy session holds its changes back.
-                connection.flush()
+                step.check_can_commit()
+                for flush in step.flushes():
+                    flush()
             step.store(connection, result)
     except Exception as error:
         step.decide(error)
@@ -63,31 +67,37 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
         adders.append(AsyncTransaction(manager, connection))
         return adders[-1]
 
-    async def end_adders() -> None:
+    async def joined(work: Callable[[], Awaitable[Any]]) -> Any:
+        """Returns when `work` and all its adds have ended, so that the connection is free."""
         import asyncio
 
-        await asyncio.sleep(0)  # Let tasks that `fn` has just created begin their adds.
-        for adder in adders:
-            await adder.end()
+        with adding_with_all_managers(new_adder):
+            try:
+                return await work()
+            finally:
+                await asyncio.sleep(0)  # Let tasks that `work` has just created begin their adds.
+                for adder in adders:
+                    await adder.end()
 
     try:
         with step.reserving() as transaction:
             async with transaction:
                 with step.noting_error():
                     await bridge.run(partial(step.begin, bridge))
-                    with adding_with_all_managers(new_adder), call.function:
-                        try:
-                            result = await fn()
-                        finally:
-                            await end_adders()
-                    step.check_can_commit()
-                    if hasattr(connection, "flush"):
-                        await connection.flush()
+                    with call.function:
+                        result = await joined(fn)
+                        step.check_can_commit()
+                        for flush in step.flushes():
+                            await joined(flush)
                     await bridge.run(partial(step.store, bridge, result))
     except Exception as error:
         await call.manager._call_async(partial(step.decide, error))
     else:
         step.decide(None)
+
+
+def _has_sqlstate(error: BaseException | None, code: str) -> bool:
+    return any(getattr(cause, "sqlstate", None) == code for cause in error_and_causes(error))
 
 
 class _TransactionStep:
@@ -110,6 +120,8 @@ class _TransactionStep:
         #: set when the step's row is written, so that only the commit is left
         self._is_written = False
         self._value: bytes | None = None
+        #: the server's error for the last statement of the function, if the driver keeps it
+        self._caught = ""
 
     @contextmanager
     def _refusing(self) -> Iterator[None]:
@@ -157,8 +169,29 @@ class _TransactionStep:
 
     def check_can_commit(self) -> None:
         self._call.check_not_aborted()
-        if not transactions.can_commit(self._connection):
+        if not transactions.is_in_transaction(self._connection):
             self._refuse_ended_transaction()
+        self._caught = transactions.last_error(self._connection)
+        if getattr(self._connection, "needs_rollback", False):  # Django's mark
+            self._call.refuse(self._aborted_text())
+        if not getattr(self._connection, "is_active", True):  # A session's flush has failed.
+            raise StorageError(self._aborted_text())
+
+    def flushes(self) -> Iterator[Callable[[], Any]]:
+        """Yields a session's `flush` until no changes are left. If the commit flushed them, the
+        jobs that the session's listeners add would not join the transaction."""
+        for _ in range(_MAX_FLUSHES):
+            if not transactions.has_pending_changes(self._connection):
+                return
+            yield self._connection.flush
+
+    def _aborted_text(self) -> str:
+        caught = f" ({self._caught})" if self._caught else ""
+        return (
+            f"the function of step {self._call.name!r} has caught an error{caught} or asked for a "
+            "rollback, so its transaction cannot commit: use a savepoint, such as a nested "
+            "atomic() in Django, around a statement whose error you catch"
+        )
 
     def _refuse_ended_transaction(self) -> None:
         self._call.refuse(
@@ -175,7 +208,13 @@ class _TransactionStep:
         texts = call.job.id, call.job.token, call.name, database.virtual_now
         function = f'"{database.schema}".save_step_joined'
         query = f"select {function}(convert_from(%s, 'UTF8')::jsonb, %s, {database.max_bytes:d})"
-        answer = self._ask(connection, query, json.dumps([*texts, database.schema]).encode(), value)
+        arguments = json.dumps([*texts, database.schema]).encode()
+        try:
+            answer = self._ask(connection, query, arguments, value)
+        except StorageError as failure:
+            if _has_sqlstate(failure, _ABORTED):
+                raise StorageError(self._aborted_text()) from failure.__cause__
+            raise
         if answer == "ended":
             self._refuse_ended_transaction()
         elif isinstance(answer, dict):
@@ -196,9 +235,8 @@ class _TransactionStep:
         call = self._call
         if isinstance(self._error, _AlreadyStored):
             return
-        for cause in error_and_causes(self._error):
-            if getattr(cause, "sqlstate", None) == _COMMIT_REFUSED:
-                self._refuse_ended_transaction()
+        if _has_sqlstate(self._error, _COMMIT_REFUSED):
+            self._refuse_ended_transaction()
         if self._error is not None:
             # Raise the original error. `error` may be `None`, because psycopg swallows its
             # `Rollback`, or it may be the error of a rollback that has failed.

@@ -123,6 +123,14 @@ class ConnectionBridge:
         finally:
             replies.put(_Outcome(error=asyncio.CancelledError()))  # ends a thread that still runs
 
+    def wait_in_sqlalchemy(self, request: Callable[[], Awaitable[_T]], refusal: Exception) -> _T:
+        """Awaits `request` for synchronous code that SQLAlchemy has called, such as the listener of
+        a flush. Other synchronous code would block the event loop, and gets `refusal`."""
+        if _is_of_sqlalchemy(self._connection):
+            with suppress(sys.modules["sqlalchemy.exc"].MissingGreenlet):
+                return sys.modules["sqlalchemy.util"].await_only(request())  # type: ignore[no-any-return]
+        raise refusal
+
     def call(self, fn: Callable[..., _T], *arguments: Any) -> _T:
         """For SQLite: calls `fn` with SQLAlchemy's synchronous view of the connection."""
         connection = self._connection
@@ -202,23 +210,31 @@ async def _fetch_through_sqlalchemy(connection: Any, query: str, values: tuple[A
         raise ValidationError(
             f"the queues are in PostgreSQL: connect with psycopg or asyncpg, not {driver}"
         )
-    _check_usable(pooled.driver_connection, begins_by_itself=not pooled.dbapi_connection.autocommit)
+    # If the server has closed the connection, the statement must fail in SQLAlchemy. Otherwise
+    # SQLAlchemy would put that connection back into its pool, and hand it out again.
+    if not _is_closed(pooled.driver_connection):
+        is_autocommit = pooled.dbapi_connection.autocommit
+        _check_usable(pooled.driver_connection, begins_by_itself=not is_autocommit)
     query = _numbered(query) if driver == "asyncpg" else query
     return (await connection.exec_driver_sql(query, values or None)).scalar_one()
 
 
+def _is_closed(driver_connection: Any) -> bool:
+    if not is_instance(driver_connection, "asyncpg", "Connection"):
+        return bool(driver_connection.closed)
+    try:
+        return bool(driver_connection.is_closed())
+    except Exception as error:  # asyncpg raises if the connection was returned to its pool.
+        raise ValidationError(f"the connection cannot be used: {error}") from error
+
+
 def _check_usable(driver_connection: Any, *, begins_by_itself: bool) -> None:
-    if is_instance(driver_connection, "asyncpg", "Connection"):
-        try:
-            is_closed = driver_connection.is_closed()
-        except Exception as error:  # it was returned to its pool
-            raise ValidationError(f"the connection cannot be used: {error}") from error
-        is_idle = is_closed or not driver_connection.is_in_transaction()
-    else:
-        is_closed = driver_connection.closed
-        is_idle = driver_connection.info.transaction_status.name == "IDLE"
-    if is_closed:
+    if _is_closed(driver_connection):
         raise ValidationError("the connection cannot be used: it is closed")
+    if is_instance(driver_connection, "asyncpg", "Connection"):
+        is_idle = not driver_connection.is_in_transaction()
+    else:
+        is_idle = driver_connection.info.transaction_status.name == "IDLE"
     if is_idle and not begins_by_itself:
         raise ValidationError(
             "the connection is in autocommit mode, so there is no transaction to join: begin one "

@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.async_connections import is_instance
+from bunqueue_py.storage.outbox import driver_connection
 
 _in_use: dict[int, object] = {}
 """The ids of the connections on which a transaction is beginning or open."""
@@ -52,9 +53,22 @@ def is_in_transaction(connection: Any) -> bool:
     )
 
 
-def can_commit(connection: Any) -> bool:
-    """Whether the transaction is still open, and Django has not marked it for a rollback."""
-    return is_in_transaction(connection) and not getattr(connection, "needs_rollback", False)
+def last_error(connection: Any) -> str:
+    """The server's error for the last statement. Empty if that statement has succeeded, or if the
+    driver does not keep the error."""
+    with suppress(ValidationError):
+        pgconn = getattr(driver_connection(connection), "pgconn", None)
+        if pgconn is not None:
+            # Further lines may quote the application's data.
+            return str(pgconn.error_message.decode(errors="replace").partition("\n")[0])
+    return ""
+
+
+def has_pending_changes(connection: Any) -> bool:
+    """Whether this is an SQLAlchemy session that holds changes back until its next flush."""
+    if not hasattr(connection, "flush"):
+        return False
+    return bool(connection.new or connection.dirty or connection.deleted)
 
 
 @contextmanager

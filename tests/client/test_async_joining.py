@@ -88,6 +88,27 @@ def test_a_savepoint_discards_only_its_own_jobs(database, manager, queue):
     assert enqueued(manager) == ["kept"]
 
 
+def test_synchronous_code_that_sqlalchemy_calls_joins(database, manager, queue):
+    if database.kind == "plain":
+        pytest.skip("needs SQLAlchemy")
+
+    def add(_, name):
+        queue.add(name)
+        queue.add_bulk([(name, 1)])
+        FlowProducer(manager).add(FlowNode(queue.name, name))
+
+    async def main():
+        with pytest.raises(RollBack):
+            async with database.joined(manager) as connection:
+                await connection.run_sync(add, "discarded")
+                raise RollBack
+        async with database.joined(manager) as connection:
+            await connection.run_sync(add, "kept")
+
+    asyncio.run(main())
+    assert enqueued(manager) == ["kept"] * 3
+
+
 def test_a_synchronous_add_is_refused_and_names_the_async_call(database, manager, queue):
     async def main():
         async with database.joined(manager) as connection:
