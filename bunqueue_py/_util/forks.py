@@ -13,8 +13,9 @@ import sys
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from itertools import count
+from itertools import chain, count
 from os import getpid
+from time import monotonic  # noqa: TID251 - a fork belongs to no manager, and so has no clock
 from types import MethodType
 from typing import Any
 from weakref import WeakKeyDictionary, ref
@@ -33,8 +34,8 @@ barrier = threading.RLock()
 child."""
 
 WAIT_S = 10.0
-"""How long a fork waits for each lock of `wait_for`. Its holder may be waiting for a disk that
-hangs."""
+"""How long a fork waits for the locks of `wait_for` in all. A holder may be waiting for a disk
+that hangs."""
 
 _MADV_WIPEONFORK = 18
 
@@ -63,8 +64,8 @@ _callbacks: dict[int, Callable[[], object]] = {}
 _numbers = count()
 #: the locks of `wait_for`, by their owners. `barrier` protects this
 _awaited: WeakKeyDictionary[object, tuple[Any, ...]] = WeakKeyDictionary()
-#: releases the locks that each fork in progress holds
-_held_by_forks: list[ExitStack] = []
+#: releases the locks that each fork in progress holds, by the id of its thread
+_held_by_forks: dict[int, ExitStack] = {}
 
 
 def wait_for(owner: object, *locks: Any) -> None:
@@ -119,28 +120,35 @@ def _renew(*, hooked: bool) -> None:
 
 
 def _before_fork() -> None:
+    """Takes the barrier and all awaited locks. Holds none of them while it waits for an awaited
+    lock, whose holder may need the others: a backup, for example, waits for the writer."""
     notice()
-    # The holder of an awaited lock may need the barrier, so the barrier comes last. If more locks
-    # have been registered by then, they are awaited too.
-    with ExitStack() as held:
-        seen: list[Any] = []
-        while True:
-            with barrier:
-                new = [each for locks in _awaited.values() for each in locks if each not in seen]
-                if not new:
-                    barrier.acquire()
-                    held.callback(barrier.release)
-                    _held_by_forks.append(held.pop_all())
-                    return
-            for lock in new:
-                if lock.acquire(timeout=WAIT_S):
+    deadline = monotonic() + WAIT_S
+    slow: Any = None
+    while True:
+        with ExitStack() as held:
+            if slow is not None and slow.acquire(timeout=max(deadline - monotonic(), 0)):
+                held.callback(slow.release)
+            held.enter_context(barrier)
+            busy = []
+            for lock in chain.from_iterable(list(_awaited.values())):
+                if lock is slow:
+                    continue
+                if lock.acquire(blocking=False):
                     held.callback(lock.release)
-            seen += new
+                else:
+                    busy.append(lock)
+            if not busy or monotonic() >= deadline:
+                _held_by_forks[threading.get_ident()] = held.pop_all()
+                return
+            slow = busy[0]
 
 
 def _release_after_fork() -> None:
-    if _held_by_forks:  # Ctrl-C may have interrupted `_before_fork`.
-        _held_by_forks.pop().close()
+    thread = threading.get_ident()
+    if thread in _held_by_forks:  # Ctrl-C may have interrupted `_before_fork`.
+        _held_by_forks[thread].close()
+        del _held_by_forks[thread]
 
 
 def _after_fork() -> None:
@@ -156,3 +164,5 @@ if hasattr(os, "register_at_fork"):
         after_in_parent=_release_after_fork,
         after_in_child=_after_fork,
     )
+    # Ctrl-C during the fork is raised in the first hook, which then leaves the locks held.
+    os.register_at_fork(after_in_parent=_release_after_fork)

@@ -195,13 +195,41 @@ def make_forks_wait(owner: object, *locks: AnyLock) -> None:
     forks.wait_for(owner, *map(_unchecked, locks))
 
 
+class _ForkDelays(threading.local):
+    locks: tuple[Any, ...] = ()
+    """The locks of the `delaying_forks` blocks that this thread is in."""
+
+
+_fork_delays = _ForkDelays()
+
+
 @contextlib.contextmanager
 def delaying_forks() -> Iterator[None]:
     """A fork in another thread waits for the end of the block; see `forks.wait_for`."""
     lock = threading.RLock()
     owner = threading.Event()  # Any object will do, if it ends with the block.
-    with lock:
+    outer = _fork_delays.locks
+    try:
+        lock.acquire()
+        _fork_delays.locks = (*outer, lock)
         forks.wait_for(owner, lock)
+        yield
+    finally:
+        _fork_delays.locks = outer
+        with contextlib.suppress(RuntimeError):  # After Ctrl-C, the lock may not be held.
+            lock.release()
+
+
+@contextlib.contextmanager
+def allowing_forks() -> Iterator[None]:
+    """Suspends `delaying_forks` while this thread waits for another process. The fork may be the
+    one that starts that process."""
+    with contextlib.ExitStack() as released:
+        for lock in _fork_delays.locks:
+            lock.release()
+            released.callback(lock.acquire)
+        released.callback(setattr, _fork_delays, "locks", _fork_delays.locks)
+        _fork_delays.locks = ()  # A signal handler may open a manager during the wait.
         yield
 
 
