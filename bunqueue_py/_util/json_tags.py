@@ -241,11 +241,18 @@ class Tags:
 
     def _open_model(self, model: Any) -> _OpenContainer:
         try:
-            notes, values = models.dump_fields(model)
+            notes, values = models.dump_fields(model, self._can_encode)
         except models.ModelError as error:
             raise _Refusal(str(error), error.path) from None
         head = ["fields", self._names[type(model)], json.dumps(notes, separators=(",", ":"))]
         return _OpenContainer(model, iter(values.items()), head)
+
+    def _can_encode(self, value: Any) -> bool:
+        try:
+            self.encode(value)
+        except SerializationError:
+            return False
+        return True
 
     def _is_implied(self, cls: type) -> bool:
         """Allows a class that has replaced an allowed one, when its notebook cell ran again, or

@@ -6,7 +6,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import Context
 from datetime import datetime, time
@@ -81,17 +81,23 @@ def load(cls: Any, text: str, unset: Unset) -> Any:
     return _with_unset(model, unset)
 
 
-def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+def dump_fields(
+    model: Any, has_tags: Callable[[Any], bool]
+) -> tuple[dict[str, Any], dict[str, Any]]:
     """Returns notes for `load_fields`, and the values by name. A value that its field's type can
-    restore, such as a URL, is given as JSON. Raises `ModelError`."""
+    restore, such as a URL, is given as JSON. `has_tags` says whether the caller can store a value
+    without that help. Raises `ModelError`."""
     _check_complete(model)
     cls: Any = type(model)
     fields, values = _fields(model), _parts(model)
     as_json, extra = [], list(model.__pydantic_extra__ or ())
     for name in fields:
-        if type(values[name]) in _SCALARS or has_computed_state(values[name]):
+        if type(values[name]) in _SCALARS:
             continue
         with suppress(Exception):  # The caller stores the value with tags, or says why it cannot.
+            # JSON would lose the computed values, but only JSON can store a URL beside them.
+            if has_computed_state(values[name]) and has_tags(_without_models(values[name])):
+                continue
             adapter, value = _adapter(cls, name), [values[name]]
             text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
             if _is_same(value, Context().run(adapter.validate_json, text)):
@@ -102,6 +108,15 @@ def dump_fields(model: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     if excluded := [name for name, field in fields.items() if field.exclude]:
         notes["excluded"] = excluded
     return notes, values
+
+
+def _without_models(value: Any) -> Any:
+    """A copy of nested containers, with `None` in place of each model."""
+    if type(value) is dict:
+        return {key: _without_models(part) for key, part in value.items()}
+    if type(value) in (list, tuple):
+        return [_without_models(part) for part in value]
+    return None if is_model(type(value)) else value
 
 
 def _check_complete(model: Any) -> None:

@@ -11,7 +11,15 @@ from bunqueue_py import JsonSerializer
 
 pytest.importorskip("pydantic")
 
-from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, RootModel, model_validator
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    Field,
+    HttpUrl,
+    PrivateAttr,
+    RootModel,
+    model_validator,
+)
 
 tenant = ContextVar("tenant", default="public")
 machine = {"host": "web"}
@@ -100,3 +108,14 @@ def test_a_root_model_that_is_stored_by_its_fields_can_be_passed_on(cls):
     copy = serializer.loads(serializer.dumps(row))
     assert vars(copy) == vars(row)
     assert serializer.loads(serializer.dumps(copy)) == row
+
+
+class Links(BaseModel):
+    due: Any
+    links: list[tuple[Private, HttpUrl]]
+
+
+def test_a_url_can_share_a_field_with_a_model_that_has_computed_values():
+    model = Links(due=date(2027, 1, 31), links=[(Private(), "https://example.com/")])
+    serializer = serializer_for(model)
+    assert serializer.loads(serializer.dumps(model)) == model
