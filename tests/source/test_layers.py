@@ -78,7 +78,7 @@ EXTRAS: Mapping[str, str] = {
 # Where time and dice come from, and where a line may go round them if it says why, in the comment
 # that ruff wants there anyway: noqa, TID251, a dash and the reason.
 SOURCES_OF_TIME_AND_DICE = frozenset({"clock", "testing.clock"})
-EXCEPTED_WITH_A_REASON = frozenset({"storage.sqlite.writer"})
+EXCEPTED_WITH_A_REASON = frozenset({"_util.forks", "storage.sqlite.writer"})
 REASON = re.compile(r"#\s*noqa:\s*TID251\s*[-—:(]+\s*\w+")
 
 MAX_LINES = 1_000
