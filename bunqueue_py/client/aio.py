@@ -79,8 +79,9 @@ class AsyncCalls:
         asyncpg or aiosqlite), a `psycopg.AsyncConnection` or an `asyncpg.Connection`.
 
         Inside the block, add jobs with `task.aio`, `queue.aio` or `manager.aio`. Concurrent adds
-        run one at a time. A synchronous add raises `ValidationError`, and so does a connection in
-        autocommit mode outside a transaction.
+        run one at a time. A synchronous add raises `ValidationError`, unless SQLAlchemy has called
+        the code that adds, such as a flush listener. A connection in autocommit mode outside a
+        transaction raises `ValidationError` too.
         """
         manager = self._manager
         manager.backend.check_open()

@@ -29,6 +29,8 @@ class AsyncTransaction:
         self._bridge = ConnectionBridge(connection, in_lockstep=not manager.backend.runs_threads)
         #: a connection can run only one statement at a time
         self._turn = asyncio.Lock()
+        #: the asyncio task that holds `_turn` for an add
+        self._adding: asyncio.Task[Any] | None = None
         self._has_ended = False
         self._transaction: Transaction | None = None
 
@@ -52,16 +54,24 @@ class AsyncTransaction:
 
     async def add(self, call: Callable[[], _T]) -> _T:
         """Makes a call of the manager that adds jobs."""
+        import asyncio
 
         def in_transaction() -> _T:
             with self._manager._adding_to(transaction):
                 return call()
 
+        if self._adding is asyncio.current_task():
+            # The add's own statement has triggered a listener, which would wait for that add.
+            raise ValidationError("an SQLAlchemy listener cannot add a job during another add")
         async with self._turn:
             if self._has_ended:
                 raise ValidationError("the aio.joining() block ended before the job was added")
-            transaction = await self.begin()
-            return await self._bridge.run(in_transaction)
+            self._adding = asyncio.current_task()
+            try:
+                transaction = await self.begin()
+                return await self._bridge.run(in_transaction)
+            finally:
+                self._adding = None
 
     def push(self, *arguments: Any) -> Job:
         instead = "`await task.aio.delay(...)`, `queue.aio.add` or `manager.aio.push`"

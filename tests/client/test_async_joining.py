@@ -109,6 +109,26 @@ def test_synchronous_code_that_sqlalchemy_calls_joins(database, manager, queue):
     assert enqueued(manager) == ["kept"] * 3
 
 
+def test_a_listener_that_an_add_has_triggered_cannot_add(database, manager, queue):
+    if database.kind != "session":
+        pytest.skip("needs a session")
+    event = pytest.importorskip("sqlalchemy.event")
+    refusals = []
+
+    def add(*_):
+        with pytest.raises(ValidationError, match="during another add") as refusal:
+            queue.add("inner")
+        refusals.append(refusal)
+
+    async def main():
+        async with database.connect() as session, manager.aio.joining(session), session.begin():
+            event.listen(session.sync_session, "after_begin", add)
+            await asyncio.wait_for(queue.aio.add("outer"), TIMEOUT)
+
+    asyncio.run(main())
+    assert (len(refusals), enqueued(manager)) == (1, ["outer"])
+
+
 def test_a_synchronous_add_is_refused_and_names_the_async_call(database, manager, queue):
     async def main():
         async with database.joined(manager) as connection:
