@@ -694,6 +694,47 @@ def test_the_next_owner_makes_a_change_that_was_not_made(sharers: Sharers, name:
     assert change()
 
 
+@pytest.mark.parametrize("name", ["update_data", "change_priority"])
+@pytest.mark.parametrize("made", [False, True])
+def test_an_unanswered_change_of_a_value_succeeds(sharers: Sharers, name: str, made: bool) -> None:
+    change = prepare_change(name, sharers.joined)
+    sharers.die_in_next_call(made=made)
+    assert change()
+    assert not change()
+
+
+def test_a_handlers_unanswered_update_of_its_data_succeeds(sharers: Sharers) -> None:
+    job = sharers.joined.push("q", "old")
+    run = sharers.joined.pull("q")
+    sharers.die_in_next_call(made=True)
+    assert run.update_data("new")
+    assert job.refresh().data == "new"
+
+
+@pytest.mark.parametrize("end", ["ack", "fail"])
+def test_the_unanswered_end_of_another_process_run_is_not_reported_as_refused(
+    sharers: Sharers, end: str
+) -> None:
+    sharers.joined.push("q")
+    run = sharers.second.pull("q")
+    sharers.die_in_next_call(made=True)
+    with pytest.raises(StorageError, match="may have taken effect"):
+        getattr(sharers.joined, end)(run, "text")
+
+
+def test_an_unanswered_late_ack_is_not_reported_as_refused(sharers: Sharers) -> None:
+    job = sharers.joined.push("q", attempts=2)
+    run = sharers.joined.pull("q", lock_duration=5)
+    while job.refresh().state == JobState.ACTIVE:
+        sharers.clock.advance(seconds=5)
+        sharers.owner.run_pending()
+    sharers.tell()
+    sharers.die_in_next_call(made=True)
+    with pytest.raises(StorageError, match="may have taken effect"):
+        sharers.joined.ack(run)
+    assert job.refresh().state == JobState.COMPLETED
+
+
 def test_a_call_that_reached_no_owner_gets_its_own_error(sharers: Sharers) -> None:
     def has_died(message: Any, *, waits: float) -> Any:
         sharers.change_owner()
