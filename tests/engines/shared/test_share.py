@@ -456,7 +456,7 @@ def test_a_folder_that_does_not_support_sockets_is_named(
     def refuse(*_: Any) -> None:
         raise OSError(95, "Operation not supported")
 
-    monkeypatch.setattr(os, "chmod", refuse)
+    monkeypatch.setattr(socket.socket, "bind", refuse)
     with pytest.raises(
         StorageError, match="Put the file on a local disk, or open it without share"
     ):
