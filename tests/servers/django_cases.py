@@ -6,8 +6,10 @@ import sys
 import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
+from unittest import skipIf
 
 import pytest
 from asgiref.sync import sync_to_async
@@ -55,6 +57,13 @@ def no_json():
     return {1, 2}
 
 
+@contextmanager
+def warnings_as_errors():
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        yield
+
+
 class Declined(Exception):
     pass
 
@@ -64,7 +73,7 @@ async def declined(grouped):
     error = Declined("no funds " * 200)
     error.add_note("order 17")
     if grouped:
-        raise ExceptionGroup("several", [error])  # noqa: F821 - the cases need Python 3.11
+        raise ExceptionGroup("several", [error])  # noqa: F821 - its test needs Python 3.11
     raise error from KeyError("account")
 
 
@@ -198,6 +207,7 @@ class OnTheHarness(TestCase):
         assert [error.exception_class for error in result.errors] == [TypeError]
         assert "TypeError: Unsupported type" in result.errors[0].traceback
 
+    @skipIf(sys.version_info < (3, 11), "needs exception groups and notes")
     def test_tracebacks_use_the_standard_python_format(self):
         def note(task_result, **rest):
             seen.append(task_result.errors[0].traceback)
@@ -431,7 +441,7 @@ class OnThreads(TransactionTestCase):
         assert echo.get_result(result.id).status == "READY"
 
     def test_a_path_overridden_by_a_test_causes_no_warning(self):
-        with warnings.catch_warnings(action="error"):
+        with warnings_as_errors():
             echo.enqueue()
 
     def test_connections_are_closed_after_each_run(self):
@@ -552,7 +562,7 @@ class OnTheRealQueue(TestCase):
     def test_a_warning_names_the_setting(self):
         with (
             override_settings(USE_TZ=True),
-            warnings.catch_warnings(action="error"),
+            warnings_as_errors(),
             pytest.raises(RuntimeWarning, match=r"TASKS\['default'\]"),
         ):
             echo.enqueue()

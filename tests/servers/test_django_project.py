@@ -24,11 +24,21 @@ pytestmark = [
 needs_django_6 = needs("django", "django.tasks")
 current_manual_only = pytest.mark.parametrize("manual", [ROOT / "docs"], ids=["docs"])
 
+ENTER_CONTEXT = """
+import unittest
+
+def enter_context(test, context):
+    value = context.__enter__()
+    test.addCleanup(context.__exit__, None, None, None)
+    return value
+
+unittest.TestCase.enterContext = enter_context
+"""
+"""Gives Python 3.10 the method that the manual's tests and the cases use."""
+
 
 @pytest.fixture
 def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    if sys.version_info < (3, 11):
-        pytest.skip("the cases need enterContext")
     if manual != ROOT / "docs" and find_spec("django.tasks") is None:
         pytest.skip("the manuals of earlier releases need Django 6")
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
@@ -38,6 +48,8 @@ def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
     with (tmp_path / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write('DATABASES["default"]["OPTIONS"] = {"transaction_mode": "IMMEDIATE"}\n')
         settings.write('DATABASES["other"] = {**DATABASES["default"], "NAME": ":memory:"}\n')
+        if sys.version_info < (3, 11):
+            settings.write(ENTER_CONTEXT)
         # Django never closes a database in memory
         settings.write('DATABASES["default"]["TEST"] = {"NAME": BASE_DIR / "test.sqlite3"}\n')
     if find_spec("django.tasks") is None:

@@ -116,12 +116,15 @@ class Keeper:
         first_line = json.dumps([[*folders, _package_folder()], messages.release()]) + "\n"
         with suppress(OSError, ValueError), self._to_keeper as pipe:
             messages.write_all(pipe, first_line.encode())
-            while not self._has_ended:
-                try:
-                    message = self._unsent.get(timeout=messages.PULSE_S)
-                except queue.Empty:
-                    message = messages.Pulse()
-                messages.send(pipe, message)
+            self._send_until_end(pipe)
+
+    def _send_until_end(self, pipe: IO[bytes]) -> None:
+        while not self._has_ended:
+            try:
+                message = self._unsent.get(timeout=messages.PULSE_S)
+            except queue.Empty:
+                message = messages.Pulse()
+            messages.send(pipe, message)
 
     def _read(self) -> None:
         reason = self._read_refusal()
