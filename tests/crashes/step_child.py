@@ -8,6 +8,7 @@ All processes append to one ledger, so its lines are in the order in which thing
 import asyncio
 import json
 import logging
+import multiprocessing
 import os
 import random
 import sys
@@ -37,8 +38,10 @@ LOCK_ACCOUNTS = "select from account order by name for update"
 
 
 def note(what, job=None, step=None, value=None):
-    """Appends to the ledger. The process group stands for a worker and its handler processes."""
-    entry = json.dumps([os.getpgrp(), what, job, step, value])
+    """Appends to the ledger. A handler process writes under the id of its worker's process."""
+    parent = multiprocessing.parent_process()
+    process = os.getpid() if parent is None else parent.pid
+    entry = json.dumps([process, what, job, step, value])
     file = os.open(os.environ[LEDGER], os.O_WRONLY | os.O_APPEND)
     try:
         os.write(file, f"\n{entry};".encode())
