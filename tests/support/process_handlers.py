@@ -159,6 +159,7 @@ def die_and_leave_a_child(job: Job) -> str:
     if child == 0:
         threading.Event().wait(60)
         os._exit(0)
+    os.setpgid(child, child)  # The worker kills the process group of a dead process.
     with open(job.data, "w", encoding="utf-8") as file:
         file.write(str(child))
     os.kill(os.getpid(), SIGKILL)
