@@ -138,7 +138,7 @@ def _parser() -> ArgumentParser:
         "cancel", commands.cancel_jobs, "fail unfinished jobs, and stop their handlers"
     )
     option("jobs", nargs="+", metavar="JOB", help=job_help + "; - reads them from stdin")
-    option("--reason", metavar="TEXT", help="is stored in the error of a running job")
+    option("--reason", metavar="TEXT", help="is stored in the error of each job")
 
     option = command("signal", commands.send_signal, "send a signal to a job's steps.wait")
     option("job", metavar="JOB", help=job_help)

@@ -288,11 +288,7 @@ def remove_jobs(args: Namespace) -> int:
 def cancel_jobs(args: Namespace) -> int:
     def cancel(job: Job) -> bool:
         manager = cast(BaseManager, job._manager)
-        try:
-            is_cancelled = manager.cancel(job, args.reason or "from the command line")
-        except JobStateError:
-            return job.discard()
-        if not is_cancelled:
+        if not manager.cancel(job, args.reason or "from the command line"):
             raise JobStateError(f"job {job.id} has finished already", job_id=job.id)
         return True
 

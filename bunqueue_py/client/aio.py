@@ -71,6 +71,7 @@ class AsyncCalls:
     get_state = _off_loop(BaseManager.get_state)
     get_result = _off_loop(BaseManager.get_result)
     flush = _off_loop(BaseManager.flush)
+    cancel = _off_loop(BaseManager.cancel)
     signal = _off_loop(BaseManager.signal)
 
     @contextlib.asynccontextmanager

@@ -599,7 +599,7 @@ class BaseManager(QueueMirrors):
     def cancel(
         self, job: Job | str, reason: str | None = None, queue: Queue | str | None = None
     ) -> bool:
-        """Permanently fails an active job, whichever worker or process runs it; see
+        """Permanently fails an unfinished job, whether it waits or runs in any process; see
         `Worker.cancel`."""
         if reason is not None and not isinstance(reason, str):
             raise ValidationError(f"reason must be text, not {shown(reason)}")

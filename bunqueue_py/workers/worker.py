@@ -440,12 +440,11 @@ class Worker(Emitter[WorkerEvent]):
         self._engine.report_workers()
 
     def cancel(self, job: Job | str, reason: str | None = None) -> bool:
-        """Permanently fails an active job of the queue, with the reason `cancelled`. `reason` is
-        added to the error's text. Returns False if the job has finished.
+        """Permanently fails a waiting or running job of the queue, with the reason `cancelled`.
+        `reason` is added to the error's text. Returns False if the job has finished.
 
-        The handler sees the cancellation in `job.cancelled`. A coroutine is cancelled. A process is
-        killed if the handler does not return within 5 s. Raises `JobNotFoundError`, and
-        `JobStateError` for a job that has not started.
+        A running handler sees the cancellation in `job.cancelled`. A coroutine is cancelled. A
+        process is killed if the handler does not return within 5 s. Raises `JobNotFoundError`.
         """
         return self._manager.cancel(job, reason, self._queue)
 

@@ -126,8 +126,8 @@ def test_cancel_ends_running_and_waiting_jobs(run, owner):
         [worker] = json.loads(run("workers", "--json")[1])
         assert (worker["name"], worker["job_ids"]) == ("ann", [running.id])
         assert run("cancel", running.id, waiting.id, "--reason", "a mistake")[0] == 0
-    assert "a mistake" in running.refresh().error
-    assert (running.state, waiting.refresh().state) == ("failed", "failed")
+    for job in (running.refresh(), waiting.refresh()):
+        assert (job.failed_reason, job.error) == ("cancelled", "cancelled: a mistake")
     assert run("cancel", running.id)[0] == 1
 
 

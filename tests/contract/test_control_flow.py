@@ -16,7 +16,6 @@ from bunqueue_py import (
     JobFailedError,
     JobInterrupted,
     JobNotFoundError,
-    JobStateError,
     LockError,
     QueueManager,
     RateLimited,
@@ -229,8 +228,7 @@ def test_the_outcome_of_cancel_depends_on_the_state_of_the_job() -> None:
         worker = h.worker(queue, lambda job: None)
         queue.pause()
         job = queue.add("n")
-        with pytest.raises(JobStateError, match="discard"):
-            worker.cancel(job)
+        assert worker.cancel(queue.add("n")) is True
         queue.resume()
         h.run_until_idle()
         assert worker.cancel(job) is False

@@ -11,7 +11,6 @@ from bunqueue_py import (
     FlowNode,
     FlowProducer,
     JobSpec,
-    JobStateError,
     Queue,
     QueueManager,
     ValidationError,
@@ -224,8 +223,6 @@ def test_a_wrong_filter_purges_nothing(world):
 
 def test_a_manager_cancels_a_running_job(world):
     job = world.queue.add("a")
-    with pytest.raises(JobStateError, match="discard"):
-        world.manager.cancel(job)
     running = world.manager.pull("q")
     assert world.manager.cancel(job, "wrong file")
     assert running.cancelled.reason == "cancelled"

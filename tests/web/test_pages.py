@@ -261,6 +261,13 @@ def test_the_buttons_for_schedules_and_jobs_work(h):
     assert web.get(address).status_code == 404
 
 
+def test_the_cancel_button_ends_a_waiting_job(h):
+    job = h.manager.push("q")
+    page = press(client(h.manager), f"?page=job&id={job.id}", "Cancel", "Cancel permanently")
+    assert "Cancelled 1 job." in page
+    h.assert_failed(job, "cancelled")
+
+
 def test_a_button_affects_only_the_jobs_that_its_page_showed(h):
     job, other, web = fail(h.manager, KeyError()), fail(h.manager, "x"), client(h.manager)
     listing = web.get("?page=dead-letters").text

@@ -37,7 +37,7 @@ def awaits_signal_error(job_id: str, name: str) -> JobStateError:
 
 
 def cancel_text(why: str | None) -> str:
-    """The error of a cancelled job, which may have been running or waiting between two steps."""
+    """The error of a cancelled job, which may have been running or waiting."""
     return "cancelled before it finished" if why is None else f"cancelled: {bounded(why, 4_000)}"
 
 

@@ -373,10 +373,11 @@ class Control(Core):
         self.in_recovery = False
 
     def cancel(self, job_id: str) -> bool:
-        """A running job fails for good, charged; one that has ended is left as it is."""
+        """An unfinished job fails permanently. If it is running, that counts as an attempt."""
         job = self.get(job_id)
         if job.state == PENDING:
-            raise JobStateError("not running")
+            self.finalize(job, "cancelled")
+            return True
         if job.state != ACTIVE:
             return False
         job.attempts_made += 1

@@ -1,5 +1,5 @@
 """What workers report apart from outcomes: starting and leaving, heartbeats, released jobs,
-progress and log lines. Also the cancellation of runs."""
+progress and log lines. Also the cancellation of jobs."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import cancel_text, looked_up_error
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.values import NOT_ISSUED
-from bunqueue_py.errors import JobNotFoundError, JobStateError, LockError, ManagerClosedError
+from bunqueue_py.errors import JobNotFoundError, LockError, ManagerClosedError
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
@@ -283,7 +283,7 @@ def _release_batch(state: State, queue: QueueState, batch: list[Delivery]) -> in
     return released
 
 
-# -- cancelling a run ------------------------------------------------------------------------------
+# -- cancelling a job ------------------------------------------------------------------------------
 
 
 def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -> bool:
@@ -294,13 +294,6 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
         require_present(state, record)
         if record.state in (COMPLETED, FAILED):
             return False
-        # A job with steps may be cancelled while it waits: a caller cannot know if it is running.
-        if record.state != ACTIVE and not (record.extras and record.extras.steps):
-            raise JobStateError(
-                f"job {job_id} does not run, so there is nothing to cancel; discard() ends a job "
-                "that waits",
-                job_id=job_id,
-            )
         now = state.now()
         failure = Failure(FailureReason.CANCELLED, text)
         row = record.attempt_row(failure, now) if record.state == ACTIVE else None

@@ -369,14 +369,10 @@ create or replace function cancel(job_id text, queue_name text, error text) retu
 declare
   j job := _find(job_id, queue_name);
 begin
-  -- A job with steps can also be cancelled while it waits, because the caller cannot know whether
-  -- the job is running at this instant.
-  if j.state < 'active' and j.extras ? 'step_totals' then
+  -- `_find` has locked the row, so no worker can claim the job during this call.
+  if j.state < 'active' then
     perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
     perform _fail_for_good(j, _failure('cancelled', error));
-  elsif j.state < 'active' then
-    perform _raise_about(job_id, 'JobStateError',
-      'job %s does not run, so there is nothing to cancel; discard() ends a job that waits');
   elsif j.state = 'active' then
     j := _begin(j);
     perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
