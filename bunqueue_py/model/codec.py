@@ -111,6 +111,7 @@ _EXTRAS_NAMES = (
     "links",
     "steps",
     "lost_unstarted",
+    "failed_job",
 )
 """The names of the fields of `ExtrasRow` in JSON, without the last field."""
 
@@ -204,6 +205,7 @@ def read_extras(parts: Any) -> ExtrasRow:
         _links(get("links", None)),
         _step_state(get("steps", None)),
         _checked(get("lost_unstarted", False), bool),
+        _text_or_none(get("failed_job", None)),
         tuple(parts.items()),
     )
     return extras

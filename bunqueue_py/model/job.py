@@ -445,6 +445,8 @@ class JobExtras:
     attempts: tuple[AttemptRow, ...] = ()
     common: ExtrasRow | None = None
     dlq_retries: int = 0
+    #: of a failure call: the row of the job that has failed, as the JSON of `row_parts`
+    failed_job: str | None = None
     failure: Failure | None = None
     group: str | None = None
     last_retry_ms: int | None = None
@@ -494,6 +496,7 @@ class ExtrasRow(NamedTuple):
     links: LinksRow | None = None
     step_state: StepState | None = None
     lost_unstarted: bool = False
+    failed_job: str | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
 
 
@@ -532,6 +535,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             None if links is None else links.row(),
             extras.step_state,
             extras.lost_unstarted,
+            extras.failed_job,
             extras.unknown,
         ),
     )

@@ -17,7 +17,7 @@ class Parameters:
 
     def __init__(self, fn: Callable[..., Any]) -> None:
         self._title = f"{fn.__name__}()"
-        self._signature = _signature(fn)
+        self._signature = signature_of(fn)
         self._decorators = _decorators_of(fn)
         named = []
         for parameter in self._signature.parameters.values():
@@ -41,7 +41,7 @@ class Parameters:
         self._of_decorator: inspect.Signature | None = None
         if self._decorators:
             with suppress(ValueError):  # a builtin may have no signature
-                outer = _signature(fn, follow_wrapped=False)
+                outer = signature_of(fn, follow_wrapped=False)
                 try:
                     outer.bind(**dict.fromkeys(self._names))
                 except TypeError:
@@ -143,7 +143,7 @@ class Definition(NamedTuple):
         )
 
 
-def _signature(fn: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
+def signature_of(fn: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):
         from annotationlib import Format

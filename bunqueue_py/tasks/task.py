@@ -17,12 +17,19 @@ from bunqueue_py._util import lazy_types
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.model.failure_calls import name_of_failure_call
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
 from bunqueue_py.model.options import WINDOW, JobOptions, JobSpec, check_known, merged_options
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.tasks.functions import Definition, Parameters
 from bunqueue_py.tasks.mapping import Window
+from bunqueue_py.tasks.on_failure import (
+    OnFailure,
+    failed_job_of,
+    is_async_function,
+    with_failure_tag,
+)
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
@@ -61,6 +68,7 @@ class Task(Generic[P, R, Called]):
         self._definition = Definition.of(fn)
         #: set if the task has a `retry_on` or `no_retry_on` of its own
         self._retry_rules: RetryRules | None = None
+        self._on_failure: OnFailure | None = None
 
     def __repr__(self) -> str:
         return f"<Task {self.name!r} of {self.queue!r}>"
@@ -88,6 +96,8 @@ class Task(Generic[P, R, Called]):
                     f"the hook {shown(hook)} must return a JobSpec or None, not {shown(changed)}"
                 )
             spec = changed or spec
+        if self._on_failure is not None:
+            spec.options = with_failure_tag(spec.options)  # A hook may have replaced the tags.
         return spec
 
     def _push(self, spec: JobSpec) -> Job[R]:
@@ -190,6 +200,8 @@ class Task(Generic[P, R, Called]):
         check_known({**options})
         changed = copy(self)
         changed._options = merged_options(self._options, {**options})
+        if self._on_failure is not None:
+            changed._options = with_failure_tag(changed._options)
         return changed
 
     def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
@@ -245,6 +257,21 @@ class Task(Generic[P, R, Called]):
             self._raise_if_from_decorator(error)
             raise
 
+    def _handle_failure(self, call: Job) -> None:
+        # The option is gone if the task's module was reloaded without it.
+        if self._on_failure is not None:
+            outcome = self._on_failure(failed_job_of(call))
+            if inspect.iscoroutine(outcome):
+                import asyncio
+
+                asyncio.run(outcome)
+
+    async def _handle_failure_async(self, call: Job) -> None:
+        if self._on_failure is not None:
+            outcome = self._on_failure(failed_job_of(call))
+            if inspect.isawaitable(outcome):
+                await outcome
+
     def _raise_if_from_decorator(self, error: Exception) -> None:
         """Explains an error about arguments that a wrapper has raised on its way to the
         function."""
@@ -263,16 +290,23 @@ class Task(Generic[P, R, Called]):
         """Called by a worker process, which has a serializer of its own."""
         self._tasks._allow_classes(serializer)
 
-    def _handler(self, executor: str) -> Callable[[Job], Any] | str:
+    def _handlers(self, executor: str) -> dict[str, Callable[[Job], Any] | str]:
+        """What a worker needs for this task, by the name of the job."""
+        methods: dict[str, Callable[[Job], Any]] = {}
+        methods[self.name] = self._handle_async if self._is_async else self._handle
+        if self._on_failure is not None:
+            is_async = is_async_function(self._on_failure)
+            method = self._handle_failure_async if is_async else self._handle_failure
+            methods[name_of_failure_call(self.name)] = method
         if executor == "thread":
-            return self._handle_async if self._is_async else self._handle
+            return {**methods}
         path = import_path(self)
         if path is None or is_out_of_reach(path):
             raise ValidationError(
                 f'executor="process": a process imports the task {self.name!r} by the name of its '
                 "function, so decorate it at the top of a module that can be imported"
             )
-        return f"{path}._handle{'_async' * self._is_async}"
+        return {name: f"{path}.{method.__name__}" for name, method in methods.items()}
 
 
 def _at_least_one(iterables: tuple[Any, ...]) -> tuple[Any, ...]:

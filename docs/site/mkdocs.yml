@@ -131,12 +131,13 @@ nav:
           - internals/decisions/clock.md
           - internals/decisions/coroutines-and-processes.md
           - internals/decisions/crash-safe-steps.md
-          - internals/decisions/lost-jobs.md
           - internals/decisions/empty-queues.md
+          - internals/decisions/failure-calls.md
           - internals/decisions/job-order.md
           - internals/decisions/journal.md
           - internals/decisions/json-format.md
           - internals/decisions/keeper.md
+          - internals/decisions/lost-jobs.md
           - internals/decisions/memory-first.md
           - internals/decisions/observing.md
           - internals/decisions/one-engine-one-path.md

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
 from tests.crashes.rounds import Totals, play, play_one
 from tests.crashes.share_rounds import play as play_shared
@@ -99,3 +100,9 @@ def test_kills_repeat_no_finished_step_on_a_shared_file(
     assert totals["kills: owner"]
     assert totals["children"]
     assert totals["signals"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
+    assert run_failure_rounds("file", slow_rounds(3, 50), seed=1)["dead letters"]

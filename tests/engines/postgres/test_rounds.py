@@ -1,7 +1,8 @@
-"""The kill rounds of `rounds.py` and `tests/crashes/step_rounds.py`."""
+"""The kill rounds of `rounds.py` and of `tests/crashes/`."""
 
 import pytest
 
+from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 from tests.engines.postgres.rounds import run_rounds
 from tests.support.postgres_server import needs_programs
@@ -22,3 +23,7 @@ def test_kills_repeat_no_finished_step(slow_rounds):
     assert totals["children"]
     assert totals["signals"]
     assert totals["transfers"]
+
+
+def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
+    assert run_failure_rounds("postgres", slow_rounds(3, 50), seed=1)["dead letters"]

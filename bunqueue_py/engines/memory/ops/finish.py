@@ -7,6 +7,7 @@ from functools import partial
 from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, leave_to_file
 from bunqueue_py.engines.memory.ops.counters import record_minute
 from bunqueue_py.engines.memory.ops.dependents import note_deletion, note_end, settle_met
+from bunqueue_py.engines.memory.ops.failure_calls import add_failure_call
 from bunqueue_py.engines.memory.ops.marks import delete_log, mark, mark_deleted, mark_history
 from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit, interrupt
 from bunqueue_py.engines.memory.shard.deadlines import RETENTION
@@ -16,6 +17,7 @@ from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.diagnostics import note_run
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.job import (
     ACTIVE,
     BLOCKED,
@@ -139,6 +141,8 @@ def fail_permanently(
             "terminal": True,
         }
         emit(state, queue, "failed", record.id, now, carried)
+    if record.extras is not None and ON_FAILURE_TAG in record.extras.tags:
+        add_failure_call(state, record, record.extras, now)
     if state.dependencies.dependents or links_of(record) is not None:
         note_end(state, queue, record, now)
     if record.options.remove_on_fail is True:

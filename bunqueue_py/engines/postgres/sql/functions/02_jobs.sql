@@ -219,6 +219,26 @@ begin
   return j;
 end $$;
 
+-- Adds the job that calls the `on_failure` function of a task; see `model/failure_calls.py`.
+-- `failed_job` has the form of `row_parts` in `model/codec.py`, where 4 is the state `failed`.
+create or replace function _add_failure_call(j job) returns void language plpgsql as $$
+declare
+  millis text := lpad(to_hex(_now()), 12, '0');
+  uuid7 text := millis || '7' || right(replace(gen_random_uuid()::text, '-', ''), 19);
+  failed_job json := json_build_array(
+    j.id, j.queue, 0, 4, j.priority, j.run_at_ms, j.entered_ms, j.created_ms, j.started_ms, j.attempts_made,
+    j.name, j.options::text, j.custom_id, j.terms,
+    case when j.has_edges then jsonb_set(j.extras, '{links,2}', _edges(j.id)) else j.extras end, -1);
+begin
+  perform _insert(jsonb_build_object(
+    'queue', j.queue, 'priority', 1000000, 'max_timeline', j.max_timeline, 'options', '{"remove_on_complete": true}',
+    'jobs', jsonb_build_array(jsonb_build_array(uuid7::uuid, j.name || '.on_failure', 1, octet_length(j.data))),
+    'extras', jsonb_strip_nulls(jsonb_build_object(
+      'failed_job', failed_job::text, 'tags', (j.extras->'tags') - 'bunqueue:on_failure', 'trace', j.extras->'trace'))
+  ), j.data, false, false);
+  perform _count_added(j.queue, 1);
+end $$;
+
 -- Every job that fails permanently ends here. If the job ran, the caller has counted the attempt
 -- and ended the run with `_retire`.
 create or replace function _fail_for_good(j job, failure jsonb) returns void language plpgsql as $$
@@ -233,6 +253,9 @@ begin
   end if;
   perform _emit(j.queue, 'failed', j.id, jsonb_build_object(
     'error', failure->1, 'reason', failure->0, 'attempt', j.attempts_made, 'terminal', true));
+  if j.extras->'tags' ? 'bunqueue:on_failure' then
+    perform _add_failure_call(j);
+  end if;
   if _retention(j) = 'true' then
     perform _delete(array[j.id], true);
   else

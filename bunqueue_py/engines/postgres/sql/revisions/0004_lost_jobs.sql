@@ -1,3 +1,2 @@
 -- No table changes. The functions treat jobs that were lost with their process differently, and
--- `extras` has the new key `lost_unstarted`, which older processes ignore. `cancel` also ends
--- jobs that have not started.
+-- `extras` has the new key `lost_unstarted`, which older processes ignore.

@@ -1,0 +1,41 @@
+"""Adds the job that calls the `on_failure` function of a task; see `model/failure_calls.py`."""
+
+from __future__ import annotations
+
+from bunqueue_py.engines.memory.ops.marks import mark_new
+from bunqueue_py.engines.memory.ops.notify import emit
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.codec import encode, row_parts
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, name_of_failure_call
+from bunqueue_py.model.job import JobExtras, JobRecord
+from bunqueue_py.model.options import MAX_PRIORITY
+from bunqueue_py.model.rows import row_of
+from bunqueue_py.types import JobState
+
+
+def add_failure_call(state: State, failed: JobRecord, its_extras: JobExtras, now: int) -> None:
+    """Called under the shard's lock, for a job that has just failed permanently."""
+    queue = failed.queue
+    options, *_ = state.options.resolve({"remove_on_complete": True}, state.wall)
+    name = name_of_failure_call(failed.name)
+    # The highest priority keeps the report from waiting behind the queue's backlog.
+    call = JobRecord(state.new_id(), queue, name, options, MAX_PRIORITY, failed.data)
+    extras = call.need_extras()
+    extras.failed_job = "".join(encode(row_parts(row_of(failed, 0)), 0))
+    extras.tags = tuple(tag for tag in its_extras.tags if tag != ON_FAILURE_TAG)
+    extras.trace = its_extras.trace
+    admit_own_job(state, queue, call, now)
+    emit(state, queue, "pushed", call.id, now, {"state": str(JobState.PRIORITIZED)})
+    if not queue.paused:
+        queue.wake(1, now)
+
+
+def admit_own_job(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
+    """Makes a job ready that the engine itself has created, and that no limit may refuse."""
+    record.created_ms = record.run_at_ms = record.entered_ms = now
+    queue.admitted += 1
+    queue.shard.backlog_bytes += len(record.data)
+    state.index[record.id] = record
+    queue.place(record, now)
+    mark_new(queue, record)

@@ -1,0 +1,71 @@
+"""The option `on_failure` of a task: its checks, and the job that the function gets. See
+`model/failure_calls.py` for the mechanism."""
+
+from __future__ import annotations
+
+import inspect
+import json
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from bunqueue_py._util.reprs import shown
+from bunqueue_py.errors import UnrecoverableError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.model.rows import DATA
+from bunqueue_py.tasks.functions import signature_of
+from bunqueue_py.types import JobState
+
+OnFailure = Callable[[Job[Any]], object]
+
+
+def check_on_failure(fn: Any) -> None:
+    """Raises now what would otherwise show only at the first failure, perhaps months later."""
+    generators = inspect.isgeneratorfunction, inspect.isasyncgenfunction
+    if not callable(fn) or any(is_function(is_kind, fn) for is_kind in generators):
+        raise ValidationError(
+            f"on_failure needs a plain or async function that takes a Job, not {shown(fn)}"
+        )
+    try:
+        signature = signature_of(fn)
+    except ValueError:
+        return  # A built-in function may have no signature.
+    try:
+        signature.bind(None)
+    except TypeError:
+        raise ValidationError(
+            f"on_failure calls {shown(fn)} with one argument, the failed Job, but its parameters "
+            f"are {signature}"
+        ) from None
+
+
+def is_async_function(fn: OnFailure) -> bool:
+    """Also true for a plain wrapper around an async function, such as an async task."""
+    return any(is_function(inspect.iscoroutinefunction, each) for each in (fn, inspect.unwrap(fn)))
+
+
+def with_failure_tag(options: dict[str, Any]) -> dict[str, Any]:
+    """Returns the options for a job whose failure must be reported."""
+    if options.get("remove_on_fail") is True:
+        raise ValidationError(
+            "on_failure runs for dead letters, and a job with remove_on_fail=True never becomes "
+            "one: set remove_on_fail=False, or keep fewer dead letters with KeepJobs"
+        )
+    tags = options.get("tags", ())
+    if isinstance(tags, str) or not isinstance(tags, Sequence):
+        return options  # The check of the options refuses these tags.
+    if ON_FAILURE_TAG in tags:
+        return options
+    return {**options, "tags": [*tags, ON_FAILURE_TAG]}
+
+
+def failed_job_of(call: Job[Any]) -> Job[Any]:
+    """Returns the job whose failure this job reports, as that job was when it failed."""
+    from bunqueue_py.model.codec import row_from_parts
+
+    text = None if call._extras is None else call._extras.failed_job
+    if text is None:
+        raise UnrecoverableError(f"only the queue itself can add a job named {call.name!r}")
+    row = row_from_parts(json.loads(text), call._row[DATA], call._options.max_timeline)
+    return Job.of(call._manager, row, JobState.FAILED)

@@ -1,0 +1,201 @@
+"""The option `on_failure` of a task, on the Harness."""
+
+import pytest
+
+from bunqueue_py import (
+    FlowProducer,
+    JobSpec,
+    KeepJobs,
+    Tasks,
+    ValidationError,
+    current_job,
+)
+from bunqueue_py.testing import hang
+
+
+@pytest.fixture
+def tasks(h):
+    return Tasks(h.manager, queue="q", attempts=1)
+
+
+@pytest.fixture
+def failed():
+    return []
+
+
+@pytest.fixture
+def export(tasks, failed):
+    @tasks.task(on_failure=failed.append)
+    def export(how="raises"):
+        if how == "raises":
+            raise OSError("no space")
+        return hang() if how == "hangs" else how
+
+    return export
+
+
+def reasons(jobs):
+    return [str(job.failed_reason) for job in jobs]
+
+
+def test_the_function_gets_the_failed_job_once_after_its_last_attempt(h, tasks, export, failed):
+    with tasks.workers():
+        job = export.using(attempts=2, backoff=10, custom_id="mine").delay("raises")
+        export.delay("completes")
+        h.run_until_idle()
+        assert failed == []
+        h.advance(seconds=60)
+    (given,) = failed
+    stored = job.refresh()
+    assert (given.id, given.name, given.data) == (job.id, "export", {"how": "raises"})
+    assert (given.state, given.custom_id, given.attempts_made) == ("failed", "mine", 2)
+    assert "no space" in given.error
+    assert given.to_dict() == stored.to_dict()
+    counts = h.queue("q").counts()
+    assert (counts.completed, counts.failed, counts.prioritized) == (1, 1, 0)
+
+
+def test_failures_without_a_worker_are_reported_when_one_starts(h, tasks, export, failed):
+    cancelled = export.delay()
+    h.manager.cancel(cancelled)
+    export.delay().discard()
+    export.using(ttl=5).delay()
+    h.advance(seconds=10)
+    export.using(depends_on=[cancelled]).delay()
+    with tasks.workers():
+        h.run_until_idle()
+    assert reasons(failed) == ["cancelled", "discarded", "ttl_expired", "dependency_failed"]
+
+
+def test_a_timeout_and_a_lost_worker_are_reported(h, tasks, export, failed):
+    with tasks.workers(concurrency=3):
+        export.using(timeout=5).delay("hangs")
+        lost = export.delay("hangs")
+        h.advance(seconds=6)
+        h.expire_lock(lost)
+        h.run_until_idle()
+    assert reasons(failed) == ["timeout", "stalled"]
+
+
+def test_the_jobs_of_flows_batches_and_schedules_are_reported(h, tasks, export, failed):
+    @tasks.periodic(every=60, on_failure=failed.append, tags=["night"])
+    def sweep():
+        raise OSError
+
+    parent = export.node("parent")
+    parent.children = [export.node()]
+    FlowProducer(h.manager).add(parent)
+    h.queue("q").add_bulk([export.spec()])
+    h.queue("q").add("export", tags=["bunqueue:on_failure"])
+    with tasks.workers():
+        h.advance(seconds=61)
+    assert sorted(job.name for job in failed) == ["export"] * 4 + ["sweep"]
+    assert set(failed) == {entry.job for entry in h.queue("q").dlq.entries()}
+
+
+def test_other_tags_do_not_turn_the_report_off(h, tasks, export, failed):
+    export.using(tags=["mine"]).delay()
+    tasks.enqueuing(lambda spec: JobSpec(spec.name, spec.data, attempts=1))
+    export.delay()
+    with tasks.workers():
+        h.run_until_idle()
+    assert len(failed) == 2
+
+
+def test_each_failure_is_reported_although_the_dead_letter_is_gone(h, tasks, export, failed):
+    job = export.delay()
+    job.discard()
+    job.retry()
+    h.manager.cancel(job)
+    h.queue("q").dlq.purge()
+    with tasks.workers():
+        h.run_until_idle()
+    assert reasons(failed) == ["discarded", "cancelled"]
+    assert [each.data for each in failed] == [{}, {}]
+
+
+def test_a_task_that_keeps_few_dead_letters_is_reported(h, tasks, export, failed):
+    export.using(remove_on_fail=KeepJobs(count=0)).delay()
+    with tasks.workers():
+        h.run_until_idle()
+    assert (len(failed), len(h.queue("q").dlq)) == (1, 0)
+
+
+def test_the_report_goes_before_the_backlog_and_runs_inside_the_hooks(h, tasks, export):
+    runs = []
+
+    @tasks.around
+    def note(job):
+        runs.append((job.name, job.tags))
+        yield
+
+    export.using(tags=["tenant"]).delay()
+    export.delay("completes")
+    with tasks.workers(concurrency=1, prefetch=1):
+        h.run_until_idle()
+    assert [name for name, _ in runs] == ["export", "export.on_failure", "export"]
+    assert runs[1][1] == ("tenant",)
+
+
+def test_a_function_that_raises_is_retried_and_becomes_a_dead_letter(h, tasks):
+    attempts = []
+
+    async def mark(job):
+        attempts.append(current_job().attempts_made)
+        if len(attempts) <= 3:
+            raise ConnectionError(f"cannot mark {job.data['row']}")
+
+    @tasks.task(on_failure=mark)
+    def export(row):
+        raise OSError
+
+    dlq = h.queue("q").dlq
+    with tasks.workers(no_retry_on=ConnectionError):
+        export.delay(7)
+        h.advance(seconds=600)
+        assert attempts == [0, 1, 2]
+        (entry,) = dlq.entries(name="export.on_failure")
+        assert entry.job.data == {"row": 7}
+        assert "cannot mark 7" in entry.error
+        dlq.retry(entry.job)
+        h.advance(seconds=600)
+    assert (len(attempts), len(dlq)) == (4, 1)
+
+
+def test_a_task_without_the_option_adds_nothing(h, tasks, export):
+    @tasks.task
+    def plain():
+        raise OSError
+
+    job = plain.delay()
+    with tasks.workers():
+        h.run_until_idle()
+    assert (job.tags, h.added("q")) == ((), [job])
+
+
+def test_combinations_that_cannot_work_are_refused(h, tasks, export):
+    def work(): ...
+
+    def generator(job):
+        yield
+
+    def drop(spec):
+        spec.options["remove_on_fail"] = True
+
+    for wrong in ("mark", generator, lambda: None, lambda error, task_id, args: None):
+        with pytest.raises(ValidationError, match="on_failure"):
+            tasks.task(on_failure=wrong)(work)
+    with pytest.raises(ValidationError, match="on_failure"):
+        tasks.task(on_failure=print, name="n" * 256)(work)
+    tasks.enqueuing(drop)
+    for wrong in (
+        lambda: tasks.task(on_failure=print, remove_on_fail=True)(work),
+        lambda: Tasks(h.manager, remove_on_fail=True).periodic(every=5, on_failure=print)(work),
+        lambda: export.using(remove_on_fail=True),
+        export.delay,
+    ):
+        with pytest.raises(ValidationError, match="remove_on_fail"):
+            wrong()
+    tasks.task(name="export.on_failure")(work)
+    with pytest.raises(ValidationError, match="another name"):
+        tasks.workers()
