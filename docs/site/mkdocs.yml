@@ -95,6 +95,8 @@ nav:
       - huey: coming_from/huey.md
       - rq: coming_from/rq.md
       - Celery: coming_from/celery.md
+      - dramatiq: coming_from/dramatiq.md
+      - arq, SAQ, taskiq: coming_from/arq.md
       - APScheduler: coming_from/apscheduler.md
       - DBOS: coming_from/dbos.md
       - BullMQ: coming_from/bullmq.md

@@ -246,8 +246,7 @@ def test_workers_and_maintenance_tasks_are_counted() -> None:
 
 def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_path: Path) -> None:
     page = (ROOT / "docs" / "observability.md").read_text("utf-8")
-    (block,) = re.findall(r"```json\n(.*?)```", page, re.DOTALL)
-    dashboard = json.loads(block)
+    dashboard = json.loads((ROOT / "docs" / "grafana.json").read_text("utf-8"))
     clock = VirtualClock()
     config = ManagerConfig(measure_times=True)
     with QueueManager(

@@ -60,11 +60,6 @@ def back_off(manager):
     yield
 
 
-def dependency(manager):
-    manager.push("reports", name="summary", custom_id="summary", depends_on=[manager.push("pages")])
-    yield
-
-
 def dead_service(manager):
     manager.close()
     clock = clock_in_the_past(days=3)
@@ -87,7 +82,6 @@ SYMPTOMS = {
     "Jobs start slowly": rate_limit,
     "A worker is stuck": hung_handler,
     "A job waits for its retry": back_off,
-    "A job waits for other jobs": dependency,
     "A schedule does not run": dead_service,
     "Jobs have failed": dead_letter,
 }
