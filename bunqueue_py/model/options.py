@@ -34,8 +34,9 @@ MAX_TAGS = 10_000
 _CACHE_SIZE = 1024
 
 RESERVED_ID = "reserved id"
-"""A private option of `push`: the id for the new job, from `QueueManager._reserve_id`. A caller
-can so report the id of a job that it adds later. Each id may be used only once."""
+"""A private option of `push` and `push_batch`: the id for the new job, from
+`QueueManager._reserve_id`. It lets a caller report the id of a job that it adds later. Each id may
+be used only once."""
 
 
 class OtherOptions(TypedDict, total=False):
@@ -106,7 +107,9 @@ class JobSpec:
     JobSpec('welcome', {'to': 'ada@example.com'}, priority=5)
     """
 
-    __slots__ = ("data", "name", "options", "origin")
+    __slots__ = ("_id", "data", "name", "options", "origin")
+    #: This stays unset outside of hooks, so that it is not sent to the owner of a shared file.
+    _id: str
 
     def __init__(self, name: str, data: Any = None, **options: Unpack[JobOptions]) -> None:
         if options and not _KNOWN.issuperset(options):
@@ -121,6 +124,18 @@ class JobSpec:
         parts = [repr(self.name), shown(self.data)]
         parts += [f"{key}={shown(value)}" for key, value in self.options.items()]
         return f"JobSpec({', '.join(parts)})"
+
+    @property
+    def id(self) -> str | None:
+        """In a hook of `Tasks.enqueuing`: the id that the job will get, unless it turns out to be a
+        duplicate. `None` for other specs."""
+        return getattr(self, "_id", None)
+
+    def _copy(self) -> JobSpec:
+        """Returns a spec with the same name and data, whose options can be changed separately."""
+        spec = JobSpec(self.name, self.data)
+        spec.options = {k: v.copy() if type(v) is list else v for k, v in self.options.items()}
+        return spec
 
 
 # -- options that many jobs share ------------------------------------------------------------------

@@ -20,7 +20,14 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.failure_calls import name_of_failure_call
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.import_path import import_path, is_out_of_reach
-from bunqueue_py.model.options import WINDOW, JobOptions, JobSpec, check_known, merged_options
+from bunqueue_py.model.options import (
+    RESERVED_ID,
+    WINDOW,
+    JobOptions,
+    JobSpec,
+    check_known,
+    merged_options,
+)
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.tasks.functions import Definition, Parameters
 from bunqueue_py.tasks.mapping import Window
@@ -87,9 +94,13 @@ class Task(Generic[P, R, Called]):
         """The job for that call, as the hooks of `Tasks.enqueuing` leave it."""
         self._tasks._warn_in_django_test()
         spec = JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
+        if not self._tasks._enqueue_hooks:
+            return spec
+        job_id = self._tasks.manager._reserve_id()
         for hook, _ in self._tasks._enqueue_hooks:
             # A hook that appends to the tags must not change those of the task.
-            spec.options = {k: copy(v) if type(v) is list else v for k, v in spec.options.items()}
+            spec = spec._copy()
+            spec._id = job_id
             changed = hook(spec)
             if not isinstance(changed, JobSpec | None):
                 raise ValidationError(
@@ -98,6 +109,9 @@ class Task(Generic[P, R, Called]):
             spec = changed or spec
         if self._on_failure is not None:
             spec.options = with_failure_tag(spec.options)  # A hook may have replaced the tags.
+        # A hook may keep its spec and add it again, so only a copy may carry the reserved id.
+        spec = spec._copy()
+        spec.options[RESERVED_ID] = job_id
         return spec
 
     def _push(self, spec: JobSpec) -> Job[R]:
