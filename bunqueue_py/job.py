@@ -12,7 +12,14 @@ from typing_extensions import Self, TypeVar
 
 from bunqueue_py._moved import keep_former_module
 from bunqueue_py._util.durations import ms_to_datetime, optional_datetime
-from bunqueue_py.errors import BunqueueError, JobNotFoundError, JobStateError, SerializationError
+from bunqueue_py.errors import (
+    BunqueueError,
+    JobNotFoundError,
+    JobStateError,
+    ManagerClosedError,
+    ResultExpiredError,
+    SerializationError,
+)
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import undecodable_of
 from bunqueue_py.model.flow_node import FlowNode
@@ -500,7 +507,15 @@ class Job(JobSnapshot, Generic[R]):
         return self._manager.remove_unprocessed_children(self._id)
 
     def to_dict(self) -> dict[str, Any]:
-        """Returns the job's fields as a dictionary, with times as ISO 8601 text."""
+        """Returns the job's fields as a dictionary, with times as ISO 8601 text.
+
+        For a completed job, this reads the result from the storage. `return_value` is `None` if the
+        result has expired or cannot be decoded, or if the manager is closed.
+        """
+        try:
+            return_value = self.return_value
+        except (ResultExpiredError, SerializationError, ManagerClosedError):
+            return_value = None
         return {
             "id": self.id,
             "queue": self.queue,
@@ -517,6 +532,7 @@ class Job(JobSnapshot, Generic[R]):
             "max_attempts": self.max_attempts,
             "progress": self.progress,
             "progress_message": self.progress_message,
+            "return_value": return_value,
             "failed_reason": self.failed_reason,
             "error": self.error,
             "stacktrace": self.stacktrace,

@@ -572,3 +572,46 @@ def test_a_listener_survives_a_result_that_cannot_be_decoded(
         manager.run_pending()
         assert received == ["b"]
         assert "rotten" in caplog.text
+
+
+# -- the result in to_dict -------------------------------------------------------------------------
+
+
+def completed_with(manager: QueueManager, result: Any) -> Job:
+    job = manager.push("q")
+    manager.ack(manager.pull("q"), result)
+    return job.refresh()
+
+
+@pytest.mark.parametrize("result", [42, None, {"total": Decimal("1.5"), "raw": b"x"}])
+def test_to_dict_has_the_result_of_a_completed_job(manager: QueueManager, result: Any) -> None:
+    assert completed_with(manager, result).to_dict()["return_value"] == result
+    assert manager.push("q").to_dict()["return_value"] is None
+
+
+def test_to_dict_has_none_for_an_expired_result(engine: str) -> None:
+    with opened(keep_results=0) as manager:
+        fields = completed_with(manager, 42).to_dict()
+    # A file or database keeps each result as long as its job.
+    assert fields["return_value"] == (None if engine == "memory" else 42)
+
+
+class Unreadable:
+    """Can be pickled, but not unpickled."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return int, ("no number",)
+
+
+def test_to_dict_has_none_for_a_result_that_cannot_be_decoded() -> None:
+    with opened(serializer=PickleSerializer(allow_unsafe=True)) as manager:
+        job = completed_with(manager, Unreadable())
+        with pytest.raises(SerializationError):
+            job.result(timeout=0)
+        assert job.to_dict()["return_value"] is None
+
+
+def test_to_dict_works_after_the_manager_is_closed(manager: QueueManager) -> None:
+    job = completed_with(manager, 42)
+    manager.close()
+    assert job.to_dict()["state"] == "completed"
