@@ -20,16 +20,22 @@ import pytest
 
 from bunqueue_py import (
     Ack,
+    BunqueueError,
     ForkedManagerError,
     Job,
     JobFailedError,
     ManagerClosedError,
     ManagerConfig,
+    MemoryStorage,
+    PostgresStorage,
     Queue,
     QueueEvents,
     QueueManager,
+    SqliteStorage,
     ValidationError,
     Worker,
+    configure,
+    get_default_manager,
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
@@ -799,6 +805,49 @@ except BunqueueError as error:
 else:
     raise AssertionError("configured after the first use")
 """)
+
+
+@pytest.mark.parametrize(
+    "storage",
+    [
+        lambda name: name,
+        lambda name: Path(name).absolute(),
+        lambda name: SqliteStorage(name, max_lag=1),
+        lambda name: MemoryStorage() if name == "jobs.db" else name,
+    ],
+    ids=["text", "path", "SqliteStorage", "MemoryStorage"],
+)
+def test_repeating_configure_with_the_same_arguments_does_nothing(
+    storage: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    check_that_configure_can_be_repeated(storage, monkeypatch)
+
+
+@pytest.mark.slow
+def test_repeating_configure_with_an_equal_postgres_storage_does_nothing(
+    address: str, schema: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def storage(name: str) -> PostgresStorage:
+        return PostgresStorage(address, schema=schema if name == "jobs.db" else "other")
+
+    check_that_configure_can_be_repeated(storage, monkeypatch)
+
+
+def check_that_configure_can_be_repeated(storage: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bunqueue_py.client.default_manager._settings", None)
+    monkeypatch.setattr("bunqueue_py.client.default_manager._manager", None)
+    configure(storage("jobs.db"), keep_completed=5)
+    with get_default_manager() as manager:
+        configure(storage("jobs.db"), keep_completed=5)
+        assert get_default_manager() is manager
+        for name, others in [
+            ("other.db", {"keep_completed": 5}),
+            ("jobs.db", {"keep_completed": 6}),
+            ("jobs.db", {"keep_completed": 5, "share": True}),
+        ]:
+            with pytest.raises(BunqueueError, match="other settings"):
+                configure(storage(name), **others)
 
 
 @pytest.mark.parametrize("storage", [":memory:", 3, object()])
