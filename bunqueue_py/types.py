@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 from os import PathLike
 from typing import Literal, NamedTuple
+from zoneinfo import ZoneInfo
 
 from bunqueue_py._moved import keep_former_module
 
@@ -174,10 +175,15 @@ class Repeat:
 
     every: Duration | None = None
     cron: str | None = None
-    tz: str = "UTC"
+    tz: str | ZoneInfo = "UTC"
     limit: int | None = None
     start: datetime | None = None
     end: datetime | None = None
+
+    def __post_init__(self) -> None:
+        # Only the zone's name can be sent to the owner of a shared file.
+        if isinstance(self.tz, ZoneInfo) and self.tz.key:
+            object.__setattr__(self, "tz", self.tz.key)
 
     def _typed_values(self) -> tuple[object, ...]:
         # includes the types: equal settings are checked only once, and `True == 1`, but only 1 is

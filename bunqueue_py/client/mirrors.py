@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, cast
+from zoneinfo import ZoneInfo
 
 from typing_extensions import Unpack
 
@@ -288,7 +289,7 @@ class QueueMirrors:
         *,
         cron: str | None = None,
         every: Duration | None = None,
-        tz: str = "UTC",
+        tz: str | ZoneInfo = "UTC",
         limit: int | None = None,
         immediately: bool = False,
         catch_up: bool = False,

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from typing import Any, TypeVar
+from zoneinfo import ZoneInfo
 
 from bunqueue_py._util import lazy_types
 from bunqueue_py.engines.interface import Engine
@@ -66,7 +67,7 @@ class QueueSchedulers:
         *,
         cron: str | None = None,
         every: Duration | None = None,
-        tz: str = "UTC",
+        tz: str | ZoneInfo = "UTC",
         limit: int | None = None,
         immediately: bool = False,
         catch_up: bool = False,

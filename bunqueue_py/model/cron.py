@@ -53,7 +53,9 @@ _ABBREVIATIONS = {
 def zone_named(tz: Any) -> tzinfo:
     """Returns the IANA time zone of that name. Raises `ValidationError` if there is none."""
     if not isinstance(tz, str) or not 0 < len(tz) <= _MAX_NAME:
-        raise ValidationError(f"tz must be the name of a time zone, not {shown(tz)}")
+        raise ValidationError(
+            f"tz must be the name of a time zone or a ZoneInfo with a key, not {shown(tz)}"
+        )
     if tz.upper() == "UTC":
         return timezone.utc
     try:

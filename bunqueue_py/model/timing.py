@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
+from zoneinfo import ZoneInfo
 
 from bunqueue_py._moved import keep_former_module
 from bunqueue_py._util.durations import MAX_DURATION_MS, datetime_to_ms, to_ms
@@ -206,10 +207,19 @@ def timing_from(parts: Any) -> Timing:
     return Timing(None, cron, tz)
 
 
-def checked_timing(every: Duration | None, cron: str | None, tz: str, what: str = "") -> Timing:
+def checked_timing(
+    every: Duration | None, cron: str | None, tz: str | ZoneInfo, what: str = ""
+) -> Timing:
     """Checks the arguments of a timing. `what` precedes the names of options in errors."""
     if (every is None) == (cron is None):
         raise ValidationError(f"{what}give either every or cron")
+    if isinstance(tz, ZoneInfo):
+        if not tz.key:
+            raise ValidationError(
+                f"{what}tz is stored by name, and this ZoneInfo has no key: give a name such as "
+                "'Europe/Rome'"
+            )
+        tz = tz.key
     if every is not None:
         if str(tz).upper() != "UTC":
             raise ValidationError(f"{what}tz is for cron: every follows elapsed time in any zone")

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import struct
 import sys
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
+from io import BytesIO
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -23,6 +26,7 @@ from bunqueue_py import (
     Repeat,
     Scheduler,
     SerializationError,
+    Tasks,
     ValidationError,
 )
 from bunqueue_py.testing import Harness, VirtualClock
@@ -799,3 +803,36 @@ def test_health_has_the_lateness_of_the_latest_scheduled_job() -> None:
         manager.run_pending()
         (line,) = [task for task in manager.health().tasks if task.name == "schedules"]
         assert line.lateness == 2.0
+
+
+# -- a ZoneInfo as tz ------------------------------------------------------------------------------
+
+
+def test_tz_takes_a_zoneinfo_wherever_it_takes_a_name() -> None:
+    nightly: dict[str, Any] = {"cron": "0 4 * * *", "tz": ZoneInfo("Europe/Rome")}
+    with Harness(start=START) as h:
+        queue = h.queue("q")
+        tasks = Tasks(h.manager, queue="q")
+
+        @tasks.periodic(name="periodic", **nightly)
+        def report() -> None: ...
+
+        queue.schedulers.upsert("of the queue", **nightly)
+        h.manager.schedulers.upsert("q", "of the manager", **nightly)
+        with tasks.workers():
+            queue.add("periodic", repeat=Repeat(**nightly))
+            h.run_until_idle()
+        stored = [(each.tz, each.next_run_at) for each in queue.schedulers.list()]
+        assert stored == [("Europe/Rome", at(hours=3))] * 3
+        assert [job.run_at for job in queue.get_jobs(["delayed"])] == [at(hours=3)]
+
+
+def test_a_zoneinfo_without_a_key_is_refused(manager: QueueManager) -> None:
+    # This is the smallest zone file: one offset, and no transitions.
+    content = struct.pack(">4s16x6llbb4s", b"TZif", 0, 0, 0, 0, 1, 4, 3600, 0, 0, b"CET")
+    nameless = ZoneInfo.from_file(BytesIO(content))
+    queue = Queue("q", manager)
+    with pytest.raises(ValidationError, match=r"ZoneInfo has no key"):
+        queue.schedulers.upsert("s", cron="0 4 * * *", tz=nameless)
+    with pytest.raises(ValidationError, match=r"ZoneInfo .* key"):
+        queue.add("n", repeat=Repeat(cron="0 4 * * *", tz=nameless))
