@@ -236,7 +236,7 @@ class RateLimited(BunqueueError):
 
 class JobInterrupted(BunqueueError):
     """Raised by `job.cancelled.raise_if_set()`. `reason` is `cancelled`, `timeout`, `lock_lost` or
-    `closing`. A handler should not catch it: what happens to the job is already decided. With
+    `closing`. Catching it changes nothing: what happens to the job is already decided. With
     `closing`, the job is requeued, and the run does not count as an attempt."""
 
     def __init__(self, reason: str) -> None:

@@ -340,6 +340,11 @@ class Job(JobSnapshot, Generic[R]):
         return self._cancelled
 
     @property
+    def _was_interrupted(self) -> bool:
+        """Whether `cancelled.raise_if_set()` has raised for a shutdown in this run."""
+        return hasattr(self, "_cancelled") and bool(self._cancelled._interruptions)
+
+    @property
     def now(self) -> datetime:
         """The current time of the manager's clock, which a test can set."""
         return self._manager.now

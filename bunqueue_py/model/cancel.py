@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from contextvars import Context, copy_context
 
 from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py._util.sync import LEAF, make_lock
@@ -33,7 +34,7 @@ class Cancellation:
     """
 
     # `set` is called under the shard's lock, so `_lock` is a leaf: no other lock is taken under it.
-    __slots__ = ("_wakeups", "_call", "_clock", "_lock", "_reason")
+    __slots__ = ("_wakeups", "_call", "_clock", "_interruptions", "_lock", "_reason")
 
     def __init__(self, clock: Clock, reason: str | None = None) -> None:
         self._clock = clock
@@ -41,6 +42,9 @@ class Cancellation:
         self._wakeups: list[threading.Lock] = []
         self._reason = reason
         self._call: Callable[[str], object] | None = None
+        #: the context of each call of `raise_if_set` that has raised for a shutdown. The handler
+        #: may swallow the exception, so workers and steps look here before they store a result
+        self._interruptions: list[Context] = []
 
     def __repr__(self) -> str:
         return f"<Cancellation: {self._reason or 'not set'}>"
@@ -78,9 +82,14 @@ class Cancellation:
         return self._reason is not None
 
     def raise_if_set(self) -> None:
-        """Raises `JobInterrupted` if the handler should stop."""
-        if self._reason is not None:
-            raise JobInterrupted(self._reason)
+        """Raises `JobInterrupted` if the handler should stop. During a shutdown, the job is then
+        requeued even if the handler catches the exception. To finish early, test `is_set`."""
+        reason = self._reason
+        if reason is None:
+            return
+        if reason == CLOSING:
+            self._interruptions.append(copy_context())
+        raise JobInterrupted(reason)
 
     def set(self, reason: str) -> None:
         """Sets the event. The first reason stays, except that any other reason replaces

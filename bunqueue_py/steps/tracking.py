@@ -54,11 +54,12 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 from bunqueue_py.job import Job, RunManager, current_job
-from bunqueue_py.model.cancel import LOCK_LOST
+from bunqueue_py.model.cancel import CLOSING, LOCK_LOST
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded, describe, members_of
 from bunqueue_py.model.hints import classes_of_callable
+from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import (
     IN_BATCH,
     MAX_STEPS,
@@ -414,6 +415,14 @@ class StepCall:
             assert self.run.ending is not None
             self.end_run(self.run.ending)
 
+    def check_not_interrupted(self) -> None:
+        """Ends the run if `raise_if_set` has raised in this step's function, which may then have
+        done only part of its work. Steps in other asyncio tasks still store their results."""
+        for context in self.job.cancelled._interruptions:
+            # A thread that the handler has started has an empty context, and may serve any step.
+            if CURRENT_JOB not in context or self in context.get(_ENCLOSING, ()):
+                self.end_run(JobInterrupted(CLOSING))
+
     def save(self, status: StepStatus, value: bytes | None) -> None:
         self.check_not_aborted()
         try:
@@ -496,6 +505,10 @@ class _InFunction:
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         _ENCLOSING.set(self._call._enclosing)
+        # These outcomes would be stored. Other exceptions pass unchanged.
+        if error is None or issubclass(type(error), UnrecoverableError):
+            self._call.check_not_interrupted()
         members = [] if error is None else members_of(error)
         if members and all(issubclass(type(member), UnrecoverableError) for member in members):
+            self._call.check_not_interrupted()
             raise UnrecoverableError(str(members[0])) from error

@@ -89,6 +89,7 @@ from bunqueue_py.workers.outcomes import (
     finishing_steps,
     outcome_of,
     outcomes_of_batch,
+    with_interruptions,
 )
 from bunqueue_py.workers.process_groups import exit_as_orphan, own_process_group
 from bunqueue_py.workers.remote_errors import pack_error, unpack_error
@@ -487,9 +488,10 @@ class HandlerProcess:
             result = context.run(self._result, argument)
             outcomes = self._outcomes(result, len(jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the process
-            outcomes = [RunError(error)]
+            outcomes = [RunError(error)] * len(jobs)
         if (note := jobs[0]._steps) is not None and note.ending is not None:
             outcomes = [RunError(note.ending)]
+        outcomes = _without_repeated_error(with_interruptions(jobs, outcomes))
         for job in jobs:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
@@ -513,12 +515,9 @@ class HandlerProcess:
         return result
 
     def _outcomes(self, result: Any, size: int) -> list[RunOutcome]:
-        """The outcome of each run. An error that a whole batch shares is listed only once."""
         if not self._takes_batches:
             return [outcome_of(result, self.encode)]
-        outcomes = outcomes_of_batch(result, size, self.encode)
-        first = outcomes[0]  # if the batch failed as a whole, all outcomes are one object
-        return [first] if isinstance(first, RunError) and first is outcomes[-1] else outcomes
+        return outcomes_of_batch(result, size, self.encode)
 
     def encode(self, value: Any, what: str = "the result") -> bytes:
         """Encodes data or a result. Raises an error if it is larger than `max_data_bytes`."""
@@ -528,6 +527,12 @@ class HandlerProcess:
         if len(data) > self._max_bytes:
             raise too_large_error(what, len(data), self._max_bytes)
         return data
+
+
+def _without_repeated_error(outcomes: list[RunOutcome]) -> list[RunOutcome]:
+    """Lists an error only once if a whole batch shares it."""
+    first = outcomes[0]  # if the batch failed as a whole, all outcomes are one object
+    return [first] if isinstance(first, RunError) and first is outcomes[-1] else outcomes
 
 
 def _cancel_coroutine(run: ChildRun) -> None:

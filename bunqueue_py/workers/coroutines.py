@@ -45,6 +45,7 @@ from bunqueue_py.workers.outcomes import (
     finishing_steps,
     outcome_of,
     outcomes_of_batch,
+    with_interruptions,
 )
 
 MAX_CLAIM = 256
@@ -556,8 +557,7 @@ class AsyncExecutor(Executor):
         if issubclass(type(error), asyncio.CancelledError) and await self._is_closing(call):
             self._release_all(call)
             return
-        for job in call.unfinished.copy().values():
-            await self._fail(call, job, error)
+        await self._finish_all(call, [RunError(error)] * len(call.jobs))
 
     async def _is_closing(self, call: HandlerCall) -> bool:
         """Whether the call was cancelled because the worker or its event loop shuts down."""
@@ -572,9 +572,14 @@ class AsyncExecutor(Executor):
     async def _returned(self, call: HandlerCall, result: Any) -> None:
         encode = self._engine.encode
         if self._batch is None:
-            await self._finish(call, call.jobs[0], outcome_of(result, encode))
-            return
-        outcomes = outcomes_of_batch(result, len(call.jobs), encode)
+            outcomes = [outcome_of(result, encode)]
+        else:
+            outcomes = outcomes_of_batch(result, len(call.jobs), encode)
+        await self._finish_all(call, outcomes)
+
+    async def _finish_all(self, call: HandlerCall, outcomes: list[RunOutcome]) -> None:
+        if self.stopping:
+            outcomes = with_interruptions(call.jobs, outcomes)
         for job, outcome in zip(call.jobs, outcomes, strict=True):
             await self._finish(call, job, outcome)
 

@@ -423,6 +423,9 @@ class Executor:
             error = job._steps.ending
         if not work_done and self._postpone(job, _postponing_member(error)):
             return
+        if job._was_interrupted:
+            self._release_run(job)
+            return
         if (delay_ms := self.delay_of_unknown(job)) is not None:
             self._release_run(job, delay_ms)
             return

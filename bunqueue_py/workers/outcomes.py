@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from inspect import iscoroutine
 from typing import Any, NamedTuple
 
-from bunqueue_py.errors import RunEnded, ValidationError
+from bunqueue_py.errors import DelayJob, JobInterrupted, RateLimited, RunEnded, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.rows import current_snapshot
 from bunqueue_py.model.steps import HANDLER_TASK
 
@@ -52,6 +54,30 @@ def outcomes_of_batch(results: Any, size: int, encode: Callable[[Any], bytes]) -
         RunError(result) if issubclass(type(result), BaseException) else outcome_of(result, encode)
         for result in results
     ]
+
+
+def with_interruptions(jobs: Sequence[Job], outcomes: list[RunOutcome]) -> list[RunOutcome]:
+    """Returns the outcomes of one call of a handler, corrected for a shutdown that has interrupted
+    the call. The handler may have swallowed `JobInterrupted`, and left its work half done.
+
+    An interruption concerns a whole batch, whichever job's flag has raised. But a batch handler
+    that returns `JobInterrupted` for some jobs has said that it has finished the others.
+    """
+    if not any(job._was_interrupted for job in jobs):
+        return outcomes
+    names_unfinished = any(_has_error(outcome, JobInterrupted) for outcome in outcomes)
+    corrected: list[RunOutcome] = []
+    for job, outcome in zip(jobs, outcomes, strict=True):
+        is_finished = names_unfinished and not job._was_interrupted
+        if is_finished or _has_error(outcome, DelayJob, RateLimited):
+            corrected.append(outcome)
+        else:
+            corrected.append(RunError(JobInterrupted(CLOSING)))
+    return corrected
+
+
+def _has_error(outcome: RunOutcome, *classes: type[BaseException]) -> bool:
+    return isinstance(outcome, RunError) and issubclass(type(outcome.error), classes)
 
 
 def _coroutine_error(result: Any) -> TypeError | None:

@@ -17,12 +17,14 @@ from bunqueue_py.engines.rules.lost_jobs import ISOLATE_AFTER
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
+    JobInterrupted,
     LockError,
     ManagerClosedError,
     RateLimited,
     StorageError,
 )
 from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
@@ -42,7 +44,13 @@ from bunqueue_py.workers.executor import (
 )
 from bunqueue_py.workers.isolation import POLL_S
 from bunqueue_py.workers.options import BatchSettings
-from bunqueue_py.workers.outcomes import RunError, RunOutcome, outcome_of, outcomes_of_batch
+from bunqueue_py.workers.outcomes import (
+    RunError,
+    RunOutcome,
+    outcome_of,
+    outcomes_of_batch,
+    with_interruptions,
+)
 
 LET_OTHERS_RUN_MS = 1
 AUTO_PREFETCH = 256
@@ -557,6 +565,8 @@ class ThreadExecutor(Executor):
             result = context.run(self._handler, job)
             if job._steps is not None:
                 job._steps.raise_ending()
+            if self.stopping and job._was_interrupted:
+                raise JobInterrupted(CLOSING)
         except BaseException as error:  # also SystemExit: it fails the job, not the worker
             self._handler_failed(job, error)
         else:
@@ -813,7 +823,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         """Reports the outcomes, except for runs that have ended already, as by a timeout."""
         unfinished = self._unfinished[slot]
         completed: list[Finished] = []
-        for job, outcome in zip(jobs, outcomes, strict=True):
+        for job, outcome in zip(jobs, with_interruptions(jobs, outcomes), strict=True):
             if unfinished.pop(str(job.token), None) is None:
                 continue
             if isinstance(outcome, RunError):

@@ -21,6 +21,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.support.processes import SIGKILL
+from tests.support.waiting import TIMEOUT
 
 
 class Peculiar(Exception):
@@ -356,3 +357,35 @@ def raise_from(job: Job) -> None:
 
 async def raise_from_later(job: Job) -> None:
     raise_from(job)
+
+
+def react_to_shutdown(job: Job) -> str:
+    """Waits for the shutdown, and reacts to it as the job's name says."""
+    job.update_progress(100)
+    job.cancelled.wait(TIMEOUT)
+    if job.name == "finishes early":
+        return "early"
+    try:
+        job.cancelled.raise_if_set()
+    except Exception as error:
+        if job.name == "raises":
+            raise UnrecoverableError("the import has failed") from error
+        if job.name == "delays":
+            raise DelayJob(3600) from error
+    return "half done"
+
+
+async def react_to_shutdown_later(job: Job) -> str:
+    return await asyncio.to_thread(react_to_shutdown, job)
+
+
+def react_in_batch(jobs: list[Job]) -> list[Any]:
+    """Only the flag of the second job raises."""
+    result = react_to_shutdown(jobs[1])
+    if jobs[1].name == "names the unfinished":
+        return ["done", result, JobInterrupted("closing")]
+    return [result] * len(jobs)
+
+
+async def react_in_batch_later(jobs: list[Job]) -> list[Any]:
+    return await asyncio.to_thread(react_in_batch, jobs)
