@@ -125,7 +125,7 @@ def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
     ids=lambda c: c[0],
 )
 def test_the_examples_of_the_manual_pass_the_type_checkers(checker, tmp_path):
-    for module in (checker[0], "fastapi", "flask", "sqlalchemy"):
+    for module in (checker[0], "fastapi", "flask", "sqlalchemy", "tzlocal"):
         pytest.importorskip(module)
     # these have several programs, fragments, or errors on purpose
     mixed = {"desktop", "errors", "deployment", "quickstart", "transactions"}
@@ -133,7 +133,9 @@ def test_the_examples_of_the_manual_pass_the_type_checkers(checker, tmp_path):
     for page in [*pages, "with/fastapi", "with/flask"]:
         blocks = blocks_of((ROOT / "docs" / f"{page}.md").read_text("utf-8"))
         code = [b.code for b in blocks if b.language == "python" and "# test_" not in b.code]
-        (tmp_path / f"page_{Path(page).name}.py").write_text("\n".join(code), "utf-8")
+        # The blocks of a page become one module, so they need not import each other.
+        program = re.sub(r"^from shop import .*", "", "\n".join(code), flags=re.M)
+        (tmp_path / f"page_{Path(page).name}.py").write_text(program, "utf-8")
     said = subprocess.run(
         [sys.executable, "-m", *checker, *tmp_path.glob("*.py")],
         cwd=ROOT,

@@ -1,10 +1,12 @@
-"""The programs of docs/desktop.md: a window, a notebook, and a build with PyInstaller."""
+"""The programs of docs/desktop.md: a window, a Streamlit script, a notebook, and a build with
+PyInstaller. Also a schedule in the time zone of the user's machine."""
 
 import os
 import re
 import subprocess
 import sys
 from importlib.metadata import version
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -48,7 +50,7 @@ main(app, window)
 @needs("PySide6", "platformdirs")
 def test_a_job_interrupted_by_closing_the_window_finishes_at_the_next_start(tmp_path):
     # the first run is so long that the window closes during it on any machine
-    endless = PROGRAMS["work.py"].replace("wait(0.05)", "wait(600)")
+    endless = PROGRAMS["work.py"].replace("wait(0.05)", "wait(0 if done == 1 else 600)")
     (tmp_path / "work.py").write_text(endless)
     (tmp_path / "window.py").write_text(PROGRAMS["window.py"])
     assert "Exported" not in python(tmp_path, "-c", USER, "%", "click")
@@ -56,7 +58,51 @@ def test_a_job_interrupted_by_closing_the_window_finishes_at_the_next_start(tmp_
         (job,) = view.get_jobs("default")
         assert (job.state, job.attempts_made) == ("waiting", 0)
     (tmp_path / "work.py").write_text(PROGRAMS["work.py"])
-    assert python(tmp_path, "-c", USER, "Exported").splitlines()[-1] == "Exported 20 photos"
+    shown = python(tmp_path, "-c", USER, "Exported").splitlines()
+    assert shown[-2:] == ["100 %", "Exported 20 photos"]
+
+
+STREAMLIT = """
+import pathlib, runpy, sys, types, platformdirs
+platformdirs.user_data_path = lambda *_, **__: pathlib.Path.cwd()
+
+# Like Streamlit, this keeps a resource by its function's name, since each run defines it again.
+resources = {}
+
+def cache_resource(make):
+    def cached():
+        if make.__name__ not in resources:
+            resources[make.__name__] = make()
+        return resources[make.__name__]
+    return cached
+
+sys.modules["streamlit"] = types.SimpleNamespace(
+    cache_resource=cache_resource, button=lambda label: True, write=print
+)
+for click in range(3):
+    tasks = runpy.run_path("page.py", run_name="__main__")["tasks"]
+print(len(tasks.manager.workers.list()))
+"""
+
+
+@needs("platformdirs")
+def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(tmp_path):
+    (tmp_path / "work.py").write_text(PROGRAMS["work.py"].replace("wait(0.05)", "wait(0)"))
+    (tmp_path / "page.py").write_text(PROGRAMS["page.py"])
+    assert python(tmp_path, "-c", STREAMLIT).splitlines() == [*["Exported 20 photos"] * 3, "1"]
+
+
+@needs("tzlocal")
+def test_a_schedule_runs_in_the_time_zone_of_the_machine(tmp_path, monkeypatch):
+    blocks = blocks_of((ROOT / "docs" / "schedules.md").read_text(encoding="utf-8"))
+    (recipe,) = [block.code for block in blocks if "tzlocal" in block.code]
+    program = f"from bunqueue_py import Tasks\ntasks = Tasks('jobs.db')\n{recipe}\n"
+    monkeypatch.setenv("TZ", "Asia/Tokyo")
+    python(tmp_path, "-c", program + "tasks.workers().start().close()")
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        scheduler = manager.schedulers.get("default", "code:clean_up")
+    assert scheduler.tz == "Asia/Tokyo"
+    assert scheduler.next_run_at.astimezone(ZoneInfo("Asia/Tokyo")).hour == 4
 
 
 NOTEBOOK = """

@@ -3,6 +3,7 @@
 import http.client
 import json
 import re
+import shutil
 import socket
 from contextlib import closing
 from itertools import pairwise
@@ -48,14 +49,23 @@ def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv("FLASK_SECRET_KEY", login.secret_key)
     session = login.session_interface.get_signing_serializer(login).dumps({"is_admin": True})
     write_page(manual, "flask", tmp_path)
+    module = "wsgi" if (tmp_path / "wsgi.py").exists() else "shop"  # Older pages have no factory.
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
-        serve(tmp_path, "bunqueue_py", "run", "shop:tasks", "--concurrency", "4") as workers,
+        serve(tmp_path, "bunqueue_py", "run", f"{module}:tasks", "--concurrency", "4") as workers,
     ):
         workers.read_until("runs until SIGTERM")
-        command = f"gunicorn --workers 2 shop:app --bind fd://{listener.fileno()}"
+        command = f"gunicorn --workers 2 {module}:app --bind fd://{listener.fileno()}"
         with serve(tmp_path, *command.split(), listener=listener):
             check_shop(listener.getsockname()[1], f"session={session}")
+
+
+@needs("flask")
+def test_each_test_of_the_flask_application_calls_the_factory_and_opens_no_file(tmp_path):
+    write_page(ROOT / "docs", "flask", tmp_path)
+    shutil.copy(tmp_path / "test_shop.py", tmp_path / "test_again.py")
+    assert "2 passed" in python(tmp_path, "-m", "pytest", "-q", "--basetemp=temporary")
+    assert list(tmp_path.rglob("*.db")) == []
 
 
 @pytest.mark.posix
