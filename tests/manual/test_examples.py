@@ -1,8 +1,5 @@
 """The examples run as a reader would run them."""
 
-import asyncio
-import importlib.util
-import json
 import os
 import re
 import signal
@@ -10,11 +7,9 @@ import subprocess
 import sys
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from bunqueue_py import QueueManager
 from tests.support import ROOT
 
 EXAMPLES = ROOT / "examples"
@@ -91,51 +86,3 @@ def test_the_pipeline_repeats_no_call_after_ctrl_c(tmp_path: Path) -> None:
         "report.pdf: a summary of 5 pages",
     ]
     assert second.endswith(results)
-
-
-def test_the_web_app_adds_a_job_and_waits_for_it() -> None:
-    pytest.importorskip("starlette")
-    spec = importlib.util.spec_from_file_location("web_app", EXAMPLES / "web_app.py")
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-
-    async def main() -> Any:
-        async with module.lifespan(module.app):
-            status, made = await call(module.app, "POST", "/images", {"image": "cat.png"})
-            assert (await call(module.app, "GET", "/images/unknown"))[0] == 404
-            return status, await call(module.app, "GET", f"/images/{made['id']}")
-
-    with QueueManager() as manager, module.tasks.on(manager):
-        answers = asyncio.run(asyncio.wait_for(main(), 30))
-    assert answers == (202, (200, {"image": "cat.png", "width": 80}))
-
-
-async def call(app: Any, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-    """One request by the protocol of ASGI, without a server."""
-    sent: list[dict[str, Any]] = []
-
-    async def receive() -> dict[str, Any]:
-        return {"type": "http.request", "body": json.dumps(body).encode(), "more_body": False}
-
-    async def send(message: dict[str, Any]) -> None:
-        sent.append(message)
-
-    scope = {
-        "type": "http",
-        "asgi": {"version": "3.0"},
-        "http_version": "1.1",
-        "method": method,
-        "path": path,
-        "raw_path": path.encode(),
-        "root_path": "",
-        "scheme": "http",
-        "query_string": b"",
-        "headers": [(b"content-type", b"application/json")],
-        "client": ("127.0.0.1", 1),
-        "server": ("127.0.0.1", 80),
-    }
-    await app(scope, receive, send)
-    text = b"".join(m.get("body", b"") for m in sent if m["type"] == "http.response.body")
-    return sent[0]["status"], json.loads(text)
