@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import (
+    Deduplication,
     ManagerConfig,
     Queue,
     QueueManager,
@@ -26,6 +27,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.engines.memory.ops.locking import log_changes
+from bunqueue_py.engines.memory.ops.marks import mark
 from bunqueue_py.storage.sqlite import journal, unflushed, writer
 from bunqueue_py.storage.sqlite.journal_records import packed, records_in
 from tests.support.faulty_disk import Disk, on_disk
@@ -70,10 +72,18 @@ def journal_problems(manager: QueueManager) -> str:
     return "\n".join(text for text in manager.health().problems if "the journal" in text)
 
 
-def salt_of(path: Path) -> int:
+def position_row(path: Path) -> list[int]:
     with closing(sqlite3.connect(path)) as connection:
         (body,) = connection.execute("SELECT body FROM rest WHERE kind = 'journal'").fetchone()
-    return int(json.loads(body)[2])
+    return list(json.loads(body))
+
+
+def salt_of(path: Path) -> int:
+    return position_row(path)[2]
+
+
+def bodies_in(path: Path) -> list[bytes]:
+    return [record.body for record in records_in(journal_of(path).read_bytes(), salt_of(path))]
 
 
 def refuse_mapping(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,6 +124,55 @@ def test_random_calls_survive_while_the_halves_are_reused(
                 expected.remove(job_id := rng.choice(sorted(expected)))
                 manager.remove(job_id)
             assert {row[0] for row in rows_after_kill(path)["jobs"]} == expected
+
+
+@pytest.mark.parametrize("result", [None, "", "short", "long" * 2000], ids=lambda r: str(r)[:5])
+@pytest.mark.parametrize(
+    "options",
+    [
+        {},
+        {"data": "long" * 2000},
+        {"data": "\0\n", "name": "\u00e9", "custom_id": '\u00e9"', "priority": 7},
+        {"deduplication": Deduplication("key"), "tags": ("tag",), "timeout": 60},
+    ],
+    ids=["plain", "long payload", "odd text", "options"],
+)
+def test_the_record_of_one_job_gives_the_row_that_a_commit_writes(
+    path: Path, options: dict[str, Any], result: str | None
+) -> None:
+    with never_committing(path) as manager:
+
+        def assert_logged(*, in_binary: bool) -> None:
+            assert bodies_in(path)[-1].startswith(b"\0") == in_binary
+            after_kill = rows_after_kill(path)
+            manager.flush()
+            assert after_kill == rows_after_kill(path)
+
+        manager.push("q", **options)
+        # A long payload or result is a second row.
+        assert_logged(in_binary=len(options.get("data", "")) < 4096)
+        job = manager.pull("q")
+        assert_logged(in_binary=True)
+        manager.ack(job, result)
+        assert_logged(in_binary=len(result or "") < 4096)
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_a_later_record_of_a_completed_job_keeps_its_result(path: Path, is_committed: bool) -> None:
+    with never_committing(path) as manager:
+        job = manager.push("q")
+        manager.ack(manager.pull("q"), "kept")
+        if is_committed:
+            manager.flush()
+        record = manager._state.index[job.id]
+        with record.queue.lock:
+            mark(record.queue, record)
+        assert log_changes(manager._state)
+        assert bodies_in(path)[-1].startswith(b"\0")
+        copy = copy_as_killed(path, path.with_name("killed.db"))
+    for file in (path, copy):
+        with QueueManager(file) as manager:
+            assert manager.get_result(job.id) == "kept"
 
 
 def test_the_reports_of_a_worker_survive(path: Path) -> None:
@@ -180,7 +239,7 @@ def test_a_batch_that_is_too_large_waits_for_its_commit(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("call", ["add", "remove", "durable add"])
+@pytest.mark.parametrize("call", ["add", "pull", "ack", "remove", "durable add"])
 def test_ctrl_c_at_any_line_loses_no_later_call(path: Path, small: None, call: str) -> None:
     files = (
         "storage/sqlite/journal",
@@ -191,9 +250,14 @@ def test_ctrl_c_at_any_line_loses_no_later_call(path: Path, small: None, call: s
     with never_committing(path) as manager:
         for line in count(1):
             victim = manager.push("q")
+            pulled = manager.pull("q") if call == "ack" else None
             with Trap(line, KeyboardInterrupt, swept) as trap, suppress(KeyboardInterrupt):
                 if call == "remove":
                     manager.remove(victim)
+                elif call == "pull":
+                    manager.pull("q")
+                elif pulled is not None:
+                    manager.ack(pulled, "result")
                 else:
                     manager.push("q", durable=call == "durable add")
             manager.push("other")
@@ -413,6 +477,23 @@ def test_the_journal_is_not_applied_to_an_earlier_copy_of_the_database(path: Pat
     assert len(stale_files(copy)) == 1
 
 
+def test_a_release_without_binary_records_refuses_the_journal(killed: Path) -> None:
+    # Such a release passes the first number of the row to `check_version`.
+    with pytest.raises(StorageError, match="with the release that wrote them"):
+        unflushed.check_version(str(journal_of(killed)), position_row(killed)[0])
+
+
+def test_the_journal_of_a_newer_release_is_refused_and_kept(killed: Path) -> None:
+    version, *others = position_row(killed)
+    before = journal_of(killed).read_bytes()
+    with closing(sqlite3.connect(killed)) as connection, connection:
+        body = json.dumps([version + 1, *others])
+        connection.execute("UPDATE rest SET body = ? WHERE kind = 'journal'", (body,))
+    with pytest.raises(StorageError, match="with the release that wrote them"):
+        QueueManager(killed)
+    assert journal_of(killed).read_bytes() == before
+
+
 def test_a_record_that_cannot_be_applied_refuses_the_opening(killed: Path) -> None:
     file = journal_of(killed)
     good = file.read_bytes()
@@ -446,7 +527,7 @@ def test_a_damaged_body_with_a_correct_checksum_is_applied_or_refused(
     killed: Path, seed: int
 ) -> None:
     rng, salt, refused = random.Random(seed), salt_of(killed), 0
-    bodies = [record.body for record in records_in(journal_of(killed).read_bytes(), salt)]
+    bodies = [*bodies_in(killed)[:1], b'[["job","a"],["payload","a",null]]\n[2]\nxy']
     for _ in range(40):
         journal_of(killed).write_bytes(packed(1, 0, damaged(rng.choice(bodies), rng), salt))
         with closing(sqlite3.connect(killed)) as connection:
