@@ -122,7 +122,7 @@ def extras_text(extras: ExtrasRow) -> str:
 
 
 # Cached for messages: a process sends thousands a second, with the same few options.
-_options_text = lru_cache(1024)(options_text)
+cached_options_text = lru_cache(1024)(options_text)
 
 
 def row_parts(row: JobRow) -> list[Any]:
@@ -130,7 +130,7 @@ def row_parts(row: JobRow) -> list[Any]:
     extras = row[EXTRAS]
     return [
         *row[:OPTIONS],
-        _options_text(row[OPTIONS]),
+        cached_options_text(row[OPTIONS]),
         row[CUSTOM_ID],
         row[DEDUP],
         None if extras is None else extras_parts(extras, every_edge=True),
@@ -158,7 +158,7 @@ def read_options(text: str, max_timeline: int) -> Options:
     return Options(**values, max_timeline=max_timeline, unknown=stored or None)
 
 
-_read_options = lru_cache(1024)(read_options)
+cached_options = lru_cache(1024)(read_options)
 
 
 def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20) -> JobRow:
@@ -166,7 +166,7 @@ def row_from_parts(parts: list[Any], data: bytes | None, max_timeline: int = 20)
     *head, options, custom_id, dedup, extras, result_size = parts
     return (  # type: ignore[return-value]
         *head,
-        _read_options(options, max_timeline),
+        cached_options(options, max_timeline),
         custom_id,
         None if dedup is None else read_dedup(dedup),
         None if extras is None else read_extras(extras),

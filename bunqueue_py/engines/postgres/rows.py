@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
 from typing import Any
 
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.job import Job
-from bunqueue_py.model.codec import read_dedup, read_extras, read_options
+from bunqueue_py.model.codec import cached_options, read_dedup, read_extras
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import (
     ACTIVE,
@@ -24,8 +23,6 @@ from bunqueue_py.model.rows import DATA, record_from
 from bunqueue_py.types import FailureReason, JobState
 
 _CODES = {"waiting-children": BLOCKED, "active": ACTIVE, "completed": COMPLETED, "failed": FAILED}
-
-options_from = lru_cache(1024)(read_options)
 
 
 def jobs_from(
@@ -43,7 +40,7 @@ def jobs_from(
                 0,
                 _CODES.get(state_name, PENDING),
                 *middle,
-                options_from(options, context.config.max_timeline),
+                cached_options(options, context.config.max_timeline),
                 custom_id,
                 None if dedup is None else read_dedup(dedup),
                 read_extras(extras) if extras else None,

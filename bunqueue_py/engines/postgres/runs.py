@@ -15,7 +15,7 @@ from cachetools import LRUCache
 from bunqueue_py.engines.postgres.connection import POLL_S, Rows
 from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, Unit, Units
 from bunqueue_py.engines.postgres.query import get_job
-from bunqueue_py.engines.postgres.rows import jobs_from, options_from, record_of
+from bunqueue_py.engines.postgres.rows import jobs_from, record_of
 from bunqueue_py.engines.rules.errors import (
     cancel_text,
     looked_up_error,
@@ -28,6 +28,7 @@ from bunqueue_py.engines.values import APPLIED, NOT_ISSUED, FailResult
 from bunqueue_py.errors import BunqueueError, StorageError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.codec import cached_options
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.failure import Failure, undecodable_of
 from bunqueue_py.model.figures import Distribution
@@ -366,7 +367,7 @@ def fail(
     )
     if wait_ms is None:
         wait_ms = back_off(engine, run[0], run[1], error) if run and run[2] else 0
-    stored_stack = trimmed(stack, options_from(run[1], 1).stack_trace_limit) if run else ()
+    stored_stack = trimmed(stack, cached_options(run[1], 1).stack_trace_limit) if run else ()
     reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
     if undecodable_of(error) == job_id:
         reason = FailureReason.UNDECODABLE
@@ -392,7 +393,7 @@ def back_off(
 ) -> int:
     """The back-off after the current run of a job with those stored options. `attempts_made`
     is without the forgiven ones."""
-    options, attempt = options_from(stored, 1), attempts_made + 1
+    options, attempt = cached_options(stored, 1), attempts_made + 1
     if attempt >= options.attempts:
         return 0
     return options.backoff.wait_ms(attempt, error, engine.context.ids.random)

@@ -17,7 +17,7 @@ from bunqueue_py.engines.runtime.worker_registry import WorkerRegistry
 from bunqueue_py.errors import SerializationError
 from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.options import OptionsCache, PerJobOptions
-from bunqueue_py.serializers import bounded_dumps, too_large_error
+from bunqueue_py.serializers import Serializer, bounded_dumps, too_large_error
 
 
 class _WeaklyReferable:
@@ -112,15 +112,15 @@ def encode(
     """Encodes the value. Refuses more than `max_data_bytes`, or than `bound` if that is less."""
     encoded = context.dumps(data)
     if encoded.__class__ is not bytes:
-        raise not_bytes_error(context, encoded)
+        raise not_bytes_error(context.config.serializer, encoded)
     bound = context.max_data_bytes if bound is None else min(bound, context.max_data_bytes)
     if len(encoded) > bound:
         raise too_large_error(what, len(encoded), bound)
     return encoded
 
 
-def not_bytes_error(context: Context, encoded: Any) -> SerializationError:
-    name = context.config.serializer.name
+def not_bytes_error(serializer: Serializer, encoded: Any) -> SerializationError:
+    name = serializer.name
     return SerializationError(f"serializer {name!r} returned {shown(encoded)} instead of bytes")
 
 
