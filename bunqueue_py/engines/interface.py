@@ -19,7 +19,7 @@ from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.serializers import Serializer
-from bunqueue_py.types import ANY, Duration, GroupChoice, PathInput, Report
+from bunqueue_py.types import ANY, Duration, GroupChoice, Outcome, PathInput, Report
 
 _T = TypeVar("_T")
 
@@ -194,6 +194,23 @@ class Engine(Operations):
         """Returns up to `limit` jobs. Only the first of them is marked as started, unless `begun`
         is set. Blocks until there is a job, the timeout has passed (`None`: no timeout) or the
         handle is cancelled; then the list may be empty."""
+
+    claims_with_acks = False
+    """Whether `ack_and_claim` saves a round trip. Workers call it only then."""
+
+    def ack_and_claim(
+        self,
+        items: Sequence[tuple[str, str | None, bytes | None]],
+        queue: str,
+        limit: int,
+        lease_ms: int,
+        owner: str,
+        *,
+        begun: bool,
+    ) -> tuple[list[Outcome], StorageError | None, list[Job]]:
+        """`ack_batch`, and then a `claim` that does not wait. Raises only the errors of
+        `ack_batch`. It may return no job although one is ready."""
+        return *self.ack_batch(items), []
 
     @abstractmethod
     def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:

@@ -117,6 +117,7 @@ class AsyncExecutor(Executor):
         self._running_calls: set[HandlerCall] = set()
         #: completed jobs, to be acked together at the end of this iteration of the loop
         self._unacked: list[Finished] = []
+        self._is_claiming = False
         #: the ids of unfinished jobs that were requeued when the worker closed
         self._requeued: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
@@ -395,14 +396,19 @@ class AsyncExecutor(Executor):
             jobs = await self._gather(batch)
             calls = [HandlerCall(jobs)] if jobs else []
         self._count_starts(jobs)
+        if not self._launch_unless_isolating(calls):
+            await self._engine.off_loop(lambda: self._requeue_unstarted(jobs))
+
+    def _launch_unless_isolating(self, calls: Sequence[HandlerCall]) -> bool:
+        """Returns False if another job must run alone now. The caller then requeues the jobs."""
         if all(map(self._isolation.enter, calls)):
             self._launch_all(calls)
-            return
+            return True
         for call in calls:
             self._isolation.leave(call)
-        for job in jobs:
-            self._calls.pop(str(job.token), None)
-        await self._engine.off_loop(lambda: self._requeue_unstarted(jobs))
+            for job in call.jobs:
+                self._calls.pop(str(job.token), None)
+        return False
 
     async def _serve_isolation(self) -> bool:
         """Starts an isolated job if one may start, or else waits briefly while no job may start.
@@ -443,9 +449,13 @@ class AsyncExecutor(Executor):
             self._source = Source(engine, handle)
             if self.stopping or self.status.paused:
                 return []
-        jobs = await engine.claim_async(
-            self._queue, limit, self._options.lease_ms, self._holder, handle, timeout_ms
-        )
+        self._is_claiming = True
+        try:
+            jobs = await engine.claim_async(
+                self._queue, limit, self._options.lease_ms, self._holder, handle, timeout_ms
+            )
+        finally:
+            self._is_claiming = False
         return self._set_aside_isolated(jobs)
 
     async def _gather(self, batch: BatchSettings) -> list[Job]:
@@ -595,7 +605,7 @@ class AsyncExecutor(Executor):
         self._unacked.append((job, outcome))
         if len(self._unacked) == 1:
             assert self._loop is not None
-            self._loop.call_soon(self._flush)
+            self._loop.call_soon(self._flush_and_claim)
 
     async def _fail(
         self, call: HandlerCall, job: Job, error: BaseException, *, work_done: bool = False
@@ -658,6 +668,26 @@ class AsyncExecutor(Executor):
             with without_waiting():
                 self._ack(batch)
             self._changed.set()
+
+    def _flush_and_claim(self) -> None:
+        """`_flush`, which also fills the free places if the engine can do both in one call."""
+        capacity = min(self._options.concurrency - len(self._running_calls), MAX_CLAIM)
+        # A claim that is under way has asked for the free places already.
+        has_room = capacity > 0 and not self._is_claiming and self._batch is None
+        if not (self._unacked and has_room and self._may_claim_with_acks()):
+            self._flush()
+            return
+        batch = self._unacked
+        self._unacked = []
+        try:
+            jobs = self._ack_and_claim(batch, capacity, begun=True)
+        except Exception:  # `_ack` reports the error, or keeps the acks to send them again.
+            self._ack(batch)
+        else:
+            calls = [HandlerCall([job]) for job in jobs]
+            if not self._launch_unless_isolating(calls):
+                self._requeue_unstarted(jobs)
+        self._changed.set()
 
     def _ack(self, batch: list[Finished]) -> None:
         try:

@@ -97,6 +97,8 @@ class Slot:
     prefetched: deque[Job] = field(default_factory=deque)
     unacked: deque[Finished] = field(default_factory=deque)
     current: Job | None = None
+    #: the jobs that were claimed together with the last ack, and that the slot runs next
+    next_jobs: list[Job] = field(default_factory=list)
     #: the prefetched job that started last; set only by the slot's thread
     begun: Job | None = None
     #: the value of `begun` that the heartbeat thread has last reported to the engine
@@ -324,6 +326,36 @@ class Executor:
             if not problem.accepted:
                 raise
             return [APPLIED] * len(batch), problem
+
+    def _may_claim_with_acks(self) -> bool:
+        """Whether the next claim may go with the acks. Such a claim skips the checks before an
+        ordinary claim, so none of those may apply."""
+        return (
+            self._engine.claims_with_acks
+            and self._window is None
+            and not (self.stopping or self.status.paused or self._isolation.tokens)
+        )
+
+    def _ack_and_claim(self, batch: Sequence[Finished], limit: int, *, begun: bool) -> list[Job]:
+        """Completes the jobs, and returns up to `limit` others that were ready and may start now.
+        Raises only if the acks were not sent."""
+        items = [(job._id, job.token, data) for job, data in batch]
+        try:
+            outcomes, problem, jobs = self._engine.ack_and_claim(
+                items, self._queue, limit, self._options.lease_ms, self._holder, begun=begun
+            )
+        except StorageError as error:
+            if not error.accepted:
+                raise
+            self._after_ack(batch, [APPLIED] * len(batch), error)
+            return []
+        self._after_ack(batch, outcomes, problem)
+        # The worker may have been paused meanwhile. A job that must run alone is left to an
+        # ordinary claim, which arranges that.
+        if not self._may_claim_with_acks() or any(needs_isolation(job._extras) for job in jobs):
+            self._requeue_unstarted(jobs)
+            return []
+        return jobs
 
     def _after_ack(
         self, batch: Sequence[Finished], outcomes: Sequence[Outcome], problem: StorageError | None

@@ -135,7 +135,9 @@ class PrefetchTuner:
     def keeps_claim_lock(self, claimed: int) -> bool:
         """Whether a slot that has claimed that many jobs keeps the claim lock while it runs
         them."""
-        if not self.shares_gil or claimed < self.jobs_at_once or claimed < KEEP_CLAIM_LOCK_AT:
+        if not self.is_adaptive or not self.shares_gil:
+            return False
+        if claimed < self.jobs_at_once or claimed < KEEP_CLAIM_LOCK_AT:
             return False
         self._rounds += 1
         return not self._handlers_wait or not self._rounds % PROBE_EVERY
@@ -420,7 +422,7 @@ class ThreadExecutor(Executor):
 
     def _round(self, slot: Slot) -> None:
         """Claims jobs and runs them."""
-        tuner, paused = self._tuner, self._paused
+        paused = self._paused
         if paused is not None:
             self._release_claim_lock(slot)
             self._requeue_isolated()
@@ -448,11 +450,10 @@ class ThreadExecutor(Executor):
             self._requeue_unstarted(jobs)
             return
         try:
-            if tuner.is_adaptive:
-                self._run_and_tune(slot, jobs)
-            else:
-                self._claim_lock.release(slot)
-                self._run_all(slot, jobs)
+            while jobs:
+                self._run_claimed(slot, jobs)
+                jobs = slot.next_jobs
+                slot.next_jobs = []
         finally:
             self._isolation.leave(slot)
 
@@ -480,13 +481,16 @@ class ThreadExecutor(Executor):
         self._run_all(slot, [job])
         self._flush_shared(slot)
 
-    def _run_and_tune(self, slot: Slot, jobs: list[Job]) -> None:
+    def _run_claimed(self, slot: Slot, jobs: list[Job]) -> None:
         """Runs the jobs, with or without the claim lock, and tells the tuner how long they took."""
-        alone = self._tuner.keeps_claim_lock(len(jobs))
+        alone = slot.has_claim_lock and self._tuner.keeps_claim_lock(len(jobs))
         if alone:
             self._claim_lock.keep(slot)
-        else:
+        elif slot.has_claim_lock:
             self._claim_lock.release(slot)
+        if not self._tuner.is_adaptive:
+            self._run_all(slot, jobs)
+            return
         effort = self._engine.clock.effort
         wall, cpu = effort()
         self._run_all(slot, jobs)
@@ -573,6 +577,8 @@ class ThreadExecutor(Executor):
             data = None if result is None else outcome_of(result, self._engine.encode)
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
+            elif not slot.prefetched and self._is_ready_to_claim(slot, job):
+                self._flush(slot, (job, data), claim=True)
             elif job._row[OPTIONS].durable:
                 # Ack it here, because the heartbeat thread must never wait for a durable ack.
                 self._flush(slot, (job, data))
@@ -585,6 +591,13 @@ class ThreadExecutor(Executor):
                         self._let_others_run()
                     self._flush(slot)
         slot.current = None
+
+    def _is_ready_to_claim(self, slot: Slot, completed: Job) -> bool:
+        """Whether the slot claims its next jobs together with the ack of its last one. Very short
+        jobs go through the claim lock instead: they save little, and should run on one thread."""
+        if not self._may_claim_with_acks():
+            return False
+        return self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT or completed._options.runs_alone
 
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
         self._end_failed(job, error, work_done=work_done)
@@ -611,9 +624,9 @@ class ThreadExecutor(Executor):
                 slot.unacked.append(self._shared.acks.popleft())
             self._flush(slot)
 
-    def _flush(self, slot: Slot, last: Finished | None = None) -> None:
+    def _flush(self, slot: Slot, last: Finished | None = None, *, claim: bool = False) -> None:
         """Acks the slot's completed jobs, and `last`. The thread of the slot and the heartbeat
-        thread may call this at the same time."""
+        thread may call this at the same time. With `claim`, the same call fills `next_jobs`."""
         batch: list[Finished] = []
         unacked = slot.unacked
         while unacked:
@@ -627,6 +640,10 @@ class ThreadExecutor(Executor):
             return
         try:
             self._acking[id(batch)] = batch
+            if claim:
+                slot.current = None  # The claim reports what the worker is running.
+                slot.next_jobs = self._ack_and_claim(batch, self._tuner.jobs_at_once, begun=False)
+                return
             outcomes, problem = self._send_acks(batch)
         except BaseException:
             # The handlers have done their work, so keep these acks for the next call.
