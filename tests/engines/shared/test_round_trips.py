@@ -1,0 +1,220 @@
+"""What a connected process sends for each job: the short add, and the ack with the next claim."""
+
+import threading
+from collections import Counter
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from bunqueue_py import (
+    Backoff,
+    Deduplication,
+    JobSpec,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    Recycle,
+    Repeat,
+    SerializationError,
+    ValidationError,
+    Worker,
+)
+from bunqueue_py.engines.shared.channel import OwnerSilent
+from bunqueue_py.engines.shared.transport import Disconnected
+from tests.support.waiting import TIMEOUT, until
+
+JOBS = 30
+
+
+@pytest.fixture
+def owner(tmp_path):
+    with QueueManager(tmp_path / "jobs.db", share=True) as manager:
+        yield manager
+
+
+@pytest.fixture
+def queue(tmp_path, owner):
+    with QueueManager(tmp_path / "jobs.db", share=True) as connected:
+        yield Queue("q", connected)
+
+
+def intercept(queue, on_request):
+    """Lets `on_request(name, send)` answer each request to the current owner."""
+    link = queue.manager.backend.calls.link
+    call = link.call
+    link.call = lambda message, *, waits: on_request(
+        message[0][0], lambda: call(message, waits=waits)
+    )
+
+
+def count_requests(queue):
+    counts = Counter()
+
+    def count(name, send):
+        counts[name] += 1
+        return send()
+
+    intercept(queue, count)
+    return counts
+
+
+def instead_of_first_ack(queue, action):
+    """Calls `action(send)` in place of the first ack that comes with a claim."""
+    actions = [action]
+    intercept(
+        queue,
+        lambda name, send: actions.pop()(send) if name == "ack_and_claim" and actions else send(),
+    )
+
+
+def plain(job):
+    return job.data
+
+
+async def coroutine(job):
+    return job.data
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {},
+        {"priority": 5, "attempts": 7, "backoff": Backoff.fixed(2), "timeout": 1.5, "lifo": True},
+        {"priority": -5, "ttl": 60},
+        {"delay": 60},
+        {"run_at": datetime.now(timezone.utc) - timedelta(days=1)},
+        {"custom_id": "mine"},
+        {"deduplication": Deduplication("key")},
+        {"tags": ["a b"], "group": "g"},
+        {"repeat": Repeat(every=60)},
+    ],
+    ids=lambda options: ",".join(options),
+)
+def test_an_add_returns_the_job_that_the_owner_has(owner, queue, options):
+    job = queue.add("a name", {"to": "ada"}, **options)
+    assert job.to_dict() == owner.get_job(job.id).to_dict()
+    assert not job.duplicate
+
+
+def test_an_add_refuses_what_the_owner_would_refuse(tmp_path, queue):
+    with pytest.raises(ValidationError, match="name"):
+        queue.manager.push("q", name=object())
+    with pytest.raises(SerializationError):
+        queue.add("job", object())
+    assert queue.counts().total == 0
+
+
+def test_an_add_refuses_a_serializer_that_returns_text(tmp_path):
+    class Text:
+        name = "text"
+        dumps = loads = str
+
+    path, config = tmp_path / "text.db", ManagerConfig(serializer=Text())
+    with (
+        QueueManager(path, config=config, share=True),
+        QueueManager(path, config=config, share=True) as connected,
+        pytest.raises(SerializationError, match="instead of bytes"),
+    ):
+        connected.push("q", 1)
+
+
+@pytest.mark.parametrize(
+    ("handler", "options", "job_options"),
+    [
+        (plain, {"prefetch": 1}, {}),
+        (plain, {}, {"timeout": 60}),
+        (plain, {"prefetch": 1}, {"durable": True}),
+        (coroutine, {"concurrency": 1}, {}),
+        pytest.param(plain, {"executor": "process"}, {"timeout": 60}, marks=pytest.mark.slow),
+    ],
+    ids=["one at a time", "timeout", "durable", "async", "process"],
+)
+def test_a_job_that_is_claimed_alone_takes_one_round_trip(
+    owner, queue, handler, options, job_options
+):
+    jobs = queue.add_bulk(JobSpec("job", n, **job_options) for n in range(JOBS))
+    counts = count_requests(queue)
+    if "executor" in options:
+        handler = "tests.support.process_handlers:double"
+    with Worker(queue, handler, **options):
+        Queue("q", owner).wait_until_empty(TIMEOUT)
+    assert [job.refresh().state for job in jobs] == ["completed"] * JOBS
+    assert (counts["ack_and_claim"], counts["ack_batch"]) == (JOBS, 0)
+    assert counts["claim"] <= 2
+
+
+@pytest.mark.parametrize("handler", [plain, coroutine])
+def test_an_outcome_does_not_wait_for_the_next_job(queue, handler):
+    completed = threading.Event()
+    worker = Worker(queue, handler, concurrency=1)
+    worker.on("completed", lambda job, result: completed.set())
+    with worker:
+        assert queue.add("job", 7).result(TIMEOUT) == 7
+        assert completed.wait(TIMEOUT)
+
+
+@pytest.mark.parametrize("handler", [plain, coroutine])
+def test_a_worker_that_is_paused_during_its_ack_starts_no_job(queue, handler):
+    first, second = queue.add_bulk([("job", 1), ("job", 2)])
+    worker = Worker(queue, handler, concurrency=1)
+
+    def pause_meanwhile(send):
+        reply = send()
+        worker.pause()
+        return reply
+
+    instead_of_first_ack(queue, pause_meanwhile)
+    with worker:
+        until(lambda: worker.is_paused and second.refresh().state == "waiting", "it is requeued")
+        assert (first.refresh().state, second.refresh().attempts_made) == ("completed", 0)
+        worker.resume()
+        assert second.result(TIMEOUT) == 2
+
+
+@pytest.mark.slow
+def test_a_process_that_is_to_be_replaced_claims_no_job(queue):
+    queue.add_bulk([("job", 1), ("job", 2)])
+    counts = count_requests(queue)
+    handler = "tests.support.process_handlers:double"
+    with Worker(queue, handler, executor="process", recycle=Recycle(jobs=1), prefetch=1):
+        queue.wait_until_empty(TIMEOUT)
+    assert not counts["ack_and_claim"]
+
+
+def test_a_job_in_a_reply_that_came_too_late_is_requeued(queue):
+    jobs = queue.add_bulk([("job", 1), ("job", 2)])
+
+    class LateConnection:
+        def __init__(self, reply):
+            self.receive = lambda: reply
+
+        def end(self): ...
+
+    def answer_late(send):
+        error = OwnerSilent("frozen")
+        error.connection = LateConnection(send())
+        raise error
+
+    instead_of_first_ack(queue, answer_late)
+    with Worker(queue, plain, prefetch=1, lock_duration=3600):
+        assert [job.result(TIMEOUT) for job in jobs] == [1, 2]
+    assert jobs[1].refresh().attempts_made == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("was_made", [False, True])
+def test_each_job_runs_once_if_the_owner_exits_during_the_ack(owner, queue, was_made):
+    jobs = queue.add_bulk([("job", 1), ("job", 2), ("job", 3)])
+    runs = []
+
+    def exit_meanwhile(send):
+        if was_made:
+            send()
+        owner.close()
+        raise Disconnected
+
+    instead_of_first_ack(queue, exit_meanwhile)
+    with Worker(queue, lambda job: runs.append(job.data), prefetch=1):
+        queue.wait_until_empty(TIMEOUT)
+    assert sorted(runs) == [1, 2, 3]
+    assert [job.refresh().state for job in jobs] == ["completed"] * 3
