@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]  # 0dd773a shares no file on 
 
 #: A release with another protocol and other schemas than today's.
 RELEASE = "0dd773a"
-#: A release whose processes share a file with today's.
+#: A release with today's schema, but another protocol and other journal records.
 LAST_RELEASE = "dc4b5b0"
 PROGRAM = """
 import sys
@@ -141,25 +141,21 @@ def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_pac
     assert ("SchemaVersionError" in done.stderr, path.read_bytes()) == (True, before)
 
 
-def test_the_last_release_and_this_one_share_a_file_and_take_it_over(last_package, tmp_path):
+def test_the_last_release_and_this_one_own_a_file_one_after_the_other(last_package, tmp_path):
     path = tmp_path / "jobs.db"
-    with old_process(last_package, path) as (owner, _), QueueManager(path, share=True) as manager:
-        add(owner, "from the old owner")
-        manager.push("q", "to the old owner")
-        held = manager.pull("q")
-        owner.kill()
-        assert manager.ack(held).applied
-        with old_process(last_package, path) as (connected, first_line):
-            assert first_line == "open"
-            add(connected, "to the new owner")
-            manager.close()
-            add(connected, "after the rollback")
-            connected.communicate()
+    with old_process(last_package, path) as (owner, _):
+        add(owner, "before the kill")
+        with pytest.raises(StorageLockedError, match="protocol 8"):
+            QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
+    with QueueManager(path, share=True) as manager, old_process(last_package, path) as (_, line):
+        assert line.startswith("refused:")
+        assert manager.ack(manager.pull("q")).applied
+    with old_process(last_package, path) as (owner, _):
+        add(owner, "after the rollback")
+        owner.communicate()
     with QueueManager(path) as manager:
         assert {job.data: job.state for job in manager.iter_jobs("q")} == {
-            "from the old owner": "completed",
-            "to the old owner": "waiting",
-            "to the new owner": "waiting",
+            "before the kill": "completed",
             "after the rollback": "waiting",
         }
 

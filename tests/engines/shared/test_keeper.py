@@ -16,7 +16,6 @@ from tests.engines.shared.keepers import APP, await_exit, owner, service, write_
 from tests.engines.shared.programs import OWNER, problems, program
 from tests.support import ROOT
 from tests.support.commands import COMMAND
-from tests.support.old_releases import export_release
 from tests.support.processes import SIGKILL, runs
 from tests.support.waiting import TIMEOUT, until
 
@@ -213,17 +212,6 @@ def test_a_keeper_that_takes_over_creates_no_file(caplog):
             until(lambda: "Put it back" in problems(manager), "a takeover was tried")
             assert not FILE.exists()
     assert "no keeper could be started" in caplog.text
-
-
-def test_a_process_of_the_last_release_connects_to_a_keeper(tmp_path):
-    release = export_release("dc4b5b0", tmp_path / "release")
-    code = "say(QueueManager(path, share=True).push('q', 7).id)"
-    with program(FILE, OWNER, BUNQUEUE_KEEPER="1") as first:
-        assert first.read() == "open"
-        with program(FILE, code, PYTHONPATH=str(release)) as old:
-            job_id = old.read()
-        with QueueManager(FILE, share="join") as manager:
-            assert manager.get_job(job_id).data == 7
 
 
 # -- without a keeper ------------------------------------------------------------------------------
