@@ -219,11 +219,11 @@ def owner(folder: Path) -> Any:
 
 @dataclass(frozen=True)
 class Entry:
-    """A library with its settings, and what it guarantees with them."""
+    """A library with its settings, and what it guarantees. None loses an add that has returned
+    when the producer is killed."""
 
     name: str
     work: Callable[[Path], None]
-    kill_loses: str  # which returned adds, if the process that added is killed
     power_cut_loses: str
     interrupted: str  # a job whose worker is killed
     packages: tuple[str, ...] = ()
@@ -241,22 +241,21 @@ class Entry:
 NONE, LAG, SECOND = "nothing", "the last 10 to 100 ms", "the last second"
 AGAIN, LOST = "runs again", "is lost"
 ENTRIES = [
-    Entry("bunqueue_py", with_ours, NONE, LAG, AGAIN),
-    Entry("bunqueue_py, joined", partial(with_ours, share="join"), NONE, LAG, AGAIN, server=owner),
-    Entry("bunqueue_py, durable", partial(with_ours, durable=True), NONE, NONE, AGAIN),
-    Entry("huey, SQLite", partial(with_huey, fsync=True), NONE, NONE, LOST, ("huey",)),
+    Entry("bunqueue_py", with_ours, LAG, AGAIN),
+    Entry("bunqueue_py, connected", partial(with_ours, share="join"), LAG, AGAIN, server=owner),
+    Entry("bunqueue_py, durable", partial(with_ours, durable=True), NONE, AGAIN),
+    Entry("huey, SQLite", partial(with_huey, fsync=True), NONE, LOST, ("huey",)),
     Entry(
         "huey, SQLite, no fsync",
         partial(with_huey, fsync=False),
-        NONE,
-        "the file, at worst",
+        "at worst the whole file",
         LOST,
         ("huey",),
     ),
-    Entry("APScheduler, SQLite", with_apscheduler, NONE, NONE, LOST, ("apscheduler", "sqlalchemy")),
-    Entry("rq, Redis", with_rq, NONE, SECOND, "is kept as failed", ("rq",), redis),
-    Entry("Celery, Redis", with_celery, NONE, SECOND, LOST, ("celery", "redis"), redis),
-    Entry("BullMQ for Python, Redis", with_bullmq, NONE, SECOND, AGAIN, ("bullmq",), redis),
+    Entry("APScheduler, SQLite", with_apscheduler, NONE, LOST, ("apscheduler", "sqlalchemy")),
+    Entry("rq, Redis", with_rq, SECOND, "is kept as failed", ("rq",), redis),
+    Entry("Celery, Redis", with_celery, SECOND, LOST, ("celery", "redis"), redis),
+    Entry("BullMQ for Python, Redis", with_bullmq, SECOND, AGAIN, ("bullmq",), redis),
 ]
 
 # -- rounds ----------------------------------------------------------------------------------------
@@ -308,13 +307,11 @@ def rounded(rate: float) -> str:
 
 
 def table(found: dict[Entry, list[Rates]]) -> str:
-    guarantees = ["killing the adder loses", "a power cut loses", "a killed worker's job"]
-    rows = [["queue", *(f"{phase} a second" for phase in PHASES), *guarantees], ["---"] * 6]
+    guarantees = ["A power cut loses", "A killed worker's job"]
+    rows = [["Queue", "Added per second", "Run per second", *guarantees], ["---"] * 5]
     for entry, rounds in found.items():
         rates = ["{} ({} to {})".format(*map(rounded, spread(rounds, phase))) for phase in PHASES]
-        rows.append(
-            [entry.name, *rates, entry.kill_loses, entry.power_cut_loses, entry.interrupted]
-        )
+        rows.append([entry.name, *rates, entry.power_cut_loses, entry.interrupted])
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 

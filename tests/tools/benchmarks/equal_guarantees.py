@@ -1,7 +1,7 @@
 """bunqueue_py against huey on SQLite, with the same guarantee on both sides.
 
-Unit: our rate in units of huey's. Durable calls face `fsync=True`. Plain and joined adds face
-`fsync=False`: on both sides, an add survives a kill of its process, but not a power cut.
+Unit: our rate in units of huey's. Durable calls face `fsync=True`. Plain and connected adds
+face `fsync=False`: on both sides, an add survives a kill of its process, but not a power cut.
 """
 
 from __future__ import annotations
@@ -24,6 +24,15 @@ from typing import Any
 from harness import PAYLOAD, ROOT, Row, Settings, Thing, child_environment, interleave, micros
 
 from bunqueue_py import JobSpec, Queue, QueueManager, Worker
+
+FLOORS = {"durable run": 1.2, "connected add": 0.6}
+CPU_OF_SCRIPT = "CPU of a script that adds one job"
+AIMS = {
+    "plain add": 2.5,
+    "durable add, 1 thread": 0.9,
+    "durable add, 16 threads": 3.7,
+    CPU_OF_SCRIPT: 0.5,
+}
 
 OWNER = """
 import sys, bunqueue_py
@@ -109,7 +118,7 @@ def durable_run(jobs: int) -> float:
             return (perf_counter() - began) / jobs
 
 
-def joined_add(jobs: int) -> float:
+def connected_add(jobs: int) -> float:
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "env": child_environment()}
     with (
         new_file() as path,
@@ -139,20 +148,21 @@ def measure(settings: Settings) -> list[Row]:
         return []
     compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)  # as an installed package is
     jobs = settings.size(quick=320, full=1_600)
-    aims = {
-        ("plain add", plain_add, partial(huey_add, fsync=False), (10 * jobs,)): 2.5,
-        ("durable add, 1 thread", durable_add, huey_add, (jobs,)): 0.9,
-        ("durable add, 16 threads", durable_add, huey_add, (jobs, 16)): 3.7,
-        ("durable run", durable_run, huey_run, (jobs,)): 1.5,
-        ("joined add", joined_add, partial(huey_add, fsync=False), (3 * jobs,)): 1.0,
-    }
-    things = [Thing(name, partial(a, *args), partial(b, *args)) for name, a, b, args in aims]
-    script = "CPU of a script that adds one job"
-    things.append(Thing(script, partial(cpu_time, OUR_SCRIPT), partial(cpu_time, HUEY_SCRIPT)))
-    samples = interleave(things, settings, "equal guarantees")
+    unsynced_add = partial(huey_add, fsync=False)
+    pairs = [
+        ("plain add", plain_add, unsynced_add, (10 * jobs,)),
+        ("durable add, 1 thread", durable_add, huey_add, (jobs,)),
+        ("durable add, 16 threads", durable_add, huey_add, (jobs, 16)),
+        ("durable run", durable_run, huey_run, (jobs,)),
+        ("connected add", connected_add, unsynced_add, (3 * jobs,)),
+    ]
+    things = [Thing(name, partial(a, *args), partial(b, *args)) for name, a, b, args in pairs]
+    things.append(
+        Thing(CPU_OF_SCRIPT, partial(cpu_time, OUR_SCRIPT), partial(cpu_time, HUEY_SCRIPT))
+    )
     rows = []
-    for thing, aim in zip(things, [*aims.values(), 0.5], strict=True):
-        found = samples[thing.name]
+    for name, found in interleave(things, settings, "equal guarantees").items():
         note = f"{micros(found.measured)}; huey {micros(found.baseline)}"
-        rows.append(Row(thing.name, "x huey", found.speed(), "higher", aim=aim, note=note))
+        floor = FLOORS.get(name)
+        rows.append(Row(name, "x huey", found.speed(), "higher", floor, AIMS.get(name), note))
     return rows

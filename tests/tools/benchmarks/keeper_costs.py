@@ -1,4 +1,4 @@
-"""What a keeper costs `bunqueue-py run`: throughput, memory, and the wait during a restart."""
+"""What a keeper costs `bunqueue-py run`, and how long an add takes without a keeper."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from functools import partial
 from time import sleep
 
 import psutil
+from deployment import GIL_TRAFFIC, OUR_APP, THREADS, backlog_trial, traffic_trial
 from harness import Row, Settings, Thing, each_round, interleave, rate
 from services import (
     TIMEOUT_S,
@@ -22,31 +23,13 @@ from services import (
 BACKLOG = 1_000
 
 APP = """
-import itertools, os, pathlib, time
 from bunqueue_py import Tasks
 
 tasks = Tasks("jobs.db")
-numbers = itertools.count(1)
-began = []
 
 @tasks.task
 def empty():
     pass
-
-@tasks.task
-def counted(jobs):
-    number = next(numbers)
-    if number == 1:
-        began.append(time.perf_counter())
-    if number == jobs:
-        pathlib.Path("seconds.new").write_text(str(time.perf_counter() - began[0]))
-        os.replace("seconds.new", "seconds")
-"""
-ADD_COUNTED = """
-import sys, app
-jobs = int(sys.argv[1])
-for _ in range(jobs):
-    app.counted.delay(jobs)
 """
 ADD_DELAYED = """
 import sys, app
@@ -70,16 +53,6 @@ while not pathlib.Path("restarted").exists():
     time.sleep(0.01)
 print(slowest)
 """
-
-
-def seconds_per_job(jobs: int, concurrency: int, keeper: str | None) -> float:
-    """The jobs are in the file before the worker starts."""
-    with application(APP) as folder:
-        run_script(folder, ADD_COUNTED, jobs)
-        result = folder / "seconds"
-        with worker(folder, bunqueue_run(concurrency, keeper)) as process:
-            wait_until(result.exists, process)
-        return float(result.read_text()) / jobs
 
 
 def keeper_mib() -> float:
@@ -121,8 +94,8 @@ def measure(settings: Settings) -> list[Row]:
     things = [
         Thing(
             f"keeper, empty jobs with concurrency {concurrency}",
-            partial(seconds_per_job, jobs, concurrency, keeper=None),
-            partial(seconds_per_job, jobs, concurrency, keeper="0"),
+            partial(backlog_trial, OUR_APP, bunqueue_run(concurrency), jobs),
+            partial(backlog_trial, OUR_APP, bunqueue_run(concurrency, keeper="0"), jobs),
         )
         for concurrency in (1, 4)
     ]
@@ -133,4 +106,9 @@ def measure(settings: Settings) -> list[Row]:
     values = each_round("keeper", settings, lambda: {"MiB": keeper_mib(), "s": restart_wait()})
     rows.append(Row("keeper, memory", "MiB", values["MiB"], floor=35))
     rows.append(Row("keeper, slowest add during a restart", "s", values["s"], floor=0.5))
+    seconds = settings.size(quick=2, full=5)
+    trial = partial(traffic_trial, OUR_APP, bunqueue_run(THREADS, keeper="0"), GIL_TRAFFIC, seconds)
+    values = each_round("no keeper", settings, trial)
+    for result in ("median add", "worst add"):
+        rows.append(Row(f"no keeper, keeping the GIL: {result}", "ms", values[result]))
     return rows

@@ -22,6 +22,7 @@ from typing import Any
 from harness import ROOT, Row, Settings, progress, table
 
 BENCHMARKS = {
+    "deployment": "deployment",
     "cycle": "cycle",
     "push": "push",
     "workers": "workers",
@@ -40,7 +41,6 @@ BENCHMARKS = {
     "sweep": "sweep",
     "flows": "flows",
     "shared": "shared",
-    "busy": "busy_worker",
     "keeper": "keeper_costs",
     "tools": "tools",
     "steps": "peer_dbos",

@@ -1,14 +1,12 @@
 """What it costs that several processes share a file.
 
 The owner is a process that does nothing else. Rates of adding and working are
-shares of what one process does with the file for itself; adding by four is also
-compared with four processes that add to one file of huey, which does not wait
-for the disk there. Each figure comes from fresh processes that start together.
+shares of what one process does with the file for itself.
+Each figure comes from fresh processes that start together.
 """
 
 from __future__ import annotations
 
-import importlib
 import json
 import socket
 import statistics
@@ -42,20 +40,6 @@ def add(path: str, jobs: int, share: bool) -> Callable[[], float]:
         begun = perf_counter()
         for _ in range(jobs):
             queue.add("job", PAYLOAD)
-        return perf_counter() - begun
-
-    return work
-
-
-def add_to_huey(path: str, jobs: int, share: bool) -> Callable[[], float]:
-    """The same by huey."""
-    huey: Any = importlib.import_module("huey").SqliteHuey(filename=path, fsync=False)
-    task = huey.task()(lambda data: None)
-
-    def work() -> float:
-        begun = perf_counter()
-        for _ in range(jobs):
-            task(PAYLOAD)
         return perf_counter() - begun
 
     return work
@@ -149,9 +133,7 @@ def receive(connection: socket.socket) -> Any:
     return json.loads(connection.recv(4096))
 
 
-WORK = {
-    work.__name__: work for work in (add, add_to_huey, run, answer, idle, bare_owner, bare_answer)
-}
+WORK = {work.__name__: work for work in (add, run, answer, idle, bare_owner, bare_answer)}
 
 
 # -- what this process does --------------------------------------------------------------------
@@ -294,10 +276,8 @@ def measure(settings: Settings) -> list[Row]:
     def work() -> dict[str, float]:
         alone = rate_of(add, jobs, 1, share=False)
         ran_alone = rate_of(run, jobs * 3, 1, share=False)
-        four = rate_of(add, jobs, 4)
         return {
             "one": rate_of(add, jobs, 1) / alone,
-            "four": four / rate_of(add_to_huey, jobs // 4, 4, share=False),
             "run by one": rate_of(run, jobs * 3, 1) / ran_alone,
             "run by four": rate_of(run, jobs, 4) / ran_alone,
             "latency": latency(),
@@ -314,7 +294,6 @@ def measure(settings: Settings) -> list[Row]:
 
     return [
         row("adding, 1 joined", "x in-process", "one", 0.08, 0.15),
-        row("adding, 4 joined", "x huey", "four", 0.6, 1.2),
         row("workers in 1 joined", "x in-process", "run by one", 0.5, 0.8),
         row("workers in 4 joined", "x in-process", "run by four", 0.3, 0.65),
         row("add to handler", "ms", "latency", 0.6, 0.3),

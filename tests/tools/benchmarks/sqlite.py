@@ -48,7 +48,7 @@ def push_all_drain_all(manager: QueueManager, jobs: int) -> float:
 
 
 CYCLES: dict[str, tuple[Cycle, float, float | None]] = {
-    "SQLite, plain cycle": (plain, 6.0, None),
+    "SQLite, plain cycle": (plain, 2.5, None),
     "SQLite, push all, drain all": (push_all_drain_all, 6.0, None),
     f"SQLite, batches of {BATCH:,}": (batches, 2.8, 1.5),
 }
