@@ -35,6 +35,15 @@ def test_the_changelog_fits_on_one_screen() -> None:
     assert len(newest.split()) <= 300
 
 
+def test_each_result_in_the_readme_is_in_a_table_of_the_benchmarks() -> None:
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    section = readme.partition("## Performance\n")[2].partition("\n## ")[0]
+    page = (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
+    headlines = numbers_in_tables(section)
+    assert headlines
+    assert headlines <= numbers_in_tables(page)
+
+
 @pytest.mark.slow
 def test_the_quickstart_prints_a_table_and_runs_twice_in_one_folder(tmp_path: Path) -> None:
     for _ in range(2):
@@ -60,3 +69,8 @@ def test_the_quickstart_prints_a_table_and_runs_twice_in_one_folder(tmp_path: Pa
 def columns(line: str) -> list[str]:
     """The cells of a line of a table: text between bars, or between two blanks or more."""
     return [cell for cell in re.split(r"[|│┃]|\s{2,}", line) if re.search(r"\w", cell)]
+
+
+def numbers_in_tables(text: str) -> set[str]:
+    rows = [line for line in text.splitlines() if line.startswith("|")]
+    return set(re.findall(r"\d+(?:[.,]\d+)*", "\n".join(rows)))
