@@ -104,7 +104,8 @@ if _typing.TYPE_CHECKING:
     from bunqueue_py.storage.sqlite.storage import SqliteStorage
     from bunqueue_py.workers.worker import Worker
 else:
-    __getattr__, __dir__ = _lazy.load_name, _lazy.list_names
+    __getattr__ = _lazy.load_name
+    __dir__ = _lazy.list_names
 
 __all__ = [
     "ANY",

@@ -368,6 +368,7 @@ class Job(JobSnapshot, Generic[R]):
         stored = self._manager.get_job(self._id)
         if stored is None:
             raise self._gone()
+        # One statement, so that another thread does not see the new row with the old state.
         self._row, self._state = stored._row, stored._state
         self._value = UNREAD
         return self
@@ -731,7 +732,9 @@ class UncommittedJob(Job[R]):
                 "back, or health() reports why the job cannot be enqueued",
                 job_id=self._id,
             )
-        self._id, self._duplicate, self._manager = job_id, job_id != self._row[0], proxy.manager
+        self._id = job_id
+        self._duplicate = job_id != self._row[0]
+        self._manager = proxy.manager
 
 
 class _AfterCommit:
@@ -745,7 +748,9 @@ class _AfterCommit:
         self, job: UncommittedJob[Any], manager: JobManager, find_id: Callable[[str], str | None]
     ) -> None:
         self.find_id = find_id
-        self._job, self.manager, self.decode = job, manager, manager.decode
+        self._job = job
+        self.manager = manager
+        self.decode = manager.decode
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):

@@ -335,7 +335,8 @@ def _survey(value: object, tags: Tags) -> tuple[bool, int]:
     Looks at one level after the other, and at each container once per level, so a cycle ends at the
     limit. Does not check for a lone surrogate, NaN or a huge integer, which the encoder refuses.
     """
-    is_plain, size = True, 0
+    is_plain = True
+    size = 0
     level: Iterable[tuple[Any, int]] = ((value if type(value) is dict else [value], 1),)
     for _ in range(MAX_DEPTH + (type(value) is not dict)):
         # each container, and how often the encoder would write it

@@ -16,7 +16,8 @@ SIZE = 20_000
 
 def count_primes(job: Job) -> int:
     """Counts the primes from `start` to `stop`, deliberately slowly."""
-    start, stop = job.data["start"], job.data["stop"]
+    start = job.data["start"]
+    stop = job.data["stop"]
     found = 0
     for n in range(max(2, start), stop):
         job.cancelled.raise_if_set()  # stop promptly when the worker shuts down

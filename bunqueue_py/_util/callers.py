@@ -5,9 +5,11 @@ import sys
 
 def level_of_application() -> int:
     """Returns the `stacklevel` of the nearest frame outside this package."""
-    level, frame = 1, sys._getframe(1)
+    level = 1
+    frame = sys._getframe(1)
     while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
-        level, frame = level + 1, frame.f_back
+        level += 1
+        frame = frame.f_back
     return level
 
 

@@ -79,9 +79,11 @@ def on_fork(callback: Callable[[], object]) -> None:
     """Has `callback` called once in each forked child, in the order of registration. It must take
     no lock that existed before the fork. A bound method does not keep its object alive."""
     notice()  # an earlier fork is not one that this callback is for
-    number, forget = next(_numbers), _callbacks.pop
+    number = next(_numbers)
+    forget = _callbacks.pop
     if isinstance(callback, MethodType):
-        function, owner = callback.__func__, ref(callback.__self__, lambda _: forget(number, None))
+        function = callback.__func__
+        owner = ref(callback.__self__, lambda _: forget(number, None))
         _callbacks[number] = lambda: (found := owner()) is not None and function(found)
     else:
         _callbacks[number] = callback
@@ -113,7 +115,8 @@ def _renew(*, hooked: bool) -> None:
                 except Exception:  # any kind: the other managers must still be renewed
                     _log.exception("a manager could not be reinitialized after a fork")
         finally:
-            _pid, _renewing_pid = pid, 0
+            _pid = pid
+            _renewing_pid = 0
             _locks.clear()
             if _unforked is not None:
                 _unforked[0] = 1

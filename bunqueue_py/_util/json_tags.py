@@ -303,7 +303,8 @@ class Tags:
         )
 
     def _object(self, node: list[Any]) -> Any:
-        tag, cls = node[0], self._class(node[1], node[0])
+        tag = node[0]
+        cls = self._class(node[1], node[0])
         if tag == "enum":
             return _member(cls, node[2])
         if tag == "dataclass":
@@ -392,7 +393,8 @@ def _replaces(new: type, old: type) -> bool:
 def _is_running_script(module: str) -> bool:
     """Whether other processes import this program's main module under that name."""
     main = sys.modules.get("__main__")
-    spec, file = getattr(main, "__spec__", None), getattr(main, "__file__", None) or ""
+    spec = getattr(main, "__spec__", None)
+    file = getattr(main, "__file__", None) or ""
     return module == (getmodulename(file) if spec is None else spec.name)
 
 

@@ -129,7 +129,8 @@ def join_current_folder(text: str, option: str) -> str:
 
 
 def check_length(text: str, option: str) -> None:
-    size, name_size = len(os.fsencode(text)), len(os.fsencode(os.path.basename(text)))
+    size = len(os.fsencode(text))
+    name_size = len(os.fsencode(os.path.basename(text)))
     if size > MAX_PATH_BYTES or name_size > MAX_NAME_BYTES:
         raise ValidationError(
             f"{option} must have at most {MAX_PATH_BYTES} bytes, {MAX_NAME_BYTES} of them in the "

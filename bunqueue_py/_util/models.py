@@ -89,8 +89,10 @@ def dump_fields(
     without that help. Raises `ModelError`."""
     _check_complete(model)
     cls: Any = type(model)
-    fields, values = _fields(model), _parts(model)
-    as_json, extra = [], list(model.__pydantic_extra__ or ())
+    fields = _fields(model)
+    values = _parts(model)
+    as_json = []
+    extra = list(model.__pydantic_extra__ or ())
     for name in fields:
         if type(values[name]) in _SCALARS:
             continue
@@ -98,7 +100,8 @@ def dump_fields(
             # JSON would lose the computed values, but only JSON can store a URL beside them.
             if has_computed_state(values[name]) and has_tags(_without_models(values[name])):
                 continue
-            adapter, value = _adapter(cls, name), [values[name]]
+            adapter = _adapter(cls, name)
+            value = [values[name]]
             text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
             if _is_same(value, Context().run(adapter.validate_json, text)):
                 values[name] = text.decode()[1:-1]
@@ -121,7 +124,8 @@ def _without_models(value: Any) -> Any:
 
 def _check_complete(model: Any) -> None:
     """Raises `ModelError` unless the fields and extra values are exactly the model's state."""
-    cls, fields = type(model), _fields(model)
+    cls = type(model)
+    fields = _fields(model)
     if missing := [name for name in fields if name not in vars(model)]:
         advice = " A commit expires an ORM row: refresh the row, or pass its id." * _is_row(cls)
         raise ModelError(f"the field has no value.{advice}", f".{missing[0]}")

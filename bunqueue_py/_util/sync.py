@@ -138,7 +138,9 @@ class InterruptSafeLock:
 
     def __init__(self) -> None:
         lock = threading.Lock()
-        self.acquire, self.release, self.locked = lock.acquire, lock.release, lock.locked
+        self.acquire = lock.acquire
+        self.release = lock.release
+        self.locked = lock.locked
         self.__exit__: Any = lock.__exit__
         self._acquisitions = starmap(lock.acquire, repeat(()))
 
@@ -243,7 +245,10 @@ def contention(lock: AnyLock) -> Callable[[], bool]:
     `lock.locked()` would miss a thread that has just got the lock and still waits for the GIL.
     """
     plain = _unchecked(lock)
-    acquire, leave, without_blocking, none = plain.acquire, plain.__exit__, (False,), repeat(None)
+    acquire = plain.acquire
+    leave = plain.__exit__
+    without_blocking = (False,)
+    none = repeat(None)
 
     def contended() -> bool:
         # all in C, so that no exception such as Ctrl-C can come between acquire and release. The
@@ -306,7 +311,8 @@ def spawn(
             Context().run(target)
 
     thread = LibraryThread(target=run, name=f"bunqueue-{name}", daemon=True)
-    thread.never_waits, thread.serves_application = never_waits, serves_application
+    thread.never_waits = never_waits
+    thread.serves_application = serves_application
     thread.slot = slot
     try:
         thread.start()
@@ -494,9 +500,11 @@ class ThreadPool:
                 return
             loop, future, fn = item
             try:
-                result, error = fn(), None
+                result = fn()
+                error = None
             except BaseException as raised:
-                result, error = None, raised
+                result = None
+                error = raised
             with self._lock:
                 self._idle += 1
             # RuntimeError: the loop was closed meanwhile

@@ -128,7 +128,8 @@ def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
 
 def _read_lines(args: Namespace, task: Task[..., Any] | None) -> dict[int, Any]:
     """The data by line number. Reads all lines first, so that a bad one adds nothing."""
-    text, payloads = read_text(args.data or "-"), {}
+    text = read_text(args.data or "-")
+    payloads = {}
     line_end = "\r" if "\r" in text.strip() and "\n" not in text.strip() else "\n"
     # not `splitlines`, which also splits at characters that a JSON string may contain
     for number, line in enumerate(text.split(line_end), 1):

@@ -99,8 +99,10 @@ def _print_jobs(jobs: Sequence[Job], now: datetime, *, with_queue: bool) -> None
 def show_job(args: Namespace) -> int:
     location = find_location(args)
     with location.open_for_reading() as manager:
-        job, now = look_up(manager, args.job), manager.now
-        log, why = job.logs().entries, job.why_waiting()
+        job = look_up(manager, args.job)
+        now = manager.now
+        log = job.logs().entries
+        why = job.why_waiting()
         steps = list(map(_step_fields, job.steps()))
         to_retry = _jobs_to_retry(manager, job) if job.state == "failed" and not args.json else []
         values = _data_and_result(job)
@@ -167,7 +169,9 @@ def _step_fields(step: Step) -> dict[str, Any]:
 
 
 def _step_line(step: dict[str, Any]) -> str:
-    name, kind, at = step["name"], step["kind"], local_time(step["at"])
+    name = step["name"]
+    kind = step["kind"]
+    at = local_time(step["at"])
     if step["status"] == "open" and kind in WAITS:
         return f"step    {WAITS[kind]} {name!r} until {at}"
     value = "" if step.get("value") is None else json.dumps(step["value"], ensure_ascii=False)
@@ -205,7 +209,8 @@ def _jobs_to_retry(manager: BaseManager, job: Job) -> list[str]:
 
 
 def _summary(job: Job, now: datetime) -> str:
-    age, attempt = _age(job, now), f"attempt {job.attempt} of {job.max_attempts}"
+    age = _age(job, now)
+    attempt = f"attempt {job.attempt} of {job.max_attempts}"
     if job.state == "failed":
         attempts = f"{job.attempts_made} of {counted(job.max_attempts, 'attempt')}"
         return f"failed permanently {age} ago ({job.failed_reason}), after {attempts}"
@@ -321,7 +326,8 @@ def _remove_matching(args: Namespace) -> int:
         search = manager.find_jobs(
             args.all, states, limit=MAX_MATCHES, look_at=MAX_MATCHES, **_search_terms(args)
         )
-        now, age = manager.now, timedelta(seconds=args.older_than or 0)
+        now = manager.now
+        age = timedelta(seconds=args.older_than or 0)
     ids = [job.id for job in search.jobs if not age or now - job.entered_at >= age]
     say(f"found {counted(len(ids), f'{args.state} job')} in {args.all}")
     if search.looked_at < search.total:
@@ -369,7 +375,8 @@ def _select_dead_letters(args: Namespace) -> tuple[dict[str, Any], str]:
 def _change_each(
     args: Namespace, names: Sequence[str], change: Callable[[Job], bool], action: str
 ) -> int:
-    done, code = 0, EXIT_OK
+    done = 0
+    code = EXIT_OK
     with find_location(args).open_for_writing() as manager:
         for name in names:
             try:

@@ -94,7 +94,8 @@ def require_queues(names: Sequence[str], existing: Sequence[str]) -> None:
 def look_up(manager: BaseManager, text: str) -> Job:
     """Finds a job by its id, by the last eight characters of its id, or by QUEUE/CUSTOM-ID."""
     queue, slash, custom_id = text.partition("/")
-    job, job_id = None, text.strip().lower()
+    job = None
+    job_id = text.strip().lower()
     if re.fullmatch("[0-9a-f]{8,12}", job_id):
         matches = manager._engine.ids_ending_with(job_id, 10)
         if len(matches) > 1:

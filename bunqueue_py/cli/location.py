@@ -149,7 +149,8 @@ class DatabaseLocation:
     why_not_connected = None
 
     def __init__(self, storage: PostgresStorage, args: Namespace, app: App | None) -> None:
-        self._storage, self.app = storage, app
+        self._storage = storage
+        self.app = app
         self._config = _config_for(args, app, require_schema(self._storage))
 
     def open_for_writing(self) -> QueueManager:
@@ -213,7 +214,8 @@ class FileLocation:
             manager = self.connect_if_open()
             self.why_not_connected = NOT_OPEN if manager is None else None
         except StorageError as error:
-            manager, self.why_not_connected = None, str(error)
+            manager = None
+            self.why_not_connected = str(error)
         if self.why_not_connected == NOT_OPEN:
             self._warn_of_journal()
         return manager or QueueManager.open_readonly(self.path, self._config.serializer)

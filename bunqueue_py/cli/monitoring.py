@@ -128,7 +128,8 @@ def _queue_fields(queue: QueueOverview) -> dict[str, Any]:
 
 
 def _queue_row(queue: QueueOverview) -> list[str]:
-    counts, failed = queue.counts, sum(queue.failed_by_minute)
+    counts = queue.counts
+    failed = sum(queue.failed_by_minute)
     return [
         queue.name + (" (paused)" if queue.paused else ""),
         f"{queue.ready:,}",
@@ -181,10 +182,12 @@ def _find_problems(location: Location) -> list[str]:
 
 
 def show_workers(args: Namespace) -> int:
-    manager, workers = find_location(args).connect_if_open(), []
+    manager = find_location(args).connect_if_open()
+    workers = []
     if manager is not None:
         with manager:
-            workers, now = manager.workers.list(), manager.now
+            workers = manager.workers.list()
+            now = manager.now
     if args.json:
         print_json(workers)
     elif workers:
@@ -215,7 +218,8 @@ def follow_events(args: Namespace) -> int:
     manager = find_location(args).open_for_listening()
     if manager is None:
         raise StorageError(f"the file has no events to follow, since {NOT_OPEN}")
-    ended, errors = threading.Event(), list[BunqueueError]()
+    ended = threading.Event()
+    errors = list[BunqueueError]()
 
     def show(event: JobEvent) -> None:
         fields = _event_fields(event)

@@ -32,7 +32,8 @@ def manage_schedules(args: Namespace) -> int:
     if not args.schedules:
         raise ValidationError(f"name the schedule to {args.action}, as ID or QUEUE/ID")
     with find_location(args).open_for_writing() as manager:
-        schedulers, chosen = manager.schedulers, manager.scheduler_list(with_data=False)
+        schedulers = manager.schedulers
+        chosen = manager.scheduler_list(with_data=False)
         chosen = [_find(name, chosen) for name in args.schedules]
         change = {"pause": schedulers.pause, "resume": schedulers.resume}.get(args.action)
         jobs = [(change or schedulers.run_now)(each.queue, each.id) for each in chosen]
@@ -43,7 +44,8 @@ def manage_schedules(args: Namespace) -> int:
         else:
             print_lines(ids)
     else:
-        done, names = f"{args.action}d", list(map(_full_name, chosen))
+        done = f"{args.action}d"
+        names = list(map(_full_name, chosen))
         report(args, {done: names}, f"{done} {', '.join(names)}")
     return EXIT_OK
 
@@ -70,7 +72,8 @@ def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
 def _list(args: Namespace) -> int:
     location = find_location(args)
     with location.open_for_reading() as manager:
-        schedulers, now = manager.scheduler_list(with_data=False), manager.now
+        schedulers = manager.scheduler_list(with_data=False)
+        now = manager.now
     schedulers = [_find(name, schedulers) for name in args.schedules] or schedulers
     if args.json:
         print_json(list(map(_fields, schedulers)))

@@ -29,7 +29,8 @@ from bunqueue_py.types import Report
 
 
 def back_up(args: Namespace) -> int:
-    location, target = find_location(args), absolute(args.target, "TARGET")
+    location = find_location(args)
+    target = absolute(args.target, "TARGET")
     with location.open_for_reading() as manager:
         if isinstance(location, FileLocation) and location.why_not_connected is not None:
             SqliteStorage(location.path).backup(target)
@@ -45,7 +46,8 @@ def restore_backup(args: Namespace) -> int:
         raise ValidationError(
             "restore replaces a file, and these queues are in PostgreSQL: use pg_restore or psql"
         )
-    backup, path = os.path.realpath(absolute(args.backup, "BACKUP")), usable_path(storage._path)
+    backup = os.path.realpath(absolute(args.backup, "BACKUP"))
+    path = usable_path(storage._path)
 
     def agrees(verified: Report) -> bool:
         jobs = counted(verified.jobs.total if verified.jobs else 0, "job")
@@ -70,7 +72,8 @@ def restore_backup(args: Namespace) -> int:
 
 
 def upgrade_storage(args: Namespace) -> int:
-    storage, copy = find_storage(args, load_app(args)), None
+    storage = find_storage(args, load_app(args))
+    copy = None
     levels: list[dict[str, int]]
     if isinstance(storage, PostgresStorage):
         from bunqueue_py.engines.postgres.schema import upgrade

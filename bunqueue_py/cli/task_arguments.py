@@ -66,7 +66,8 @@ def _hints_to_build(fn: Callable[..., Any]) -> tuple[dict[str, Any], Any]:
     inner = inspect.unwrap(fn)
     names = _COMMON_NAMES | getattr(inner, "__globals__", {})
     hints = {name: _resolve(hint, names) for name, hint in annotations_of(inner).items()}
-    by_name, other_hint = {}, None
+    by_name = {}
+    other_hint = None
     for name, parameter in inspect.signature(fn).parameters.items():
         hint = hints.get(name)
         if parameter.kind is parameter.VAR_KEYWORD:

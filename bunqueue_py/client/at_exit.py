@@ -114,7 +114,8 @@ def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
     workers = [worker for worker in workers if not worker.is_paused]
     for worker in workers:
         worker.pause()
-    idle_polls, timer = 0, threading.Event()
+    idle_polls = 0
+    timer = threading.Event()
     for _ in range(round(EXIT_TIMEOUT / 2 / _POLL_SECONDS)):
         timer.wait(_POLL_SECONDS)
         if not any(_find_activity()):

@@ -251,10 +251,12 @@ class BaseManager(QueueMirrors):
         for this job.
         """
         if job.__class__ is Job and token is None:
-            job_id, token = job._id, job.token
+            job_id = job._id
+            token = job.token
         else:
             job_id, token = identify(job, token)
-        engine, data = self._in_memory or self._engine, None
+        engine = self._in_memory or self._engine
+        data = None
         if result is not None:
             try:
                 data = engine.encode(result)
@@ -278,7 +280,8 @@ class BaseManager(QueueMirrors):
                 raise ValidationError(f"items must be Ack(job, result), not {shown(item)}")
             job, result, token = item
             if job.__class__ is Job and token is None:
-                job_id, token = job._id, job.token
+                job_id = job._id
+                token = job.token
             else:
                 job_id, token = identify(job, token)
             data = None
@@ -294,7 +297,8 @@ class BaseManager(QueueMirrors):
             try:
                 outcome = self._unserializable_in_batch(job_id, token, error)
             except StorageError as raised:
-                outcome, problem = Outcome(False, "unserializable"), problem or raised
+                outcome = Outcome(False, "unserializable")
+                problem = problem or raised
             outcomes.insert(i + shift, outcome)
         if problem is not None:
             raise problem
@@ -421,7 +425,8 @@ class BaseManager(QueueMirrors):
         if job_id is not None and queue is None and custom_id is None:
             job = self._engine.get_job(id_of_job(job_id))
         elif job_id is None and queue is not None and custom_id is not None:
-            name, checked_id = name_of_queue(queue), checked_name(custom_id, "custom_id")
+            name = name_of_queue(queue)
+            checked_id = checked_name(custom_id, "custom_id")
             job = self._engine.get_by_custom_id(name, checked_id)
         else:
             raise ValidationError("give job_id alone, or queue and custom_id")
@@ -711,7 +716,8 @@ class BaseManager(QueueMirrors):
         self, job: Job | str, name: str, value: Any = None, queue: Queue | str | None = None
     ) -> bool:
         """See `Job.signal`."""
-        job_id, name = id_of_job(job), checked_name(name, "name")
+        job_id = id_of_job(job)
+        name = checked_name(name, "name")
         self._engine.check_open()
         if self._transaction():
             raise ValidationError(
@@ -731,7 +737,8 @@ class BaseManager(QueueMirrors):
         return await self._step_wait(job, name, timeout).wait_async()
 
     def _step_wait(self, job: Job | str, name: str, timeout: Duration | None) -> StepWait:
-        name, timeout_ms = checked_name(name, "name"), timeout_to_ms(timeout)
+        name = checked_name(name, "name")
+        timeout_ms = timeout_to_ms(timeout)
         return StepWait(self, id_of_job(job), name, timeout_ms)
 
     def job_steps(self, job: Job | str) -> list[Step]:

@@ -92,7 +92,8 @@ class Listeners:
             self._on_change(frozenset(self.by_event))
 
     def _new_mailbox(self) -> Mailbox:
-        name, now = f"{self._name}-events", self._clock.timeline_ms
+        name = f"{self._name}-events"
+        now = self._clock.timeline_ms
         if self._loads is None:
             return Mailbox(name, self._deliver, now)
         return EventMailbox(name, lambda event: self._call(event.type, (event,)), now, self._loads)
@@ -283,7 +284,8 @@ class EventHub:
     def close(self, timeout: float | None = None) -> bool:
         """Ends all subscriptions made with `subscribe`, and waits until they have delivered their
         buffered events. Returns whether they did so in time. Closing the manager does this too."""
-        now, timeout_ms = self._engine.clock.timeline_ms(), timeout_to_ms(timeout)
+        now = self._engine.clock.timeline_ms()
+        timeout_ms = timeout_to_ms(timeout)
         if not self._engine.runs_threads:
             self.drain()
         with self._lock:
@@ -299,7 +301,8 @@ class EventHub:
         """Waits until ended subscriptions have delivered what they had buffered."""
         with self._lock:
             mailboxes = list(self._ending)
-        now, ended = self._engine.clock.timeline_ms, True
+        now = self._engine.clock.timeline_ms
+        ended = True
         for mailbox in mailboxes:
             remaining = None if deadline is None else max(0, deadline - now()) / 1000
             ended = mailbox.close(remaining) and ended
@@ -317,7 +320,9 @@ class _HubListener:
     def __init__(
         self, mailbox: EventMailbox, queue: str | None, types: frozenset[str] | None, engine: Engine
     ) -> None:
-        self.mailbox, self._queue, self._types = mailbox, queue, types
+        self.mailbox = mailbox
+        self._queue = queue
+        self._types = types
         self.subscription = engine.listen(mailbox, queue, types)
 
     def switch_engine(self, engine: Engine) -> None:

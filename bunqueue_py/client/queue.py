@@ -434,7 +434,8 @@ class Queue:
             raise ValidationError(f"manager must be a QueueManager, not {shown(manager)}")
         if self._defaults:
             check_defaults(self._defaults)
-        self._manager, self._name = manager, name
+        self._manager = manager
+        self._name = name
         # A worker process may import modules that create queues, before it can reach a storage.
         if not self._engine.is_inert:
             self._engine.make_queue(name)
@@ -443,7 +444,9 @@ class Queue:
     def _without_creating(cls, name: str, manager: lazy_types.BaseManager) -> Queue:
         """Returns the object for a queue that may not exist, since reading must not create one."""
         queue = cls.__new__(cls)
-        queue._manager, queue._name, queue._defaults = manager, name, {}
+        queue._manager = manager
+        queue._name = name
+        queue._defaults = {}
         return queue
 
     @property

@@ -242,7 +242,8 @@ class _IteratorInbox:
 
     def report(self) -> None:
         with self._lock:
-            lost, self._reported = self.lost - self._reported, self.lost
+            lost = self.lost - self._reported
+            self._reported += lost
         if lost:
             _log.warning("an event iterator has lost %d events: it is read too slowly", lost)
 
@@ -308,7 +309,8 @@ class _AsyncIterator(AsyncIterator[JobEvent]):
         import asyncio
 
         check_process(self._inbox.engine)
-        loop, wakeup = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        wakeup = asyncio.Event()
 
         def wake() -> None:
             # RuntimeError: the loop was closed meanwhile

@@ -18,7 +18,8 @@ from bunqueue_py.types import JobState
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
 
-_FIRST_PAUSE_MS, _LONGEST_PAUSE_MS = 4, 500
+_FIRST_PAUSE_MS = 4
+_LONGEST_PAUSE_MS = 500
 
 
 def has_equal_signal(manager: BaseManager, job_id: str, name: str, encoded: bytes | None) -> bool:
@@ -43,13 +44,16 @@ class StepWait:
     def __init__(
         self, manager: BaseManager, job_id: str, name: str, timeout_ms: int | None
     ) -> None:
-        self._manager, self._job_id, self._name = manager, job_id, name
+        self._manager = manager
+        self._job_id = job_id
+        self._name = name
         self.timeout_ms = timeout_ms
         self._row: StepRow | None = None
         self._state = JobState.UNKNOWN
 
     def wait(self) -> Any:
-        clock, never_released = self._manager._engine.clock, Lock()
+        clock = self._manager._engine.clock
+        never_released = Lock()
         never_released.acquire()
         began = clock.timeline_ms()
         while not self.is_over() and (pause_ms := self._pause_ms(clock.timeline_ms() - began)):
@@ -60,7 +64,8 @@ class StepWait:
         """The timeout uses the clock of the event loop."""
         import asyncio
 
-        now, call = asyncio.get_running_loop().time, self._manager._call_async
+        now = asyncio.get_running_loop().time
+        call = self._manager._call_async
         began = now()
         while not await call(self.is_over) and (
             pause_ms := self._pause_ms(int((now() - began) * 1000))
@@ -90,7 +95,10 @@ class StepWait:
 
     def outcome(self) -> Any:
         """Returns or raises what the last poll has found."""
-        manager, job_id, name, row = self._manager, self._job_id, self._name, self._row
+        manager = self._manager
+        job_id = self._job_id
+        name = self._name
+        row = self._row
         if row is None and self._state in (JobState.COMPLETED, JobState.FAILED):
             raise JobStateError(
                 f"job {job_id} has {self._state} without storing the step {name!r}", job_id=job_id

@@ -108,7 +108,8 @@ class Backend(BaseTaskBackend):
         return source.get() if isinstance(source, LazyManager) else source
 
     def _manager_source(self) -> LazyManager | QueueManager:
-        path, manager = self.options.get("path"), self.options.get("manager")
+        path = self.options.get("path")
+        manager = self.options.get("manager")
         if path is None and isinstance(manager, QueueManager):
             return manager
         if path is None or manager is not None:
@@ -138,7 +139,8 @@ class Backend(BaseTaskBackend):
         if (run_at := task.run_after) is not None:
             if timezone.is_naive(run_at):  # Django allows it without USE_TZ
                 run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
-            task_options["run_at"], data["run_after"] = run_at, run_at.isoformat()
+            task_options["run_at"] = run_at
+            data["run_after"] = run_at.isoformat()
         options = merged_options(self._job_options(path), task_options)
         warn_if_testing(self)
         manager = self.manager
@@ -283,7 +285,8 @@ class _Runner:
     """The worker of one queue, with its handler and the listeners that send `task_finished`."""
 
     def __init__(self, backend: Backend, queue: str, options: dict[str, Any]) -> None:
-        self._alias, self._sender = backend.alias, type(backend)
+        self._alias = backend.alias
+        self._sender = type(backend)
         self.worker = Worker(Queue(queue, backend.manager), self._run, **options)
         # not in the handler, which cannot know whether its outcome will count
         self.worker.on("completed", self._send_finished)

@@ -104,7 +104,8 @@ def finished(
 ) -> TaskResult:
     """Returns the result after its last run, without reading the job, which may be deleted."""
     types = package_of(running.task).types
-    status, errors = types.TaskResultStatus.SUCCESSFUL, running.errors
+    status = types.TaskResultStatus.SUCCESSFUL
+    errors = running.errors
     if error is not None:
         status = types.TaskResultStatus.FAILED
         traceback = application_traceback(error)

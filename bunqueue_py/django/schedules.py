@@ -56,7 +56,9 @@ def _checked_entry(backend: Backend, name: object, entry: Any) -> tuple[str, dic
     rest = dict(entry)
     path = checked_name(rest.pop("task", name), "task")
     task = import_task(path).using(queue_name=rest.pop("queue", None), backend=backend.alias)
-    every, cron, tz = rest.pop("every", None), rest.pop("cron", None), rest.pop("tz", "UTC")
+    every = rest.pop("every", None)
+    cron = rest.pop("cron", None)
+    tz = rest.pop("tz", "UTC")
     checked_timing(every, cron, tz)
     flags = {flag: checked_bool(rest.pop(flag, usual), flag) for flag, usual in _FLAGS.items()}
     data = through_json({"args": rest.pop("args", []), "kwargs": rest.pop("kwargs", {})})

@@ -75,7 +75,8 @@ class EngineBase(EngineThreads):
         self.loop = TaskLoop("scheduler", context.clock, context.alarm, threaded=threaded)
         self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
         self._worker_ids = count(1)
-        self.serializer, self.decode = context.config.serializer, context.loads
+        self.serializer = context.config.serializer
+        self.decode = context.loads
 
     @abstractmethod
     def _run_tasks(self) -> int:

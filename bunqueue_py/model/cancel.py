@@ -12,9 +12,12 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.errors import JobInterrupted
 from bunqueue_py.types import Duration
 
-CANCELLED, TIMEOUT, LOCK_LOST, CLOSING = "cancelled", "timeout", "lock_lost", "closing"
-"""The values of `Cancellation.reason`. After `CLOSING` the run still has its lock, and the worker
-waits for the handler to return. After the others it has lost it."""
+# The values of `Cancellation.reason`. After `CLOSING` the run still has its lock, and the worker
+# waits for the handler to return. After the others, the run has lost its lock.
+CANCELLED = "cancelled"
+TIMEOUT = "timeout"
+LOCK_LOST = "lock_lost"
+CLOSING = "closing"
 
 STALLED = "stalled"
 """The reason that a worker gets when a lock has expired. Its handler gets `LOCK_LOST`."""

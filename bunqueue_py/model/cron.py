@@ -211,7 +211,8 @@ def _field_error(name: str, field: str, text: str) -> CronError:
 
 def _suggestion(name: str, field: str) -> str:
     """Returns what was probably meant by a wrong field, as the end of the error."""
-    reasons, short = [], field
+    reasons = []
+    short = field
     for names in _VALUES[name][1:]:
         short = re.sub(rf"({'|'.join(names)})[A-Z]+", r"\1", field)
     if short != field:
@@ -228,7 +229,8 @@ def _as_upward_ranges(name: str, term: str) -> str:
     for values in _VALUES[name]:
         if ends is None or ends[1] not in values or ends[2] not in values:
             continue
-        first, last = values.index(ends[1]), values.index(ends[2])
+        first = values.index(ends[1])
+        last = values.index(ends[2])
         if first > last:
             parts = values[first:], values[: last + 1]
             if ends[3] is not None:
@@ -336,7 +338,9 @@ class CronExpression:
 
     def _time_from(self, second: int) -> int | None:
         """Returns the first matching time of a day from `second` on; `None` if there is none."""
-        hours, minutes, seconds = self._hours, self._minutes, self._seconds
+        hours = self._hours
+        minutes = self._minutes
+        seconds = self._seconds
         minute, s = divmod(second, 60)
         h, m = divmod(minute, 60)
         i = bisect_left(hours, h)
@@ -387,7 +391,8 @@ class CronExpression:
             match = wall - offset
             change = self._first_change(start, min(match, start + _LONGEST_SHIFT), offset)
             if change is not None:
-                after, start = change - 1, change
+                after = change - 1
+                start = change
             elif match - start > 2 * _LONGEST_SHIFT:
                 # there is no match in between with any offset
                 after = start = match - _LONGEST_SHIFT
@@ -395,7 +400,8 @@ class CronExpression:
                 change = self._first_change(start + _LONGEST_SHIFT, match, offset)
                 if change is None:
                     return match
-                after, start = change - 1, change
+                after = change - 1
+                start = change
             else:
                 return match
             offset = self._offset(start)

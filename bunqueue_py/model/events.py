@@ -190,7 +190,8 @@ FIELDS = tuple(name for name, part in vars(JobEvent).items() if isinstance(part,
 def event_of(raw: RawEvent, loads: Callable[[bytes], Any]) -> JobEvent:
     """Returns the event for listeners. `loads` decodes its result when it is read."""
     event = JobEvent()
-    event._raw, event._loads = raw, loads
+    event._raw = raw
+    event._loads = loads
     return event
 
 
@@ -401,7 +402,8 @@ class Mailbox:
     def drain(self) -> int:
         """Delivers all buffered items on the calling thread; returns their number."""
         check_no_lock_held()  # because it calls functions of the application
-        items, delivered = self.items, 0
+        items = self.items
+        delivered = 0
         while items:
             if self.lost > self._reported:
                 lost = self.lost
@@ -413,7 +415,8 @@ class Mailbox:
 
     def _deliver_some(self, most: int) -> int:
         """Delivers up to `most` items; returns how many."""
-        take, deliver = self.items.popleft, self._deliver
+        take = self.items.popleft
+        deliver = self._deliver
         for made in range(most):
             try:
                 # Needs no lock: `popleft` is atomic, and only `offer` takes items out as well,
@@ -500,7 +503,9 @@ class EventMailbox(Mailbox):
 
     def _deliver_some(self, most: int) -> int:
         # with `event_of` inlined, because this runs several times for each job
-        take, deliver, loads = self.items.popleft, self._deliver, self._loads
+        take = self.items.popleft
+        deliver = self._deliver
+        loads = self._loads
         for made in range(most):
             try:
                 raw = take()

@@ -125,7 +125,8 @@ def describe(error: BaseException | str) -> tuple[str, tuple[str, ...]]:
 
 def type_of_error(error: BaseException | str) -> str | None:
     """Returns the full name of the exception's class; `None` for an error that is only a text."""
-    kind, remote = type(error), remote_of(error)
+    kind = type(error)
+    remote = remote_of(error)
     if issubclass(kind, str) or (remote is not None and not remote.classes):
         return None
     path = class_path(kind) if remote is None else remote.classes[0]

@@ -129,11 +129,13 @@ def plan_flow(roots: Sequence[Any], what: str = "nodes") -> FlowPlan:
     nodes or 100 levels; `ValidationError` for anything other than a node.
     """
     plan = FlowPlan(what)
-    nodes, parents = plan.nodes, plan.parents
+    nodes = plan.nodes
+    parents = plan.parents
     seen: set[int] = set()
     stack: list[_Frame] = []
     top: Iterator[Any] = iter(tuple(roots))
-    waiting, mine = top, plan.roots
+    waiting = top
+    mine = plan.roots
     while True:
         for node in waiting:
             if node.__class__ is not FlowNode and not isinstance(node, FlowNode):
@@ -154,7 +156,8 @@ def plan_flow(roots: Sequence[Any], what: str = "nodes") -> FlowPlan:
                 )
             seen.add(id(node))
             if node.children:
-                waiting, mine = iter(tuple(node.children)), []
+                waiting = iter(tuple(node.children))
+                mine = []
                 stack.append((node, waiting, mine))
                 break
             mine.append(len(nodes))

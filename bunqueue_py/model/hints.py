@@ -67,12 +67,14 @@ def _is_storable(cls: type) -> bool:
 
 
 def parts_of(hint: Any, names: dict[str, Any]) -> list[_Hint]:
-    origin, arguments = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    arguments = get_args(hint)
     parts: list[Any] = []
     if isinstance(hint, str):
         parts = [eval(hint, {}, Names(names))]
     elif isinstance(hint, ForwardRef):
-        parts, names = [hint.__forward_arg__], _globals_of(hint.__forward_module__) or names
+        parts = [hint.__forward_arg__]
+        names = _globals_of(hint.__forward_module__) or names
     elif origin is Literal:
         parts = [type(value) for value in arguments]
     elif origin is Annotated:
@@ -113,7 +115,8 @@ class Names(dict[str, Any]):
     `tuple`, allows `[...]` and `|`, so `Sequence[Order]` still leads to `Order`."""
 
     def __init__(self, names: dict[str, Any], unknown: Any = tuple) -> None:
-        self._names, self._unknown = names, unknown
+        self._names = names
+        self._unknown = unknown
 
     def __missing__(self, name: str) -> Any:
         return self._names.get(name, getattr(builtins, name, self._unknown))

@@ -248,7 +248,9 @@ class JobRecord:
         extras.last_retry_ms = now + delay_ms  # its ttl starts then
         extras.stall_count = 0
         extras.lost_unstarted = False
-        extras.progress, extras.progress_message, extras.progress_event_ms = 0, None, None
+        extras.progress = 0
+        extras.progress_message = None
+        extras.progress_event_ms = None
         extras.by_wall_clock = False
         self.attempts_made = 0
         self.result_size = -1
@@ -508,7 +510,8 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
     """Returns a copy of the extras. `anew` ignores the ready-made row of shared extras."""
     if extras.common is not None and not anew:
         return extras.common
-    dead_letter, links = extras.dead_letter, extras.links
+    dead_letter = extras.dead_letter
+    links = extras.links
     return _new(
         ExtrasRow,
         (

@@ -36,7 +36,8 @@ def last_hour(hours: dict[int, list[int]], now: int) -> list[int]:
 
 def sum_by_hour(counts: Iterable[tuple[int, list[int]]], first: int, hours: int) -> list[list[int]]:
     """Adds up (hour, counts of its minutes) into the result of `Queries.hour_counts`."""
-    completed, failed = [0] * hours, [0] * hours
+    completed = [0] * hours
+    failed = [0] * hours
     for hour, minutes in counts:
         if first <= hour < first + hours:
             completed[hour - first] += sum(minutes[::2])

@@ -523,7 +523,8 @@ def _keep_check(option: str) -> Callable[[Any], bool | Keep]:
             return value
         if not isinstance(value, KeepJobs):
             raise ValidationError(f"{option} must be True, False or KeepJobs, not {shown(value)}")
-        count, age = value.count, value.age
+        count = value.count
+        age = value.age
         if count is None and age is None:
             raise ValidationError(f"{option}: KeepJobs needs a count, an age or both")
         return Keep(

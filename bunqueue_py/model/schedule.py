@@ -169,7 +169,8 @@ def scheduled_times(definition: Definition, progress: Progress, n: int) -> list[
     if definition.limit is not None:
         n = min(n, definition.limit - progress.runs)
     times: list[datetime] = []
-    time_ms, resume = progress.planned_ms, progress.resume_ms
+    time_ms = progress.planned_ms
+    resume = progress.resume_ms
     while time_ms is not None and len(times) < n:
         times.append(ms_to_datetime(time_ms))
         time_ms = definition.timing.next_ms(time_ms if resume is None else resume)

@@ -108,7 +108,8 @@ def count_causes(records: Iterable[JobRecord]) -> list[CauseCount]:
     """Groups dead letters, which come oldest first. Returns the largest group first."""
     groups: dict[tuple[str, str, str], CauseCount] = {}
     for record in records:
-        cause, failure = cause_of(record), None if record.extras is None else record.extras.failure
+        cause = cause_of(record)
+        failure = None if record.extras is None else record.extras.failure
         if cause is None or failure is None:
             continue  # retried just now
         key = record.queue.name, record.name, cause
@@ -116,7 +117,9 @@ def count_causes(records: Iterable[JobRecord]) -> list[CauseCount]:
         if group is None:
             group = groups[key] = CauseCount(*key, record.entered_ms)
         group.count += 1
-        group.newest_ms, group.newest_id, group.error = record.entered_ms, record.id, failure.error
+        group.newest_ms = record.entered_ms
+        group.newest_id = record.id
+        group.error = failure.error
     return sorted(groups.values(), key=lambda group: (-group.count, group.queue))
 
 

@@ -90,7 +90,8 @@ class JobSteps:
         return self.size + len(row.value or b"") - len((old and old.value) or b"")
 
     def put(self, row: StepRow) -> None:
-        key, size = (row.kind, row.name), self.size_with(row)
+        key = (row.kind, row.name)
+        size = self.size_with(row)
         self.last_number += key not in self.rows
         self.rows[key] = self.rows[key][0] if key in self.rows else self.last_number, row
         self.size = size
@@ -261,7 +262,8 @@ def steps_to_redo(error: BaseException | str, keys: list[StepKey] | None = None)
 
 def error_and_causes(error: object) -> Iterator[BaseException]:
     """The error, its causes, and the members of exception groups among them."""
-    todo, seen = [error], set()
+    todo = [error]
+    seen = set()
     for part in todo:
         if issubclass(type(part), BaseException) and id(part) not in seen:
             seen.add(id(part))

@@ -184,9 +184,11 @@ class Timing:
         """
         if self.every_ms is not None:
             return max(0, until_ms - first_ms) // self.every_ms + 1
-        n, time_ms = 1, self.expression.next_ms(first_ms)
+        n = 1
+        time_ms = self.expression.next_ms(first_ms)
         while time_ms is not None and time_ms <= until_ms and n < bound:
-            n, time_ms = n + 1, self.expression.next_ms(time_ms)
+            n += 1
+            time_ms = self.expression.next_ms(time_ms)
         return n
 
     def parts(self) -> list[Any]:

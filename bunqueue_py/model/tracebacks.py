@@ -92,7 +92,8 @@ def traceback_lines(error: BaseException, trace: TracebackType | None, text: str
     try:
         whole = TracebackException(type(error), error, trace, limit=-_MAX_FRAMES)
         _drop_callers(whole, error)
-        parts, last_lines = list(whole.format()), list(whole.format_exception_only())
+        parts = list(whole.format())
+        last_lines = list(whole.format_exception_only())
         if parts[-len(last_lines) :] == last_lines:  # not for a group, which ends with its members
             # a SyntaxError begins with indented lines
             at = next(i for i, part in enumerate(last_lines) if not part.startswith(" "))
@@ -123,7 +124,8 @@ def trimmed(stack: tuple[str, ...], limit: int) -> tuple[str, ...]:
     if len(stack) <= limit:
         return stack
     # `depth` counts the frames between a line and its exception, which comes below it
-    depth, has_raised = 0, False
+    depth = 0
+    has_raised = False
     ranks: list[tuple[_Kind, int, bool, int]] = []
     for at, (kind, margin, text) in reversed(list(enumerate(_parse(stack)))):
         if kind is _Kind.FRAME:
@@ -134,7 +136,8 @@ def trimmed(stack: tuple[str, ...], limit: int) -> tuple[str, ...]:
             if kind is _Kind.EXCEPTION:
                 depth = 0
                 if not has_raised and margin <= _OUTERMOST_MARGIN:
-                    kind, has_raised = _Kind.RAISED, True
+                    kind = _Kind.RAISED
+                    has_raised = True
             ranks.append((kind, 0, False, at))
     return tuple(stack[at] for at in sorted(abs(rank[-1]) for rank in sorted(ranks)[:limit]))
 
@@ -167,7 +170,8 @@ def _parse(stack: Sequence[str]) -> Iterator[_Line]:
     for line in stack:
         # a line of source code may look like the margin of a member, but only outside of groups
         text = _without_margin(line) if margin or line.startswith(_GROUP) else line
-        before, margin = margin, len(line) - len(text)
+        before = margin
+        margin = len(line) - len(text)
         if not text:
             yield _Line(_Kind.DECORATION, margin, text)
             continue

@@ -101,7 +101,8 @@ def checked_target(url: object) -> Target:
     url = _checked_url_text(url)
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname, parts.port
+        host = parts.hostname
+        port = parts.port
     except ValueError as error:
         raise ValidationError(f"url is not valid: {error}") from None
     if parts.scheme not in ("http", "https"):

@@ -47,7 +47,8 @@ class QueueCollector(Collector):
 
 
 def _metric(family: Family) -> Metric:
-    name, kind = family.name, family.kind
+    name = family.name
+    kind = family.kind
     if name == "bunqueue_jobs_total":
         # As a counter, the family would have the same name as the gauge `bunqueue_jobs`, and
         # OpenMetrics allows only one type for a name.

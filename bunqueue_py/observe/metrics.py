@@ -80,7 +80,8 @@ class Metrics:
     def families(self) -> list[Family]:
         """Reads all metrics and returns them as metric families."""
         snapshot = self._read()
-        stats, listeners = snapshot.stats, snapshot.stats.listeners
+        stats = snapshot.stats
+        listeners = snapshot.stats.listeners
         lost = "Events lost because a listener was too slow."
         entries = "Entries per in-memory collection; bytes if its name ends in bytes."
         sizes = [Sample("", {"collection": name}, n) for name, n in stats.memory.items()]
@@ -141,12 +142,17 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     if len(queues) > MAX_LABELLED:
         unlabelled = summed([q for _, q in queues[MAX_LABELLED:]])
         labelled.append((OTHERS, unlabelled._replace(totals=others)))
-    jobs, ended, added, rates, paused = [], [], [], [], []
+    jobs = []
+    ended = []
+    added = []
+    rates = []
+    paused = []
     for name, queue in labelled:
         for state in COUNTED:
             labels = {"queue": name, "state": state.replace("_", "-")}
             jobs.append(Sample("", labels, getattr(queue.counts, state)))
-        totals, rate = queue.totals, queue.throughput
+        totals = queue.totals
+        rate = queue.throughput
         added.append(Sample("", {"queue": name}, totals.added))
         for outcome, n in (("completed", totals.completed), ("failed", totals.failed)):
             ended.append(Sample("", {"queue": name, "outcome": outcome}, n))

@@ -237,7 +237,8 @@ class _HandlerTracer:
         jobs = job_or_batch if isinstance(job_or_batch, Sequence) else [job_or_batch]
         job = jobs[0]
         attributes = _attributes(job.queue, "process", "process")
-        parent, links = None, []
+        parent = None
+        links = []
         if len(jobs) == 1:
             parent = _context_of(job)
             attributes["messaging.message.id"] = job.id

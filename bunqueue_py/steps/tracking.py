@@ -86,7 +86,8 @@ _UNSTORED: ContextVar[StepCall | None] = ContextVar("bunqueue_py unstored step",
 
 _SETUP_LOCK = threading.Lock()
 _FINISH_SECONDS = 30
-_FIRST_PAUSE_SECONDS, _LAST_PAUSE_SECONDS = 0.05, 1.0
+_FIRST_PAUSE_SECONDS = 0.05
+_LAST_PAUSE_SECONDS = 1.0
 _WARNED_OF_JOINING: WeakSet[Any] = WeakSet()
 
 _T = TypeVar("_T")
@@ -137,7 +138,8 @@ class StepRun(RunNote):
 
         if self.on_idle is not None:
             return  # With hooks, this is called twice, and the first call has waited already.
-        loop, idle = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        idle = asyncio.Event()
         self.on_idle = lambda: loop.is_closed() or loop.call_soon_threadsafe(idle.set)
         if self.in_progress:
             # The time is limited, because a step may be waiting for the step that has failed.

@@ -61,7 +61,8 @@ async def run_async(call: StepCall, connection: Any, fn: Callable[[], Awaitable[
     )
     # A worker process has no engine and so no `runs_threads`, but it can always start threads.
     in_lockstep = not getattr(call.manager.backend, "runs_threads", True)
-    bridge, adders = ConnectionBridge(connection, in_lockstep=in_lockstep), list[AsyncTransaction]()
+    bridge = ConnectionBridge(connection, in_lockstep=in_lockstep)
+    adders = list[AsyncTransaction]()
 
     def new_adder(manager: BaseManager) -> AsyncTransaction:
         adders.append(AsyncTransaction(manager, connection))
@@ -105,7 +106,8 @@ class _TransactionStep:
     application's connection, or its `ConnectionBridge`."""
 
     def __init__(self, call: StepCall, connection: Any, *, is_async: bool) -> None:
-        self._call, self._connection = call, connection
+        self._call = call
+        self._connection = connection
         call.check_may_begin()
         call.allows_nested = False
         with self._refusing():
@@ -203,7 +205,8 @@ class _TransactionStep:
         """Writes the step's row. From here to the commit, the transaction locks the job's row."""
         from bunqueue_py.engines.postgres.database import error_from
 
-        call, database = self._call, self._database
+        call = self._call
+        database = self._database
         value = call.encoded(result)
         texts = call.job.id, call.job.token, call.name, database.virtual_now
         function = f'"{database.schema}".save_step_joined'
@@ -227,7 +230,8 @@ class _TransactionStep:
             status, _, text = answer
             call.keep(status, None if text is None else a2b_base64(text))
             raise _AlreadyStored
-        self._is_written, self._value = True, value
+        self._is_written = True
+        self._value = value
 
     def decide(self, error: Exception | None) -> None:
         """Called after the transaction, with the exception that its `with` block has raised, if
@@ -260,7 +264,8 @@ class _JoinedAdds:
     """Stands in for a manager's `Transaction`, and checks the connection at the first add."""
 
     def __init__(self, connection: Any, manager: BaseManager) -> None:
-        self._connection, self._manager = connection, manager
+        self._connection = connection
+        self._manager = manager
         self._transaction: Transaction | None = None
 
     def __getattr__(self, name: str) -> Any:

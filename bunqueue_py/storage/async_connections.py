@@ -75,7 +75,8 @@ class ConnectionBridge:
             )
         if is_instance(connection, "sqlalchemy.ext.asyncio", "async_scoped_session"):
             connection = connection()  # that of this task, also for the tasks that it creates
-        self._connection, self._in_lockstep = connection, in_lockstep
+        self._connection = connection
+        self._in_lockstep = in_lockstep
 
     async def run(self, fn: Callable[[], _T]) -> _T:
         """Calls `fn` on a new thread. For each statement, that thread posts a request and waits;
@@ -86,7 +87,8 @@ class ConnectionBridge:
         """
         import asyncio
 
-        loop, arrived = asyncio.get_running_loop(), asyncio.Semaphore(0)
+        loop = asyncio.get_running_loop()
+        arrived = asyncio.Semaphore(0)
         messages: SimpleQueue[_Request | _Outcome] = SimpleQueue()
         replies: SimpleQueue[_Outcome] = SimpleQueue()
 
@@ -254,7 +256,8 @@ class AdaptedSqlite:
     row_factory = None
 
     def __init__(self, adapter: Any) -> None:
-        self._adapter, self._driver = adapter, adapter.driver_connection
+        self._adapter = adapter
+        self._driver = adapter.driver_connection
         self.connection = self
         self._rows: list[Any] = []
 

@@ -75,7 +75,8 @@ def has_pending_changes(connection: Any) -> bool:
 def reserved(connection: Any) -> Iterator[Any]:
     """Yields the library's context manager for a new transaction. Raises `ValidationError` if the
     connection is in one already, or if another thread or task is about to begin one."""
-    connection, mine = _without_proxy(connection), object()
+    connection = _without_proxy(connection)
+    mine = object()
     try:
         if _in_use.setdefault(id(connection), mine) is not mine or is_in_transaction(connection):
             raise ValidationError(

@@ -69,7 +69,9 @@ class _KeptResults:
             self._early = None
 
     def _note_result(self, event: RawEvent) -> None:
-        job_id, data, early = event[2], (event[5] or {}).get("result"), self._early
+        job_id = event[2]
+        data = (event[5] or {}).get("result")
+        early = self._early
         if job_id is not None and data is not None:
             if early is not None:
                 early[job_id] = data
@@ -89,8 +91,10 @@ class Window:
     def __init__(
         self, task: Task[..., Any], size: int, timeout: Duration | None, return_exceptions: bool
     ) -> None:
-        self._task, self._size = task, checked_int(size, "window", 1, MAX_BATCH)
-        self._timeout_ms, self._deadline = timeout_to_ms(timeout), 0
+        self._task = task
+        self._size = checked_int(size, "window", 1, MAX_BATCH)
+        self._timeout_ms = timeout_to_ms(timeout)
+        self._deadline = 0
         self._return_exceptions = checked_bool(return_exceptions, "return_exceptions")
         self._jobs: deque[Job] = deque()
         #: the inputs that were read, but did not fit into the backlog yet
@@ -100,7 +104,8 @@ class Window:
         self._kept = _KeptResults()
 
     def results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
-        manager, rest = self._begin(self._task._tasks.manager), iter(inputs)
+        manager = self._begin(self._task._tasks.manager)
+        rest = iter(inputs)
         try:
             while True:
                 if self._prepare(islice(rest, self._room())):
@@ -173,7 +178,8 @@ class Window:
     def _room(self) -> int:
         """How many inputs to read now. Adding half a window at once is faster than single adds."""
         fitting = self._manager._config.max_completed_bytes // 2 // self._kept.largest
-        size, unread = max(1, min(self._size, fitting)), len(self._jobs)
+        size = max(1, min(self._size, fitting))
+        unread = len(self._jobs)
         return size - unread if unread <= size // 2 and not self._unadded else 0
 
     def _prepare(self, inputs: Iterable[tuple[Any, ...]]) -> bool:

@@ -68,8 +68,11 @@ class Task(Generic[P, R, Called]):
         options: dict[str, Any],
     ) -> None:
         update_wrapper(self, fn, updated=())
-        self.name, self.queue = name, queue
-        self._tasks, self._fn, self._options = tasks, fn, options
+        self.name = name
+        self.queue = queue
+        self._tasks = tasks
+        self._fn = fn
+        self._options = options
         self._parameters = Parameters(fn)
         self._is_async = inspect.iscoroutinefunction(fn)
         self._definition = Definition.of(fn)

@@ -89,10 +89,12 @@ class SeededIds:
         def start_at(opening: int) -> None:
             nonlocal numbers, tokens
             first = ((opening - 1) << 32) + 1
-            numbers, tokens = count(first), count(first)
+            numbers = count(first)
+            tokens = count(first)
 
         def job_id() -> str:
-            tail, n = rng.getrandbits(60), next(numbers)
+            tail = rng.getrandbits(60)
+            n = next(numbers)
             parts = n >> 16, n & 0xFFFF, tail >> 48, tail & 0xFFFFFFFFFFFF
             # twice as fast as an f-string
             return "%08x-%04x-7%03x-a000-%012x" % parts  # noqa: UP031

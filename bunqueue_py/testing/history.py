@@ -253,7 +253,9 @@ class JobHistory:
     def _unpack(self, packed: bytes | dict[str, Job]) -> dict[str, Job]:
         if isinstance(packed, dict):
             return packed
-        jobs, manager, rows = {}, self._manager(), marshal.loads(packed)
+        jobs = {}
+        manager = self._manager()
+        rows = marshal.loads(packed)
         for number, job_id, token, duplicate, numbers, custom_id, dedup, tail in rows:
             queue, name, options, extras, state = self._shared[number]
             row = (job_id, queue, *numbers, name, options, custom_id, dedup, extras, *tail)

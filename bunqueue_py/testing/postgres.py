@@ -34,7 +34,8 @@ class Processes:
     def __init__(
         self, simulation: Simulation, storage: PostgresStorage | str, ids: SeededIds
     ) -> None:
-        self.simulation, self.ids = simulation, ids
+        self.simulation = simulation
+        self.ids = ids
         self.is_temporary = isinstance(storage, str)
         if isinstance(storage, str):
             storage = PostgresStorage(storage)
@@ -48,7 +49,8 @@ class Processes:
         self.storage = storage
         #: the engines that are open
         self.engines: list[SteppedPostgresEngine] = []
-        self.worker_names, self.worker_ids = count(1), count(1)
+        self.worker_names = count(1)
+        self.worker_ids = count(1)
 
     def make_engine(self, manager: QueueManager, *, is_main: bool) -> SteppedPostgresEngine:
         """`is_main`: this is the harness's own engine. Closing it closes all others."""
@@ -56,7 +58,8 @@ class Processes:
         return self.engines[-1]
 
     def drop_schema(self) -> StorageError | None:
-        address, schema = Address(self.storage._address), self.storage.schema
+        address = Address(self.storage._address)
+        schema = self.storage.schema
         deadline = elapsed.monotonic() + self.storage._timeout_ms / 1000
         drop = f'set local lock_timeout = {DROP_LOCK_MS}; drop schema if exists "{schema}" cascade'
         try:
@@ -98,7 +101,8 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         self.simulation = simulation = processes.simulation
         settings = simulation.config, simulation.clock, processes.ids, processes.storage
         super().__init__(manager, *settings, threaded=False)
-        self._processes, self._is_main = processes, is_main
+        self._processes = processes
+        self._is_main = is_main
         self._worker_ids = processes.worker_ids
         self._last_pass_ms: int | None = None
         #: the length of the history when waiters and handlers were last notified of changes
@@ -166,7 +170,8 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         return list(self.db.value(query, job_id))
 
     def held_group(self, queue: str, name: str) -> HeldGroup | None:
-        limits, paused = limits_of(self, queue, name), group_of(self, queue, name).paused
+        limits = limits_of(self, queue, name)
+        paused = group_of(self, queue, name).paused
         bound = limits.concurrency or self.db.value(
             "select group_concurrency from $.queue where name = $1", queue
         )
@@ -232,7 +237,8 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
     def run_background(self) -> bool:
         if self.is_closed:  # by a handler
             return False
-        now, engines = self.context.now(), self._processes.engines
+        now = self.context.now()
+        engines = self._processes.engines
         # before the maintenance tasks: a lease that is renewed now does not expire now
         beating = [engine for engine in engines if engine.context.beat.due_ms <= now]
         for engine in beating:
@@ -245,7 +251,8 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             if engine.context.alarm.due_ms <= now:
                 engine.loop.run_pass()
             engine.feed.read()
-        before, self._announced = self._announced, len(self.simulation.history)
+        before = self._announced
+        self._announced = len(self.simulation.history)
         changed = self._announced > before
         if changed:
             self._changed_ms = now

@@ -65,7 +65,8 @@ class Simulation:
         immediate: bool,
         raises_at_once: bool,
     ) -> None:
-        self.clock, self.config = clock, config
+        self.clock = clock
+        self.config = config
         self.immediate = immediate
         self._raises_at_once = raises_at_once
         self._has_warned_of_run_at = False
@@ -186,7 +187,8 @@ class Simulation:
         """Does what background threads would do now: heartbeats, maintenance tasks and listeners.
         Returns whether there was anything to do."""
         engine = self.engine
-        worked, delivered = engine.run_background(), 0
+        worked = engine.run_background()
+        delivered = 0
         if len(engine.context.events.registrations) > 1:
             delivered = self.manager.events.drain()
         for listeners in self._listeners:
@@ -202,7 +204,8 @@ class Simulation:
 
     def _run_ready(self, max_runs: int, is_raised: _FailureFilter | None) -> int:
         outer, self.in_handler = self.in_handler, True
-        began, history = self.runs, self.history
+        began = self.runs
+        history = self.history
         seen = [len(history)]
         try:
             busy = True
@@ -280,7 +283,8 @@ class Simulation:
 
     def next_due_ms(self) -> int | None:
         """The next time at which something is due."""
-        now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
+        now = self.clock.timeline_ms()
+        wall = self.clock.wall_ms()
         due = self._upkeep.due_ms
         busy = False
         for executor in self.executors:
@@ -327,7 +331,8 @@ class Simulation:
     def _next_progress_ms(self) -> int | None:
         """The next time at which a job can make progress. Ignores the leases that workers renew,
         and the deadlines of finished jobs."""
-        now, wall = self.clock.timeline_ms(), self.clock.wall_ms()
+        now = self.clock.timeline_ms()
+        wall = self.clock.wall_ms()
         renewed = {job.token for executor in self.executors for job in executor.unfinished}
         starts = [executor.next_ms(now, wall) or NEVER for executor in self.executors]
         earliest = self.engine.next_deadline_ms(min(starts, default=NEVER), renewed)

@@ -72,7 +72,9 @@ class Action(NamedTuple):
     done: str
 
 
-_QUEUE, _ID, _BOTH = ("queue",), ("id",), ("queue", "id")
+_QUEUE = ("queue",)
+_ID = ("id",)
+_BOTH = ("queue", "id")
 
 ACTIONS = {
     "pause": Action(_QUEUE, lambda m, q: m.pause(q["queue"]), "Paused. Running jobs continue."),

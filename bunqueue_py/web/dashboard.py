@@ -107,7 +107,9 @@ class Dashboard:
             )
         if not callable(may):
             raise ValidationError(f"may must be a function of the request, not {shown(may)}")
-        self._manager, self._may, self._title = manager, may, title
+        self._manager = manager
+        self._may = may
+        self._title = title
         self._hider = Hider(hide)
         # uvicorn mistakes a bound method for an application of the older ASGI 2
         self.asgi = _as_function(self.asgi)  # type: ignore[method-assign]

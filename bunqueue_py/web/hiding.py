@@ -136,7 +136,9 @@ class RedactedJob:
     """A job for templates. It decodes data and a result of up to `max_bytes` each."""
 
     def __init__(self, job: Job, hider: Hider, max_bytes: int = MAX_BYTES_IN_LIST) -> None:
-        self._job, self._hider, self._max_bytes = job, hider, max_bytes
+        self._job = job
+        self._hider = hider
+        self._max_bytes = max_bytes
 
     def __getattr__(self, name: str) -> Any:
         if name not in _PLAIN_FIELDS:
@@ -240,7 +242,8 @@ class RedactedJob:
             return ""
         separators = None if indent else (",", ":")
         encoder = json.JSONEncoder(ensure_ascii=False, indent=indent, separators=separators)
-        pieces, size = [], 0
+        pieces = []
+        size = 0
         try:
             # piece by piece, so that the rest of a long value is never written
             for piece in encoder.iterencode(payload.value):

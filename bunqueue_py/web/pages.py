@@ -43,7 +43,10 @@ class PageRequest:
     """One request for a page."""
 
     def __init__(self, manager: BaseManager, query: Query, hider: Hider, may_change: bool) -> None:
-        self.manager, self.query, self.hider, self.may_change = manager, query, hider, may_change
+        self.manager = manager
+        self.query = query
+        self.hider = hider
+        self.may_change = may_change
         #: `None` for a read-only view, which knows no workers
         self.running_manager = manager if isinstance(manager, QueueManager) else None
         self.queues = manager.overview()
@@ -145,7 +148,8 @@ def _backlog(queues: list[QueueOverview]) -> Values:
 def _health(manager: QueueManager | None) -> Values:
     if manager is None:
         return {"in_postgres": None, "storage": None, "problems": ()}
-    health, is_remote = manager.health(), manager.backend.is_remote
+    health = manager.health()
+    is_remote = manager.backend.is_remote
     return {"in_postgres": is_remote, "storage": health.storage, "problems": health.problems[:3]}
 
 
@@ -168,7 +172,9 @@ def _history(request: PageRequest) -> tuple[list[int], list[int], int] | None:
 
 def jobs_page(request: PageRequest) -> Values:
     query = request.query
-    tab, text, error = query.get("state"), query.get("text", "").strip() or None, query.get("error")
+    tab = query.get("state")
+    text = query.get("text", "").strip() or None
+    error = query.get("error")
     tab = None if tab is None else state_name(tab)  # older links have `active` and `failed`
     if tab is not None and tab not in STATES_BY_WORD:
         raise ValidationError(f"state must be among {', '.join(STATES_BY_WORD)}, not {shown(tab)}")
@@ -274,7 +280,8 @@ def _follow(
 
 def _walk_flow(request: PageRequest, top: RedactedJob) -> Iterator[tuple[int, RedactedJob]]:
     """The job and all that it waits for, each once, with its depth."""
-    stack, seen = [(0, top.id)], {top.id}
+    stack = [(0, top.id)]
+    seen = {top.id}
     while stack:
         depth, job_id = stack.pop()
         job = top if job_id == top.id else request.find(job_id)

@@ -77,7 +77,8 @@ def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tup
     if not any(completed) and not any(failed):
         return "", "", 0
     starts = range(0, len(completed), step)
-    lower, upper = _sums(completed, step), _sums(failed, step)
+    lower = _sums(completed, step)
+    upper = _sums(failed, step)
     top = max(map(add, lower, upper))
     max_height = CHART_HEIGHT - MIN_FAILED_HEIGHT
     good = bad = ""

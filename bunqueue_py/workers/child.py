@@ -177,7 +177,8 @@ def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]
 
 def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
     """Unpacks the jobs of `pack_jobs`. The methods of the jobs will call `manager`."""
-    jobs, offset = [], 0
+    jobs = []
+    offset = 0
     for size, token, trace, parts in message.values:
         row = row_from_parts(parts, message.blob[offset : offset + size])
         extras = row[EXTRAS]

@@ -79,7 +79,8 @@ class AsyncExecutorStatus(ExecutorStatus):
         self, setup: ExecutorSetup, calls: set[HandlerCall], done: threading.Event
     ) -> None:
         super().__init__(setup)
-        self._calls, self._done = calls, done
+        self._calls = calls
+        self._done = done
 
     @property
     def busy(self) -> int:
@@ -460,7 +461,8 @@ class AsyncExecutor(Executor):
 
     async def _gather(self, batch: BatchSettings) -> list[Job]:
         """Claims the jobs of one batch. The heartbeat renews their locks while the batch fills."""
-        window, now = self._window, self._engine.clock.timeline_ms
+        window = self._window
+        now = self._engine.clock.timeline_ms
         size = batch.size if window is None else min(batch.size, window.room(now()))
         jobs = await self._claim(size)
         if not jobs:
@@ -515,7 +517,8 @@ class AsyncExecutor(Executor):
 
     async def _run(self, call: HandlerCall) -> None:
         assert self._loop is not None
-        call.begun, collected = True, False
+        call.begun = True
+        collected = False
         # `_launch` sets `call.task` too, but an eager task runs before `create_task` returns.
         call.task = asyncio.current_task()
         try:

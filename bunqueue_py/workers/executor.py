@@ -127,7 +127,8 @@ class ExecutorStatus:
 
     def __init__(self, setup: ExecutorSetup, slots: Sequence[Slot] = ()) -> None:
         options = setup.options
-        self.name, self.concurrency = setup.name, options.concurrency
+        self.name = setup.name
+        self.concurrency = options.concurrency
         self._lease_ms = options.lease_ms
         self._slots = slots
         self._beat_ms = min(options.beat_ms, MAX_SILENCE_MS)
@@ -620,7 +621,8 @@ class Executor:
 
     def _renew(self, held: list[Job]) -> tuple[int, int]:
         """Renews the locks if a heartbeat is due, then sends the outcomes in `_unsent` again."""
-        now, renewed = self._engine.clock.timeline_ms(), 0
+        now = self._engine.clock.timeline_ms()
+        renewed = 0
         if now >= self.status.next_beat_ms:
             unsent = [job for jobs in self._unsent.copy().values() for job in jobs]
             runs = list(dict.fromkeys((job.id, job.token) for job in held + unsent))

@@ -79,7 +79,8 @@ class _HookRun:
     """Like `contextmanager`, but a hook cannot swallow an exception, and errors name the hook."""
 
     def __init__(self, hook: Hook, job: Job | list[Job], returned: _Returned) -> None:
-        self._hook, self._returned = hook, returned
+        self._hook = hook
+        self._returned = returned
         self._generator: Any = hook(job)
 
     def __enter__(self) -> None:

@@ -108,7 +108,8 @@ class ChildProcess:
     def count_runs(self, runs: int, memory_mib: int | None, recycle: Recycle) -> None:
         """Adds finished runs, and decides whether the process must be replaced."""
         self.runs += runs
-        max_runs, max_mib = recycle.jobs, recycle.memory_mib
+        max_runs = recycle.jobs
+        max_mib = recycle.memory_mib
         is_too_large = max_mib is not None and memory_mib is not None and memory_mib > max_mib
         self.needs_recycling = is_too_large or (max_runs is not None and self.runs >= max_runs)
 
@@ -323,7 +324,8 @@ class ProcessExecutor(ThreadExecutor):
 
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
-        engine, options = setup.engine, setup.options
+        engine = setup.engine
+        options = setup.options
         self._tuner.shares_gil = False
         self._settings = ProcessSettings(
             _handler_paths(handler),

@@ -163,7 +163,9 @@ class SharedClaims:
     """
 
     def __init__(self, slots: int, idle_slots: set[Slot], yield_cpu: Callable[[], None]) -> None:
-        self._slots, self._idle_slots, self._yield_cpu = slots, idle_slots, yield_cpu
+        self._slots = slots
+        self._idle_slots = idle_slots
+        self._yield_cpu = yield_cpu
         #: jobs that were claimed for idle slots. Each slot takes one when it gets the claim lock
         self.jobs: deque[Job] = deque()
         #: completed jobs whose acks wait for the other jobs of the same claim
@@ -201,7 +203,8 @@ class ThreadExecutor(Executor):
 
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         super().__init__(setup)
-        engine, options = setup.engine, setup.options
+        engine = setup.engine
+        options = setup.options
         self._handler = call
         fixed = 1 if options.rate is not None or options.batch is not None else options.prefetch
         self._tuner = PrefetchTuner(fixed, engine.batch_ms)
@@ -502,7 +505,8 @@ class ThreadExecutor(Executor):
     def _claim_jobs(self, slot: Slot) -> list[Job]:
         if self._shared.jobs:
             return [self._shared.jobs.popleft()]
-        wanted, lease_ms = self._tuner.jobs_at_once, self._options.lease_ms
+        wanted = self._tuner.jobs_at_once
+        lease_ms = self._options.lease_ms
         if self._contended():
             self._let_others_run()
         engine, handle = slot.source
@@ -701,7 +705,8 @@ class ThreadExecutor(Executor):
     def _check_slot(self, slot: Slot, now: int) -> list[tuple[str, str | None]]:
         """Does the additional work of `beat` for one slot. Returns a list with the id and token of
         the running job if `Engine.mark_begun` must be called for it, otherwise an empty list."""
-        elapsed, started = now - slot.began_ms, []
+        elapsed = now - slot.began_ms
+        started = []
         if slot.unacked and (elapsed >= self._engine.batch_ms or self._has_awaited_outcome(slot)):
             self._flush(slot)
         if elapsed >= self._engine.batch_ms:
@@ -771,7 +776,8 @@ class ThreadBatchExecutor(ThreadExecutor):
     def _gather(self, slot: Slot) -> list[Job]:
         """Claims the next batch, waiting up to `max_wait` until it is full. Only one slot does this
         at a time, so that two slots do not get half a batch each."""
-        batch, unfinished = self._batch, self._unfinished[slot]
+        batch = self._batch
+        unfinished = self._unfinished[slot]
         self._claim_lock.acquire(slot)
         try:
             jobs = [] if self.stopping or self._isolated else self._claim(slot, batch.size, None)

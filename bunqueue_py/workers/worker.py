@@ -332,7 +332,8 @@ class Worker(Emitter[WorkerEvent]):
         if self._engine.executor_class is not None and len(asyncio.all_tasks()) < 2:
             raise BunqueueError(self._endless_wait_message("serve()"))
         self._start_on_loop()
-        loop, ended = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        ended = asyncio.Event()
 
         def set_ended() -> None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -581,7 +582,8 @@ def _make_executor(
     setup: ExecutorSetup, handler: Any, checked: CheckedHandler
 ) -> ThreadExecutor | AsyncExecutor:
     """Returns an executor for that handler. Raises `ValidationError` for incompatible options."""
-    options, harness_executor = setup.options, setup.engine.executor_class
+    options = setup.options
+    harness_executor = setup.engine.executor_class
     _check_combination(options, checked, in_harness=harness_executor is not None)
     # A worker process adds the hooks itself. Adding them here too rejects invalid ones early.
     wrapped = with_hooks(handler, options.hooks)
@@ -609,7 +611,8 @@ def _make_executor(
 
 def _check_combination(options: WorkerOptions, checked: CheckedHandler, in_harness: bool) -> None:
     """Raises `ValidationError` for options that do not fit each other or the handler."""
-    in_processes, has_batches = options.executor == "process", options.batch is not None
+    in_processes = options.executor == "process"
+    has_batches = options.batch is not None
     if options.recycle is not None and not in_processes:
         raise ValidationError(
             'recycle applies only to worker processes: also pass executor="process"'
@@ -649,8 +652,10 @@ _ONE_ENDED = 255
 
 def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
     """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
-    now, timeout_ms = workers[0]._engine.clock.timeline_ms, timeout_to_ms(timeout)
-    began, returned = now(), True
+    now = workers[0]._engine.clock.timeline_ms
+    timeout_ms = timeout_to_ms(timeout)
+    began = now()
+    returned = True
     # Stop the others now, or they would take jobs while the first one waits for its handlers.
     for worker in workers[1:]:
         if worker.is_running:
@@ -691,7 +696,8 @@ def _run_until_signal(
     # a lock instead can miss a signal that arrives just before the wait begins.
     reader, writer = socket.socketpair()
     writer.setblocking(False)
-    signals, running = 0, len(workers)
+    signals = 0
+    running = len(workers)
 
     def report(byte: int) -> None:
         with contextlib.suppress(OSError):  # the socket is full, or closed after the wait

@@ -136,7 +136,8 @@ def purge_dead_letters(engine: PostgresEngine, queue: str, wanted: DeadLetterFil
 
 
 def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | None) -> int:
-    done, jobs = 0, scan_jobs(engine, queue, [state])
+    done = 0
+    jobs = scan_jobs(engine, queue, [state])
     in_order = _in_retry_order(jobs) if state is JobState.FAILED else (job.id for job in jobs)
     for ids in _batches(in_order):
         most = len(ids) if limit is None else min(len(ids), limit - done)
@@ -150,7 +151,8 @@ def retry_dead_letters(
     engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
 ) -> int:
     batches = list(_batches(_in_retry_order(matching_dead_letters(engine, queue, wanted))))
-    total, done = sum(map(len, batches)), 0
+    total = sum(map(len, batches))
+    done = 0
     for ids in batches:
         delays = [spread_ms * (done + i) // total for i in range(len(ids))]
         done += engine.db.change("retry_jobs", ids, JobState.FAILED, delays, True)
@@ -158,7 +160,8 @@ def retry_dead_letters(
 
 
 def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:
-    delayed, done = counts(engine, queue).delayed, 0
+    delayed = counts(engine, queue).delayed
+    done = 0
     most = delayed if limit is None else min(limit, delayed)
     while done < most and (n := engine.db.change("promote_soonest", queue, min(PAGE, most - done))):
         done += n

@@ -108,7 +108,8 @@ class Address:
 
     def explain(self, error: object) -> str:
         """The error's text in one line, without the password."""
-        text, password = str(error), self.options.get("password")
+        text = str(error)
+        password = self.options.get("password")
         return " ".join((text.replace(password, "***") if password else text).split())
 
     def connect(self) -> Connection:
@@ -237,7 +238,8 @@ class Connection(psycopg.Connection[Any]):
         last = results[-1]
         if last.status not in _SUCCESS:
             raise ServerError(last)
-        columns, value_at = range(last.nfields), last.get_value
+        columns = range(last.nfields)
+        value_at = last.get_value
         return [tuple([value_at(row, i) for i in columns]) for row in range(last.ntuples)]
 
     def _await(self, should_abort: Callable[[], bool], *, writing: bool = False) -> None:

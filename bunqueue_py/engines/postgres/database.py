@@ -49,7 +49,9 @@ FAULT_MS = 60_000
 COLLIDING_S = 2.0
 """A call that has had conflicts for this long counts as a fault, although it is still retried."""
 
-_OURS, _DISK_FULL, _LOCKED = "BQ001", "53100", "55P03"
+_OURS = "BQ001"
+_DISK_FULL = "53100"
+_LOCKED = "55P03"
 _COLLISIONS = frozenset({"40001", "40P01", "23505", _LOCKED})
 """Serialization failure, deadlock, unique violation, lock timeout: the call has not been done."""
 _WRONG_SERVER = ("08", "57P", "25006", "25P03", "53300")
@@ -174,7 +176,8 @@ class Database:
                 except psycopg.Error as error:
                     self._connect_error = str(error)  # the pool only logs it
                     raise
-                self._connect_error, connection.opened_at = None, elapsed.monotonic()
+                self._connect_error = None
+                connection.opened_at = elapsed.monotonic()
                 return connection
 
             def __del__(self, *_: Any) -> None:
@@ -290,7 +293,9 @@ class Database:
     ) -> Rows:
         self.check_not_inherited()
         self.check_fail_fast()
-        began, timeout, pause = elapsed.monotonic(), _call_timeout.get(self.timeout_s), 0.002
+        began = elapsed.monotonic()
+        timeout = _call_timeout.get(self.timeout_s)
+        pause = 0.002
         call = _Call(statement, values, if_resent, receipt, began, timeout, size / 1000)
         while (rows := self._try_with_connection(call)) is None:
             # After a lock timeout, do not begin a try that would have to be aborted.
@@ -318,7 +323,8 @@ class Database:
         def should_abort() -> bool:
             return connection.opened_at < self._outage_at or self._is_late(call)
 
-        tried_at, may_retry = elapsed.monotonic(), False
+        tried_at = elapsed.monotonic()
+        may_retry = False
         try:
             if call.is_locked and not (may_retry := self._lock_retry.acquire(timeout=LOCK_WAIT_S)):
                 raise PoolTimeout
@@ -331,7 +337,8 @@ class Database:
                 receipt = call.receipt if call.is_in_doubt else None
                 return self._try(connection, call.statement, call.values, receipt, should_abort)
             except Disconnected as error:
-                call.problem, call.is_in_doubt = str(error), True
+                call.problem = str(error)
+                call.is_in_doubt = True
                 call.values = call.if_resent or call.values
                 self._lost_at = max(self._lost_at, tried_at)
             except ServerError as error:
@@ -350,7 +357,8 @@ class Database:
         if error.code not in _COLLISIONS:
             self._begin_fault(call.statement, error)
             raise self._error_of(error) from None
-        call.problem, call.is_locked = str(error), error.code == _LOCKED
+        call.problem = str(error)
+        call.is_locked = error.code == _LOCKED
         is_lasting = elapsed.monotonic() - call.began > min(COLLIDING_S, call.timeout / 2)
         if is_lasting and not call.is_locked:
             self._begin_fault(call.statement, error)
@@ -403,7 +411,9 @@ class Database:
             if not (rows := self._try(connection, _STORED_ANSWER, receipt, None, should_abort)):
                 raise
         if self.outage is not None:
-            self.outage, self._has_given_up, self._outage_at = None, False, self._lost_at
+            self.outage = None
+            self._has_given_up = False
+            self._outage_at = self._lost_at
         return rows
 
     def _run(

@@ -97,7 +97,8 @@ class PostgresEngine(EngineBase, PostgresOperations):
         # all processes use the server's clock
         context = replace(context, wall=clock.timeline_ms)
         super().__init__(context, threaded=threaded)
-        self.storage, self.server = storage, server
+        self.storage = storage
+        self.server = server
         self.batch_ms = 50 if virtual else min(max(50, round(10 * server.round_trip_ms)), 500)
         self.return_after_ms = 4 * self.batch_ms
         self.may_block = threaded

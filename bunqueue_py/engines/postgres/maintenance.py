@@ -49,7 +49,9 @@ class ServerClock:
             self._local() + self._offset_ms, self._floor_ms
         )
         self.wall_ms = self.timeline_ms
-        self.elapsed_ns, self.effort, self.wait = local.elapsed_ns, local.effort, local.wait
+        self.elapsed_ns = local.elapsed_ns
+        self.effort = local.effort
+        self.wait = local.wait
 
     def follow(self, asked_ms: int, server_ms: int) -> None:
         """Moves towards a time that the server has read since `asked_ms`. In small steps, because
@@ -125,7 +127,8 @@ class Maintenance:
             self._cleanup_due.arm(now)
 
     def _pulse(self) -> PassResult:
-        engine, asked_ms = self._engine, self._context.now()
+        engine = self._engine
+        asked_ms = self._context.now()
         is_candidate = engine.storage._duties and engine.runs_threads
         with call_timeout(REPORT_S):
             reply = engine.session.pulse(LEADER_TERM_MS if is_candidate else None)
@@ -162,7 +165,8 @@ class Maintenance:
         before = self._pulse_ms or self._db.value("select min(seen_ms) from $.session")
         had_gap = before is not None and server_ms - before > GAP_MS
         self._gaps = self._gaps + 1 if had_gap else 0
-        self._pulse_ms, self._pulse_local_ms = server_ms, self._context.now()
+        self._pulse_ms = server_ms
+        self._pulse_local_ms = self._context.now()
         left = MIN_LEFT_MS if 0 < self._gaps <= MAX_EXTENSIONS else MIN_LEFT_MS - int(uptime_ms)
         self._grace_until = max(self._grace_until, self._pulse_local_ms + left)
 
@@ -215,7 +219,9 @@ class Maintenance:
         return self._result(done, "due_ms", "job")
 
     def _fire_schedules(self) -> PassResult:
-        engine, firings, problems = self._engine, schedules.Firings(self._engine), {}
+        engine = self._engine
+        firings = schedules.Firings(self._engine)
+        problems = {}
         engine.check_version()
         clauses = "where planned_ms <= $._now() order by planned_ms, version limit $1"
         due_schedules = schedules.read_schedules(
@@ -249,7 +255,8 @@ class Maintenance:
         return PassResult(0, None)
 
     def _clean_up(self) -> PassResult:
-        steps, self._cleanup = self._cleanup or self._cleanup_steps(), None
+        steps = self._cleanup or self._cleanup_steps()
+        self._cleanup = None
         most = STEPS_PER_PASS if self._engine.runs_threads else None
         if len(list(islice(steps, most))) != most:
             return PassResult(0, None)
@@ -268,7 +275,8 @@ class Maintenance:
             self._context.faults.end("sequences")
 
     def _cleanup_steps(self) -> Iterator[object]:
-        db, config = self._db, self._context.config
+        db = self._db
+        config = self._context.config
         empty_after = self._context.periods.empty_queue_after
         if self._engine.runs_threads:
             self._check_sequences()

@@ -113,7 +113,8 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
     )
     queues = []
     for row in rows:
-        name, paused = row["name"], row["paused_ms"] is not None
+        name = row["name"]
+        paused = row["paused_ms"] is not None
         queues.append(
             queue_overview(
                 name,
@@ -153,7 +154,9 @@ def _infos_from(workers: list[dict[str, Any]]) -> list[WorkerInfo]:
 
 def health_report(engine: PostgresEngine) -> HealthReport:
     """Asks the server, unless an outage is known."""
-    context, outage, workers = engine.context, engine.db.outage, []
+    context = engine.context
+    outage = engine.db.outage
+    workers = []
     if outage is None or not engine.runs_threads:
         try:
             with call_timeout(HEALTH_S):
@@ -200,12 +203,14 @@ class DatabaseChecks(health.Checks):
         return health.overdue_runs(self._context, now, lambda run: run.token in self._engine.runs)
 
     def _queues_to_check(self) -> list[str]:
-        before, self._seen = self._seen, dict.fromkeys(queue_names(self._engine), 0)
+        before = self._seen
+        self._seen = dict.fromkeys(queue_names(self._engine), 0)
         return list(self._seen | before)
 
     def _read_queue(self, name: str) -> health.QueueLoad | None:
         engine = self._engine
-        job_counts, limits = counts(engine, name), limits_of(engine, name)
+        job_counts = counts(engine, name)
+        limits = limits_of(engine, name)
         ready = job_counts.waiting + job_counts.prioritized
         return health.QueueLoad(
             pending=ready + job_counts.paused + job_counts.delayed,

@@ -150,7 +150,9 @@ class _Copy:
     """The open copy of the file at `path`."""
 
     def __init__(self, path: str, connection: Any, *, clean: bool) -> None:
-        self._path, self._connection, self._clean = path, connection, clean
+        self._path = path
+        self._connection = connection
+        self._clean = clean
         self.serializer = str(read_meta(connection, "serializer") or _DEFAULTS.serializer.name)
         connection.execute("BEGIN")
         paths = UnflushedPaths(path)
@@ -159,7 +161,8 @@ class _Copy:
             journal.replay(connection, path, paths.opening - 1)
 
     def restore(self, clock: Clock) -> State:
-        connection, path = self._connection, self._path
+        connection = self._connection
+        path = self._path
         state = build_state(_KEEP_ALL, clock, SystemIds(), None)
         state.dependencies.apply_effects = partial(apply_effects, state)
         metadata = stored_metadata(connection, path)
@@ -217,19 +220,23 @@ class _Target(SchemaConnection):
         return self.value(f"{self.quoted}.{function}({marks})", *values)
 
     def send(self, function: str, rows: Iterable[Row], *more: Any) -> None:
-        batch, size = [], 0
+        batch = []
+        size = 0
         for row in rows:
             batch.append(row)
             size += sum([len(value) for value in row.values() if isinstance(value, (str, list))])
             if len(batch) >= BATCH_ROWS or size >= BATCH_BYTES:
                 self.call(function, batch, *more)
-                batch, size = [], 0
+                batch = []
+                size = 0
         if batch:
             self.call(function, batch, *more)
 
 
 def _send_all(target: _Target, state: State, file: _Copy) -> None:
-    now, names, hooks = state.now(), sorted(state.queues), state.webhooks.views()
+    now = state.now()
+    names = sorted(state.queues)
+    hooks = state.webhooks.views()
     collision = target.call("begin_move", names, [hook.id for hook in hooks])
     if collision is not None:
         raise BunqueueError(
@@ -313,7 +320,9 @@ def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Ro
 
 
 def _job(record: JobRecord, now: int) -> Row:
-    queue, key, links = record.queue, record.unique_key, links_of(record)
+    queue = record.queue
+    key = record.unique_key
+    links = links_of(record)
     extras = {} if record.extras is None else extras_parts(extras_row(record.extras))
     extras.pop("anchored", None)  # the server has one clock
     if links is not None:

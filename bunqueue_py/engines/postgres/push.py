@@ -96,7 +96,8 @@ class Units:
     def added(self, context: Context, answer: Any) -> tuple[list[Job], BunqueueError | None]:
         """The jobs that `add_jobs` has added or found, and the error of the job that it refused, if
         any."""
-        now, replies = answer[0], dict(answer[1])
+        now = answer[0]
+        replies = dict(answer[1])
         jobs: list[Job] = []
         for i, (unit, records) in enumerate(zip(self.units, self._records, strict=True)):
             if i not in replies:
@@ -128,8 +129,10 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
     if extras:
         record_extras = record.need_extras()
         record_extras.tags = per_job.tags
-        record_extras.group, record_extras.trace = per_job.group, per_job.trace
-    links, key = links_of(record), record.unique_key
+        record_extras.group = per_job.group
+        record_extras.trace = per_job.trace
+    links = links_of(record)
+    key = record.unique_key
     if links is not None:
         extras["links"] = links.parent_id, links.on_failure, []
     more = {
@@ -151,7 +154,8 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
 def _jobs_from_records(
     context: Context, unit: Unit, records: list[JobRecord], now: int
 ) -> list[Job]:
-    first, queue = records[0], named_queue(unit["queue"])
+    first = records[0]
+    queue = named_queue(unit["queue"])
     run_at = unit.get("run_at", now + unit.get("delay", 0))
     if "edges" in unit:
         first.block(now, new=True)
@@ -161,7 +165,9 @@ def _jobs_from_records(
     else:
         job_state = JobState.PRIORITIZED if first.priority > 0 else JobState.WAITING
     for record in records:
-        record.queue, record.extras, record.run_at_ms = queue, first.extras, run_at
+        record.queue = queue
+        record.extras = first.extras
+        record.run_at_ms = run_at
         record.created_ms = record.entered_ms = now
     return [Job.of(context.manager, row_of(record, 0), job_state) for record in records]
 
@@ -267,7 +273,8 @@ class PoolAdder(Adder):
     """Adds through the manager's connections."""
 
     def _add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Job:
-        engine, options = self._engine, record.options
+        engine = self._engine
+        options = record.options
         if per_job is not None or not options.is_plain:
             return super()._add(queue, record, per_job)
         engine.check_open()
@@ -310,7 +317,8 @@ class TransactionAdder(Adder):
                 )
 
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
-        engine, schema = self._engine, self._engine.storage.schema
+        engine = self._engine
+        schema = self._engine.storage.schema
         engine.check_open()
         for name in {unit["queue"] for unit in new.units} - self._queues:
             self._need_queue(name)

@@ -103,7 +103,8 @@ def scan_jobs(
 ) -> Iterator[Job]:
     """The jobs that are in those states at the start, in the order in which they entered them, with
     the first `data_bytes` of their data. Reads a page at a time."""
-    newest, cursor = _begin_listing(engine, queue), None
+    newest = _begin_listing(engine, queue)
+    cursor = None
     while True:
         engine.check_open()
         rows = engine.db.rows(
@@ -182,7 +183,8 @@ def find_jobs(
         ids = engine.db.value(_NEWEST_IDS, queue, states, offset, most)
         jobs = list(_load_in_pages(engine, ids, states, INLINE_BYTES + 1))
     else:
-        jobs, matches = [], 0
+        jobs = []
+        matches = 0
         ids = engine.db.value(_NEWEST_IDS, queue, states, 0, look_at)
         for job in _load_in_pages(engine, ids, states, _searched_bytes(wanted)):
             if wanted.matches(record_of(job)):

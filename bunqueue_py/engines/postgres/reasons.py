@@ -78,7 +78,8 @@ def held_up(
 
 
 def job_obstacles(engine: PostgresEngine, job: Job) -> list[str]:
-    row, group = _read_queue(engine, job.queue), None
+    row = _read_queue(engine, job.queue)
+    group = None
     if job.group is not None:
         limit = _limit(query.limits_of(engine, job.queue, job.group), row["group_concurrency"])
         paused = query.group_of(engine, job.queue, job.group).paused

@@ -29,7 +29,8 @@ def jobs_from(
     context: Context, rows: Iterable[Sequence[Any]], *, claimed: bool = False
 ) -> list[Job]:
     """Makes jobs from `sent_job` rows. With `claimed`, the tag of each row is a token."""
-    jobs, last = [], None
+    jobs = []
+    last = None
     for job_id, tag, data, fields in rows:
         if fields != last:
             last = fields

@@ -108,13 +108,15 @@ class Runs:
 
     def claim(self, claim: Claim) -> tuple[list[Job], int | None]:
         """Returns the jobs that may start now; if there are none, in how many ms one may."""
-        engine, now = self._engine, self._engine.context.now()
+        engine = self._engine
+        now = self._engine.context.now()
         engine.check_open()
         queue, limit, lease_ms, owner, group, prefetch = claim
         with self._lock:
             cursor, until = self._cursors.get(queue, (0, 0))
         if now >= until:
-            cursor, until = 0, now + RESCAN_MS
+            cursor = 0
+            until = now + RESCAN_MS
         only_group = None if group is ANY else group or ""
         tokens = f"{engine.context.new_token()}."
         if isinstance(owner, DeliveryOwner):
@@ -203,7 +205,8 @@ class Runs:
                 acks.error = error
             raise
         for acks in batch:
-            acks.outcomes, outcomes = outcomes[: len(acks.items)], outcomes[len(acks.items) :]
+            acks.outcomes = outcomes[: len(acks.items)]
+            outcomes = outcomes[len(acks.items) :]
 
     def _complete(self, items: Finished) -> list[Outcome]:
         runs: dict[str, list[Any]] = {}
@@ -234,7 +237,8 @@ class Runs:
         return refused
 
     def _next_run(self, job_id: str) -> Unit | None:
-        context, job = self._engine.context, get_job(self._engine, job_id)
+        context = self._engine.context
+        job = get_job(self._engine, job_id)
         if job is None:
             return None
         now = context.now()
@@ -248,7 +252,8 @@ class Runs:
     # -- ends --------------------------------------------------------------------------------
 
     def _forget(self, token: str | None) -> _Run | None:
-        run, context = self._runs.pop(token, None), self._engine.context
+        run = self._runs.pop(token, None)
+        context = self._engine.context
         if context.timings is not None and run is not None and run.job is not None:
             with self._lock:
                 note_run(self._times, record_of(run.job), context.now())
@@ -327,7 +332,9 @@ def _parts(items: Finished) -> Iterator[Finished]:
     for i, (job_id, _, data) in enumerate(items):
         if job_id in seen or size > MAX_CALL_BYTES:
             yield items[first:i]
-            seen, first, size = set(), i, 0
+            seen = set()
+            first = i
+            size = 0
         seen.add(job_id)
         size += len(data or b"")
     if seen:
@@ -393,7 +400,8 @@ def back_off(
 ) -> int:
     """The back-off after the current run of a job with those stored options. `attempts_made`
     is without the forgiven ones."""
-    options, attempt = cached_options(stored, 1), attempts_made + 1
+    options = cached_options(stored, 1)
+    attempt = attempts_made + 1
     if attempt >= options.attempts:
         return 0
     return options.backoff.wait_ms(attempt, error, engine.context.ids.random)

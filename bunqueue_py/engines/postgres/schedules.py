@@ -73,7 +73,8 @@ class Stored(NamedTuple):
 
     def store(self, engine: PostgresEngine) -> bool:
         """Returns False if the row has changed since it was read."""
-        body, scheduled_ms = definition_body(self.definition), self.progress.planned_ms
+        body = definition_body(self.definition)
+        scheduled_ms = self.progress.planned_ms
         stored = engine.db.change(
             "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
         )
@@ -152,7 +153,8 @@ def get_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> Schedu
 
 
 def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -> list[Scheduler]:
-    views, clauses = [], "where $1::text is null or queue = $1 order by queue, id"
+    views = []
+    clauses = "where $1::text is null or queue = $1 order by queue, id"
     for stored in read_schedules(engine, clauses, queue):
         try:
             views.append(stored.view(engine, with_data))
@@ -195,7 +197,8 @@ class Firings:
     def add(self, due: Stored, missed_until: int) -> None:
         """Raises `CronError` or `ValidationError` if this machine cannot compute the scheduler's
         times."""
-        engine, definition = self._engine, due.definition
+        engine = self._engine
+        definition = due.definition
         plan = plan_firing(definition, due.progress, due.now, missed_until, MAX_COUNTED)
         assert plan is not None
         firing = {
@@ -206,14 +209,17 @@ class Firings:
             and not engine.signals.is_awaited(("ready", due.queue)),
         }
         new = due.new_job(engine)
-        payload, start = new.payloads(), len(self._payloads) + 1
+        payload = new.payloads()
+        start = len(self._payloads) + 1
         self._calls.append((due.id, due.version, firing, new.units, start, len(payload)))
         self._payloads += payload
         if len(self._calls) >= FIRINGS_PER_CALL or len(self._payloads) >= FIRING_BYTES:
             self.send()
 
     def send(self) -> None:
-        calls, payloads = self._calls, bytes(self._payloads)
-        self._calls, self._payloads = [], bytearray()
+        calls = self._calls
+        payloads = bytes(self._payloads)
+        self._calls = []
+        self._payloads = bytearray()
         if calls:
             self.done += self._engine.db.repeatable_query(_FIRE_ALL, calls, payloads)

@@ -232,7 +232,8 @@ class EventFeed:
             return self._publish_all() if is_wanted else 0
 
     def _publish_all(self) -> int:
-        published, more = 0, True
+        published = 0
+        more = True
         while more:
             more = self._engine.db.repeatable("number_events")
             while self._last_id is not None:

@@ -142,7 +142,8 @@ class Upgrade:
     ) -> None:
         self._db = db
         self._read_level = read_level
-        self._serializer, self._virtual_clock = serializer, virtual_clock
+        self._serializer = serializer
+        self._virtual_clock = virtual_clock
         self._path = f"search_path = {db.quoted}, pg_temp"
         self._last_script = ""
         db.allow_long_statements()
@@ -178,7 +179,8 @@ class Upgrade:
     # -- the steps ---------------------------------------------------------------------------
 
     def _migrate(self) -> None:
-        db, version = self._db, self._read_level().version
+        db = self._db
+        version = self._read_level().version
         # IF NOT EXISTS would ask for the right to create a schema even if it exists
         if not db.value("select true from pg_namespace where nspname = $1", db.name):
             db.run(f"create schema {db.quoted}")
@@ -225,7 +227,8 @@ class Upgrade:
     def _build_index(self, name: str, statement: str) -> None:
         """Builds an index on a second connection, because a concurrent build cannot be part of a
         transaction. A build that waits for a lock holds up no worker, so it may wait long."""
-        db, index = self._db, f"{self._db.quoted}.{name}"
+        db = self._db
+        index = f"{self._db.quoted}.{name}"
         if db.value("select indisvalid from pg_index where indexrelid = to_regclass($1)", index):
             return
         # This statement has no parameters, so it also ends the snapshot of the last query. The
@@ -262,7 +265,8 @@ class Upgrade:
         This process waits for its turn outside of a transaction. Otherwise, behind a pooler, a few
         waiting processes would occupy all the connections that the workers need.
         """
-        db, lock = self._db, f"{self._db.name} migration"
+        db = self._db
+        lock = f"{self._db.name} migration"
         deadline = elapsed.monotonic() + db.statement_timeout_s
         while True:
             # The role's timeouts are meant for the application's queries.

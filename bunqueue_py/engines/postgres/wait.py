@@ -161,7 +161,8 @@ class _OutcomeWait:
         self._has_existed = False
 
     def poll(self) -> tuple[Any, int | None]:
-        engine, job_id = self._engine, self._job_id
+        engine = self._engine
+        job_id = self._job_id
         engine.check_open()
         rows = engine.db.rows("await_outcome", job_id)
         if not rows:

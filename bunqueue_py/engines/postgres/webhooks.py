@@ -132,7 +132,8 @@ class StoredWebhooks(SendingWebhooks):
             self._busy[sender] = row["webhook"]
         try:
             self.wake()
-            error, tries = self._try(row), row["tries"]
+            error = self._try(row)
+            tries = row["tries"]
         finally:
             del self._busy[sender]
         wait_ms = None if error is None else wait_after(tries)

@@ -75,7 +75,8 @@ class Caller(NamedTuple):
 
     @classmethod
     def here(cls, manager: object, *, blocking: bool) -> Caller:
-        job, loop = current_snapshot(), running_loop() if blocking else None
+        job = current_snapshot()
+        loop = running_loop() if blocking else None
         return cls(job if job is not None and job._manager is manager else None, loop)
 
     def holds_up(
@@ -137,7 +138,8 @@ def describe_job(
 def _describe_pending(record: JobRecord, job_state: JobState, now: int, wall: int) -> str:
     step_state = record.extras and record.extras.step_state
     if job_state is JobState.DELAYED and step_state and step_state.awaits:
-        (kind, name), left = step_state.awaits, _duration(record.run_at_ms - now)
+        (kind, name) = step_state.awaits
+        left = _duration(record.run_at_ms - now)
         if kind == "sleep":
             return f"it sleeps in step {name!r} for another {left}"
         return f"it waits for the signal {name!r}, for at most {left}"
@@ -201,7 +203,8 @@ def _obstacles(queue: QueueFacts, of_groups: list[str], *, is_ready: bool = True
 
 def _describe_standstill(queue: QueueFacts) -> list[str]:
     """Whether the queue has no worker, and whether it or all its workers are paused."""
-    texts, workers = [], queue.workers
+    texts = []
+    workers = queue.workers
     if workers is not None and not workers and not queue.pulled:
         text = f"no worker runs for queue {queue.name!r}"
         if queue.has_unstarted_worker:

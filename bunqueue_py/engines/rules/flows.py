@@ -56,7 +56,9 @@ def outside_dependencies(flow: FlowDraft, i: int) -> list[str]:
 def link_flow(flow: FlowDraft, *, chain: bool, parent_id: str | None) -> None:
     """Links the records: children to parents, in a chain each root to the one before, and the last
     root to the existing job `parent_id`."""
-    plan, records, per_job_options = flow.plan, flow.records, flow.per_job_options
+    plan = flow.plan
+    records = flow.records
+    per_job_options = flow.per_job_options
     for policy in {plan.nodes[root].on_failure for root in plan.roots}:
         checked_policy(policy)
     all_links: dict[int, Links] = {}
@@ -94,11 +96,13 @@ def _link_children(
 ) -> None:
     """Links the children to their parent, and the parent's `links` to its children. Children that
     depend on nothing share one `JobExtras`, because a parent may have very many of them."""
-    nodes, records = flow.plan.nodes, flow.records
+    nodes = flow.plan.nodes
+    records = flow.records
     common: dict[str, tuple[int, JobExtras]] = {}
     edges: dict[str, int] = {} if links is None else links.edges
     for number in children:
-        record, text = records[number], nodes[number].on_failure
+        record = records[number]
+        text = nodes[number].on_failure
         shared = common.get(text)
         if shared is None:
             shared = common[text] = _shared_link(parent_id, checked_policy(text))
@@ -106,7 +110,8 @@ def _link_children(
         edges[record.id] = code
         child_links = all_links.get(number)
         if child_links is not None:
-            child_links.parent_id, child_links.on_failure = parent_id, policy_of(code)
+            child_links.parent_id = parent_id
+            child_links.on_failure = policy_of(code)
     if links is not None:
         links.unmet = len(edges)
 

@@ -239,7 +239,8 @@ class Checks(ABC):
         (`None`: when something happens)."""
         if not self._has_listener():
             return 0, None
-        context, now = self._context, self._context.now()
+        context = self._context
+        now = self._context.now()
         soon = now + context.periods.check_interval
         names = self._queues_to_check()
         times_ms: list[int | None] = []

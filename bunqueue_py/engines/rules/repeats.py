@@ -33,7 +33,8 @@ def first_run(
             "repeat cannot be combined with hold='ttl': the next run would be a duplicate of the "
             "last"
         )
-    now, wall = context.now(), context.wall()
+    now = context.now()
+    wall = context.wall()
     requested = ONLY_NAMES if per_job is None else per_job
     time_ms = (
         wall + requested.delay_ms if requested.run_at_wall_ms is None else requested.run_at_wall_ms
@@ -57,7 +58,8 @@ def next_run(
     assert plan is not None
     if plan.limit is not None and plan.run >= plan.limit:
         return None
-    wall, by_wall = context.wall(), plan.timing.by_wall
+    wall = context.wall()
+    by_wall = plan.timing.by_wall
     try:
         time_ms = plan.timing.following(plan.planned_ms, wall if by_wall else now)
     except (CronError, ValidationError) as error:
@@ -72,7 +74,8 @@ def next_run(
     successor = JobRecord(
         context.new_id(), record.queue, record.name, options, record.priority, record.data
     )
-    successor.custom_id, successor.unique_key = record.custom_id, record.unique_key
+    successor.custom_id = record.custom_id
+    successor.unique_key = record.unique_key
     dedup = record.dedup_policy
     successor.dedup_policy = (
         DedupPolicy(dedup.ttl_ms, dedup.mode) if isinstance(dedup, DedupPolicy) else dedup

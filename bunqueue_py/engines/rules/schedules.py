@@ -82,7 +82,8 @@ def scheduled_record(
     record = JobRecord(job_id, queue, name, options, priority, data)
     if per_job is None:
         return record, None
-    record.custom_id, record.unique_key = custom_id, key
+    record.custom_id = custom_id
+    record.unique_key = key
     # each job needs a policy object of its own, because that has its expiry time
     record.dedup_policy = (
         DedupPolicy(dedup.ttl_ms, dedup.mode, dedup.held)
@@ -111,7 +112,8 @@ def changed_progress(
     timing = definition.timing
     if timing != old.timing:
         first = first_progress(definition, now)
-        last, before = progress.last_ms, old.timing
+        last = progress.last_ms
+        before = old.timing
         planned = first.planned_ms
         by_wall = timing.by_wall or before.by_wall
         if last is not None and last <= now and not (definition.immediately or by_wall):
@@ -151,7 +153,9 @@ def plan_firing(
     definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
 ) -> Firing | None:
     """What the scheduler does at that time of its clock; `None` if its time has not come."""
-    timing, planned, resume = definition.timing, progress.planned_ms, progress.resume_ms
+    timing = definition.timing
+    planned = progress.planned_ms
+    resume = progress.resume_ms
     if planned is None or planned > clock:
         return None
     missed = resume is None and planned < missed_until

@@ -165,7 +165,8 @@ class TaskRegistry:
         """Notes that a pass has succeeded after failures; returns whether it closed the circuit."""
         with self._lock:
             was_open = stats.open_since_ms is not None
-            stats.in_a_row, stats.open_since_ms = 0, None
+            stats.in_a_row = 0
+            stats.open_since_ms = None
             return was_open
 
     def failed(self, stats: TaskStats, at_ms: int, error: str) -> bool:

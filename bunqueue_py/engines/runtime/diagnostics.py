@@ -85,7 +85,8 @@ class FailureLog:
 
     def _has_room(self, queue: str, final: bool) -> bool:
         """Whether the failure gets a line of its own; otherwise it is counted."""
-        now, kind = self._now(), (queue, final)
+        now = self._now()
+        kind = (queue, final)
         if now >= self._ends_ms:
             self.sum_up()
         with self._lock:
@@ -108,7 +109,8 @@ class FailureLog:
             self._lines = [0, 0]
         if not more:
             return 0
-        number, final = sum(more.values()), sum(n for (_, ended), n in more.items() if ended)
+        number = sum(more.values())
+        final = sum(n for (_, ended), n in more.items() if ended)
         queues: Counter[str] = Counter()
         for (queue, _), n in more.items():
             queues[queue] += n
@@ -195,8 +197,10 @@ def note_run(times: RunTimes, record: JobRecord, now: int) -> None:
     started = record.started_ms
     if started is None:
         return
-    waits, runs = times.waits, times.runs
-    waited, took = started - record.run_at_ms, now - started
+    waits = times.waits
+    runs = times.runs
+    waited = started - record.run_at_ms
+    took = now - started
     # the same as `Histogram.note`, without the call: every measured job comes through here
     if waited > 0:
         waits.total += waited

@@ -146,7 +146,8 @@ def post(
         connection = _HttpsConnection(target.host, target.port, timeout=timeout, ssl_context=tls)
     else:
         connection = _HttpConnection(target.host, target.port, timeout=timeout)
-    connection.resolve, connection.allow_private = resolve, allow_private
+    connection.resolve = resolve
+    connection.allow_private = allow_private
     connection.deadline = deadline
     try:
         connection.request("POST", target.path, body=body, headers=headers, preload_content=False)

@@ -252,17 +252,21 @@ class TaskLoop:
         try:
             self._thread = spawn(self._name, self._run, never_waits=True)
         except BaseException:  # the system has no more threads now: the next `start` tries again
-            alarm.served, alarm.needs_start = False, True
+            alarm.served = False
+            alarm.needs_start = True
             raise
 
     def run_pass(self) -> int:
         """Runs all tasks that are due; sets the alarm to the earliest time at which one is next.
         Returns how much they did."""
-        clock, late_ms = self._clock, self.late_ms
+        clock = self._clock
+        late_ms = self.late_ms
         self._alarm.clear()
         if self._pauses is not None:
             self._pauses.begin()
-        done, earliest, now = 0, NEVER, clock.timeline_ms()
+        done = 0
+        earliest = NEVER
+        now = clock.timeline_ms()
         try:
             for task in self.tasks:
                 due_time = task.due_time
@@ -312,7 +316,9 @@ class TaskLoop:
     def run_ahead(self) -> None:
         """Runs only the tasks that the last `look_ahead` found due by now. Call it only if nothing
         but time has passed since: the other tasks have nothing to do then."""
-        clock, alarm, first = self._clock, self._alarm, self._first_due_ms
+        clock = self._clock
+        alarm = self._alarm
+        first = self._first_due_ms
         now = clock.timeline_ms()
         earliest = first if first > now else NEVER
         # from here on, arming a due time also moves the alarm
@@ -354,7 +360,8 @@ class TaskLoop:
 
     def turn(self) -> None:
         """What the thread does each time it wakes: runs a pass if one is due."""
-        due, now = self._alarm.due_ms, self._clock.timeline_ms()
+        due = self._alarm.due_ms
+        now = self._clock.timeline_ms()
         if due > now and self.needs_pass():
             due = now
         if due <= now:

@@ -58,8 +58,10 @@ class Subscriptions:
         self._lock = make_lock("subscriptions", LEAF)
         self.registrations: tuple[Registration, ...] = ()
         self.watcher: HealthWatcher | None = None
-        #: whether there is a listener for `health` events, and how often that has changed
-        self.has_health_listener, self.health_changes = False, 0
+        #: whether there is a listener for `health` events
+        self.has_health_listener = False
+        #: how often `has_health_listener` has changed
+        self.health_changes = 0
         #: whether the next event calls `watcher.touch`
         self._touch_pending = False
         #: whether a listener has lost an event that is not logged yet
@@ -91,7 +93,8 @@ class Subscriptions:
                 entries.append(new)
             left = tuple(e for e in entries if e is not None and not e.inbox.is_abandoned)
             # `lost` must not fall when a listener leaves
-            gone, kept = _buffers(before), _buffers(left)
+            gone = _buffers(before)
+            kept = _buffers(left)
             self._lost_before += sum(box.lost for key, box in gone.items() if key not in kept)
             self._set(left)
         if self.has_health_listener and not had_health_listener and self.watcher is not None:
@@ -123,8 +126,10 @@ class Subscriptions:
         # other threads read these without the lock: so each is replaced, never changed
         self._receivers: Mapping[str, tuple[Receiver, ...]] = receivers
         self.publishers: dict[str, Publisher] = publishers
-        self.pushed, self.active = publishers.get("pushed"), publishers.get("active")
-        self.completed, self.empty = publishers.get("completed"), publishers.get("empty")
+        self.pushed = publishers.get("pushed")
+        self.active = publishers.get("active")
+        self.completed = publishers.get("completed")
+        self.empty = publishers.get("empty")
         self.any = bool(publishers)
 
     def _publish_to_all(self, kind: str, receivers: tuple[Receiver, ...]) -> Publisher:
@@ -254,7 +259,9 @@ def _publish_to_one(
 ) -> Publisher:
     """Publishes to a single listener, of one queue or all. It is `Mailbox.offer` inlined: every job
     pays for this."""
-    items, lock_free_below, append = box.items, box.lock_free_below, box.items.append
+    items = box.items
+    lock_free_below = box.lock_free_below
+    append = box.items.append
 
     def publish(
         source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None

@@ -323,7 +323,8 @@ def _check_file(path: str, newest: int) -> bool | None:
 
 def _check_size(path: str) -> None:
     """Refuses the damaged files that SQLite would treat as a new, empty database."""
-    log, size = path + "-wal", os.path.getsize(path)
+    log = path + "-wal"
+    size = os.path.getsize(path)
     if size == 1:
         raise StorageCorruptError(f"{shown(path)} is not an SQLite database: name another file")
     if size == 0 and os.path.exists(log) and os.path.getsize(log) > 0:

@@ -86,7 +86,8 @@ def verify(path: str, now_ms: int, decode: Callable[[StoredRow], object]) -> Rep
     try:
         file_version, problems, jobs = read_transaction(path, check)
     except StorageCorruptError as error:
-        problems, jobs = [str(error)], None
+        problems = [str(error)]
+        jobs = None
     version = None if jobs is None else file_version
     log_size = _file_size(path + "-wal")
     return Report(not problems, tuple(problems), jobs, _file_size(path), log_size, version)

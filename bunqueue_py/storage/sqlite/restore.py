@@ -87,7 +87,8 @@ def _refuse_other_application(path: str) -> None:
 
 
 def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str | None:
-    path, staged = paths.path, paths.path + ".restoring"
+    path = paths.path
+    staged = paths.path + ".restoring"
     aside = next(name for n in count(1) if not _files_of(name := f"{path}.replaced-{n}"))
     try:
         _stage(backup, staged, clock, like=path if os.path.exists(path) else backup)

@@ -37,7 +37,8 @@ from bunqueue_py.model.options import REPLACE, DedupPolicy, PerJobOptions
 from bunqueue_py.types import JobState
 
 NOTHING: frozenset[str] = frozenset()
-_WAITING, _PRIORITIZED = JobState.WAITING, JobState.PRIORITIZED
+_WAITING = JobState.WAITING
+_PRIORITIZED = JobState.PRIORITIZED
 PUSHED = {False: {"state": str(_WAITING)}, True: {"state": str(_PRIORITIZED)}}
 """The data of the `pushed` event for a ready job, by whether its priority is above 0."""
 
@@ -59,7 +60,9 @@ def admit(
     this one depends on were admitted just now, under the same lock.
     """
     record.created_ms = record.run_at_ms = record.entered_ms = now
-    ready, failure, shard = True, None, queue.shard
+    ready = True
+    failure = None
+    shard = queue.shard
     if per_job is None:
         queue.admitted += 1
         queue.seq = seq = queue.seq + 1
@@ -235,7 +238,9 @@ def _backlog_growth(records: Iterable[JobRecord], now: int) -> int:
     named: dict[tuple[QueueState, str | None, str | None], int] = {}
     growth = 0
     for record in records:
-        queue, key, size = record.queue, record.unique_key, len(record.data)
+        queue = record.queue
+        key = record.unique_key
+        size = len(record.data)
         if record.custom_id is None and key is None:
             growth += size
         elif not _is_duplicate(queue, record, now):

@@ -55,7 +55,9 @@ def drain(state: State, queue_name: str, *, delayed: bool) -> int:
     """Works in batches, so that other threads get the lock in between."""
     queue = ensure_queue(state, queue_name)
     shard = queue.shard
-    gone, left, others_left = 0, None, True
+    gone = 0
+    left = None
+    others_left = True
     while True:
         with queue.lock, changing(state, shard):
             now = state.now()

@@ -25,7 +25,9 @@ def begin_counting(state: State, queue: QueueState) -> None:
 
 def keep_counters(queue: QueueState) -> None:
     """Keeps the counts of a queue that is deleted."""
-    counters, kept, totals = queue.counters, queue.shard.deleted_counters, totals_of(queue)
+    counters = queue.counters
+    kept = queue.shard.deleted_counters
+    totals = totals_of(queue)
     queue.shard.deleted_totals = sum_totals(queue.shard.deleted_totals, totals)
     if counters is not None and counters.reset(totals):
         kept[queue.name] = counters
@@ -37,7 +39,8 @@ def record_minute(state: State, queue: QueueState, now: int) -> None:
     """Called before the first job that ends after `queue.counters_due_ms` is counted. Assigns the
     jobs that were counted since the last call to their minute, and schedules `mark_counts`, which
     marks the counts for the file."""
-    counters, shard = queue.counters, queue.shard
+    counters = queue.counters
+    shard = queue.shard
     if counters is None:
         counters = queue.counters = MinuteCounters(totals_of(queue), now)
     elif now >= counters.next_ms:
@@ -97,7 +100,8 @@ def mark_last_counts(state: State, queue: QueueState, now: int) -> None:
 def restore_minutes(state: State, queue: QueueState, hour_text: str, body: object) -> None:
     """Restores the counts of one hour from a file, unless it is too long ago. Raises
     `ValueError`."""
-    hour, now = parse_hour(hour_text), state.now()
+    hour = parse_hour(hour_text)
+    now = state.now()
     if not isinstance(body, str):
         raise ValueError("the counts of an hour are a text")
     if hour < now // _HOUR_MS - state.config.completed_metrics_days * _HOURS:

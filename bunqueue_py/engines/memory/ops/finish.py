@@ -39,7 +39,8 @@ def complete(
     state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
 ) -> None:
     """Completes the job with that encoded result, and notifies all callers that wait for it."""
-    job_id, shard = record.id, queue.shard
+    job_id = record.id
+    shard = queue.shard
     size = -1
     if data is not None:
         # Store the result first: whoever sees the job as completed must find its result.
@@ -88,7 +89,9 @@ def _keep_completed(
     state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
 ) -> None:
     """Adds the job to the queue's completed jobs, for as long as `remove_on_complete` allows."""
-    shard, completed, extras = queue.shard, queue.completed, record.extras
+    shard = queue.shard
+    completed = queue.completed
+    extras = record.extras
     completed.add(record)
     if completed.size == 1:
         shard.oldest_completed.push(queue)
@@ -219,13 +222,16 @@ def delete_record(
 ) -> None:
     """Deletes the job from all indexes. With `remember`, a finished job leaves a tombstone;
     otherwise its result is deleted too. With `on_file`, the job stays in the file."""
-    job_id, was, shard = record.id, record.state, queue.shard
+    job_id = record.id
+    was = record.state
+    shard = queue.shard
     if on_file:
         leave_to_file(queue, record)
     elif shard.dirty is not None:
         mark_deleted(queue, record)
     _remove_from_queue(state, queue, record)
-    dependents_need_outcome, extras = False, record.extras
+    dependents_need_outcome = False
+    extras = record.extras
     if state.dependencies.dependents or (extras is not None and extras.links is not None):
         dependents_need_outcome = note_deletion(state, queue, record, was, on_file=on_file)
     if dependents_need_outcome:
@@ -252,7 +258,8 @@ def delete_record(
 
 def _remove_from_queue(state: State, queue: QueueState, record: JobRecord) -> None:
     """Takes a record of any state out of all indexes and counters of its queue."""
-    was, shard = record.state, queue.shard
+    was = record.state
+    shard = queue.shard
     if was != COMPLETED or record.options.remove_on_complete is not False:
         drop_retention(queue, record)
     if was == COMPLETED:

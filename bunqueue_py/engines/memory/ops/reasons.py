@@ -56,7 +56,8 @@ def unfinished_job(state: State, job_id: str, *, blocking: bool) -> str:
 def not_empty_error(state: State, queue: QueueState) -> WaitTimeoutError:
     workers = _workers_of(state, queue)
     caller = held_up_by_caller(state, queue, None, blocking=True)
-    causes, due = [] if caller is None else [caller], None
+    causes = [] if caller is None else [caller]
+    due = None
     with queue.lock:
         check_status(state, queue.shard)
         now = state.now()
@@ -96,7 +97,8 @@ def run_lasts(state: State, run: RunningHandler) -> bool:
 
 
 def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
-    now, status = state.now(), entry.status
+    now = state.now()
+    status = entry.status
     return explain.WorkerLoad(
         status.name,
         status.concurrency,
@@ -165,7 +167,8 @@ def _job_obstacles(state: State, record: JobRecord, workers: list[explain.Worker
 
 
 def _describe(state: State, record: JobRecord) -> tuple[JobState, str]:
-    now, wall = state.now(), state.wall()
+    now = state.now()
+    wall = state.wall()
     job_state = record.queue.state_of(record, now, wall)
     return job_state, explain.describe_job(record, job_state, now, wall, partial(_place_of, state))
 

@@ -46,7 +46,8 @@ def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> 
     # A run that stores a step has made progress, so its earlier attempts and stalls are forgiven.
     # The job's row is marked only if that changes it, so most steps are written in one statement.
     if by_run and (extras.step_state is None or extras.step_state.forgiven != record.attempts_made):
-        extras.step_state, extras.stall_count = StepState(record.attempts_made), 0
+        extras.step_state = StepState(record.attempts_made)
+        extras.stall_count = 0
         mark(record.queue, record)
     size_before = extras.steps.size
     extras.steps.put(row)
@@ -60,7 +61,8 @@ def prepare_retry(state: State, record: JobRecord, *, fresh: bool) -> None:
     extras = record.extras
     if extras is None or extras.steps is None:
         return
-    steps, step_state = extras.steps, extras.step_state
+    steps = extras.steps
+    step_state = extras.step_state
     keys = list(steps.rows) if fresh else [*(step_state.redo if step_state else ())]
     for key in () if fresh else keys.copy():
         if (row := steps.get(key)) is not None and (row := reopened(row)) is not None:

@@ -60,13 +60,16 @@ def save_step(
     if record is None:
         check_open(state)
         raise _lost_lock(job_id, name)
-    queue, commit = record.queue, 0
+    queue = record.queue
+    commit = 0
     with queue.lock, changing(state, queue.shard):
         if check_token(record, token, late_ack=False) is not None:
             raise _lost_lock(job_id, name)
-        now, stands = state.now(), find_step(record, (kind, name))
+        now = state.now()
+        stands = find_step(record, (kind, name))
         if stands is None or (stands.status == "open" and (kind == "loop" or stands.at_ms <= now)):
-            stands, row = None, StepRow(kind, name, status, now, value)
+            stands = None
+            row = StepRow(kind, name, status, now, value)
             check_room(state, record, row)
             put_step(state, record, row, by_run=True)
             commit = next_commit(state)
@@ -94,7 +97,8 @@ def suspend(
     with queue.lock, changing(state, queue.shard):
         refused = check_token(record, token, late_ack=False)
         if refused is None:
-            now, row = state.now(), find_step(record, (kind, name))
+            now = state.now()
+            row = find_step(record, (kind, name))
             if row is None:
                 row = StepRow(kind, name, "open", now + delay_ms, None)
                 put_step(state, record, row, by_run=True)
@@ -115,11 +119,13 @@ def signal(
     state: State, job_id: str, queue_name: str | None, name: str, value: bytes | None
 ) -> bool:
     record = _find(state, job_id, queue_name)
-    queue, commit = record.queue, 0
+    queue = record.queue
+    commit = 0
     with queue.lock, changing(state, queue.shard):
         if record.state == REMOVED:
             raise not_found_error(job_id)
-        now, row = state.now(), find_step(record, ("signal", name))
+        now = state.now()
+        row = find_step(record, ("signal", name))
         if is_new := record.state <= ACTIVE and (row is None or row.status == "open"):
             is_awaited = row is not None and row is awaited_step(record)
             row = StepRow("signal", name, "done", now, value)

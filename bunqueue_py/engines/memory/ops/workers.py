@@ -195,13 +195,15 @@ def _set_progress(
     """Stores the progress. Reports it at most every `PROGRESS_EVENT_MS`, and on reaching 100."""
     extras = record.need_extras()
     finishing = percent >= 100 > extras.progress
-    extras.progress, extras.progress_message = percent, message
+    extras.progress = percent
+    extras.progress_message = message
     mark(record.queue, record)
     owner = None if record.delivery is None else record.delivery.owner
     on_progress = owner.on_progress if owner.__class__ is DeliveryOwner else None
     if not state.events.any and on_progress is None:
         return
-    now, last = state.now(), extras.progress_event_ms
+    now = state.now()
+    last = extras.progress_event_ms
     if last is None or now - last >= PROGRESS_EVENT_MS or finishing:
         extras.progress_event_ms = now
         if state.events.any:

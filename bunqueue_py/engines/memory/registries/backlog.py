@@ -43,7 +43,8 @@ class Backlog:
         bound = context.config.backlog_alarm_bytes
         with self._lock:
             sizes = [shard.backlog_bytes for shard in self._shards]
-            size, was_large = sum(sizes), self._is_large
+            size = sum(sizes)
+            was_large = self._is_large
             is_large = self._is_large = size > (bound * NORMAL_SHARE if was_large else bound)
             part = inf if is_large else (bound - size) // len(sizes)
             for shard, own in zip(self._shards, sizes, strict=True):
