@@ -104,9 +104,10 @@ def look_up(manager: BaseManager, text: str) -> Job:
             )
         job_id = matches[0] if matches else job_id
     with suppress(ValidationError):  # no job has such a name
-        job = (
-            manager.get_job(queue=queue, custom_id=custom_id) if slash else manager.get_job(job_id)
-        )
+        if slash:
+            job = manager.get_job(queue=queue, custom_id=custom_id)
+        else:
+            job = manager.get_job(job_id)
     if job is None:
         raise JobNotFoundError(f"there is no job {one_line(text)!r}", job_id=text)
     return job

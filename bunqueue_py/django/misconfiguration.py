@@ -67,9 +67,9 @@ def _storage_key(options: Mapping[str, Any]) -> object:
         return None
     if isinstance(storage, PostgresStorage):
         return storage._address, storage.schema
-    return (
-        os.path.realpath(storage._path) if isinstance(storage, SqliteStorage) else options["path"]
-    )
+    if isinstance(storage, SqliteStorage):
+        return os.path.realpath(storage._path)
+    return options["path"]
 
 
 def warn_if_testing(backend: Backend) -> None:

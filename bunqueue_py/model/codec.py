@@ -303,9 +303,9 @@ def _read_backoff(parts: Any) -> Backoff:
     kind, *numbers = _checked(parts, list)
     if kind == "custom":
         (path,) = numbers
-        return (
-            DEFAULT_BACKOFF if path is None else Backoff("custom", fn=ByPath(_checked(path, str)))
-        )
+        if path is None:
+            return DEFAULT_BACKOFF
+        return Backoff("custom", fn=ByPath(_checked(path, str)))
     _require(kind in ("exponential", "fixed"))
     delay_ms, max_delay_ms, jitter = numbers
     _require(jitter.__class__ in (int, float) and 0 <= jitter <= 1)

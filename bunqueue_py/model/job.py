@@ -421,6 +421,9 @@ class DeadLetterInfo:
     expires_ms: int | None = None
     next_retry_ms: int | None = None
 
+    def row(self) -> DeadLetterRow:
+        return DeadLetterRow(self.since_ms, self.expires_ms, self.next_retry_ms, self.auto_retries)
+
 
 class DeadLetterRow(NamedTuple):
     """An immutable copy of a `DeadLetterInfo`."""
@@ -521,14 +524,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.failure,
             extras.group,
             extras.last_retry_ms,
-            None
-            if dead_letter is None
-            else DeadLetterRow(
-                dead_letter.since_ms,
-                dead_letter.expires_ms,
-                dead_letter.next_retry_ms,
-                dead_letter.auto_retries,
-            ),
+            None if dead_letter is None else dead_letter.row(),
             extras.progress,
             extras.progress_message,
             extras.stall_count,

@@ -441,9 +441,10 @@ class OptionsCache:
                 cached = None
             if cached is not None:
                 return cached, priority, None, None, None, None
-        per_job, custom_id, key, dedup = (
-            _NOTHING if _PER_JOB.isdisjoint(given) else per_job_options(given, wall)
-        )
+        if _PER_JOB.isdisjoint(given):
+            per_job, custom_id, key, dedup = _NOTHING
+        else:
+            per_job, custom_id, key, dedup = per_job_options(given, wall)
         shared = self._settings(given) if given else self.default
         return shared, priority, per_job, custom_id, key, dedup
 

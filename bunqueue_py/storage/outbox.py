@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext, suppress
 from typing import Any, NamedTuple, TypeVar, cast
 
@@ -141,11 +141,10 @@ def _outside_savepoints(app_connection: Any) -> Any:
     """A session sends its SAVEPOINT when it is first asked for its connection. Its outermost
     transaction has the same connection, and sends none."""
     with _refusing_errors():
-        session = (
-            app_connection()
-            if is_instance(app_connection, "sqlalchemy.orm", "scoped_session")
-            else app_connection
-        )
+        if is_instance(app_connection, "sqlalchemy.orm", "scoped_session"):
+            session = app_connection()
+        else:
+            session = app_connection
         if is_instance(session, "sqlalchemy.orm", "Session") and session.in_nested_transaction():
             return session.get_transaction().connection(None)
     return app_connection
@@ -294,9 +293,9 @@ def read_rows(database: str, after: int, timeout_s: float) -> list[Row]:
 def deleted_rows(database: str, row_ids: set[str]) -> set[str]:
     """Those of the rows that the application has deleted, and that no power cut can bring back."""
     with _connect(database, 0) as connection:
-        rows = (
-            connection.execute("SELECT id FROM bunqueue_outbox") if _has_table(connection) else ()
-        )
+        rows: Iterable[tuple[str]] = ()
+        if _has_table(connection):
+            rows = connection.execute("SELECT id FROM bunqueue_outbox")
         deleted = row_ids.difference(row_id for (row_id,) in rows)
     if deleted:  # the application may not sync its commits
         try:

@@ -44,11 +44,12 @@ class PostgresStorage:
         duties: bool = True,
     ) -> None:
         self._address, self.schema = address_and_schema(address, schema)
-        self._listen_address = (
-            None
-            if listen_address is None
-            else split_schema(checked_address(listen_address, "listen_address"))[0]
-        )
+        if listen_address is None:
+            self._listen_address = None
+        else:
+            self._listen_address = split_schema(checked_address(listen_address, "listen_address"))[
+                0
+            ]
         self._connections = checked_int(connections, "connections", 1, 1_000)
         self._timeout_ms = to_ms(timeout, "timeout", zero=False)
         if self._timeout_ms > MAX_TIMEOUT_MS:

@@ -167,11 +167,11 @@ def no_result_error(
 
 def no_job_error(sim: Simulation, queue: str) -> BunqueueError:
     """Says why a pull that waits would never end."""
-    advice = _advance_to_next(sim, queue) or (
-        "It is paused: resume() it"
-        if sim.manager.is_paused(queue)
-        else "Add a job before pulling, or pull(timeout=0)"
-    )
+    advice = _advance_to_next(sim, queue)
+    if not advice and sim.manager.is_paused(queue):
+        advice = "It is paused: resume() it"
+    elif not advice:
+        advice = "Add a job before pulling, or pull(timeout=0)"
     return _endless_wait_error(
         sim, f"waiting for a job of {queue!r} can never end: none is ready now. {advice}"
     )

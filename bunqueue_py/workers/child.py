@@ -334,11 +334,10 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
 def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callable[[Any], Any]:
     """Imports and checks the handler, and wraps it in its hooks and in tracing."""
     paths = settings.handler
-    handler = (
-        import_object(paths)
-        if isinstance(paths, str)
-        else {name: import_object(path) for name, path in paths}
-    )
+    if isinstance(paths, str):
+        handler = import_object(paths)
+    else:
+        handler = {name: import_object(path) for name, path in paths}
     checked_handler(handler)
     check_no_generator(handler, serializer)
     for fn in handler.values() if isinstance(handler, dict) else [handler]:

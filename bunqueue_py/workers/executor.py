@@ -592,11 +592,10 @@ class Executor:
         if not jobs:
             return
         items = [(job.id, job.token) for job in jobs]
-        send = (
-            partial(self._send, lambda current: current.release_unstarted(items))
-            if engine is None
-            else partial(engine.release_unstarted, items)
-        )
+        if engine is None:
+            send = partial(self._send, lambda current: current.release_unstarted(items))
+        else:
+            send = partial(engine.release_unstarted, items)
         # A closing worker does not retry during an outage. It lets the jobs' locks expire.
         self._send_or_keep(() if self.stopping else jobs, send)
 

@@ -153,6 +153,10 @@ class Worker(Emitter[WorkerEvent]):
             handler = parse_paths(handler)
         checked = checked_handler(handler)
         lease_ms = to_ms(lock_duration, "lock_duration", zero=False)
+        if group_concurrency is not None:
+            group_concurrency = checked_int(
+                group_concurrency, "group_concurrency", 1, MAX_PER_WINDOW
+            )
         self._options = WorkerOptions(
             concurrency=checked_int(concurrency, "concurrency", 1, MAX_CONCURRENCY),
             executor=checked_executor(executor),
@@ -160,11 +164,7 @@ class Worker(Emitter[WorkerEvent]):
             beat_ms=checked_beat(heartbeat_interval, lease_ms),
             prefetch=checked_prefetch(prefetch),
             rate=checked_rate(rate_limit),
-            group_concurrency=(
-                None
-                if group_concurrency is None
-                else checked_int(group_concurrency, "group_concurrency", 1, MAX_PER_WINDOW)
-            ),
+            group_concurrency=group_concurrency,
             batch=checked_batch(batch),
             retry_rules=checked_retry_rules(retry_on, no_retry_on),
             recycle=checked_recycle(recycle),
@@ -317,11 +317,9 @@ class Worker(Emitter[WorkerEvent]):
         from bunqueue_py.workers.coroutines import AsyncExecutor
 
         executor = self._executor
-        return self._start(
-            executor.start_on_running_loop
-            if isinstance(executor, AsyncExecutor)
-            else executor.start
-        )
+        if isinstance(executor, AsyncExecutor):
+            return self._start(executor.start_on_running_loop)
+        return self._start(executor.start)
 
     async def serve(self) -> None:
         """Starts the worker on the running event loop, and returns when it is closed. If this call

@@ -36,9 +36,10 @@ def first_run(
     now = context.now()
     wall = context.wall()
     requested = ONLY_NAMES if per_job is None else per_job
-    time_ms = (
-        wall + requested.delay_ms if requested.run_at_wall_ms is None else requested.run_at_wall_ms
-    )
+    if requested.run_at_wall_ms is None:
+        time_ms = wall + requested.delay_ms
+    else:
+        time_ms = requested.run_at_wall_ms
     if plan.start_ms is not None and time_ms < plan.start_ms:
         time_ms = plan.start_ms
         per_job = requested._replace(delay_ms=0, run_at_wall_ms=time_ms)
@@ -77,9 +78,10 @@ def next_run(
     successor.custom_id = record.custom_id
     successor.unique_key = record.unique_key
     dedup = record.dedup_policy
-    successor.dedup_policy = (
-        DedupPolicy(dedup.ttl_ms, dedup.mode) if isinstance(dedup, DedupPolicy) else dedup
-    )
+    if isinstance(dedup, DedupPolicy):
+        successor.dedup_policy = DedupPolicy(dedup.ttl_ms, dedup.mode)
+    else:
+        successor.dedup_policy = dedup
     extras = record.extras
     per_job = PerJobOptions(
         0 if by_wall else time_ms - now,

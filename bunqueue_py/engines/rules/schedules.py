@@ -85,11 +85,10 @@ def scheduled_record(
     record.custom_id = custom_id
     record.unique_key = key
     # each job needs a policy object of its own, because that has its expiry time
-    record.dedup_policy = (
-        DedupPolicy(dedup.ttl_ms, dedup.mode, dedup.held)
-        if isinstance(dedup, DedupPolicy)
-        else dedup
-    )
+    if isinstance(dedup, DedupPolicy):
+        record.dedup_policy = DedupPolicy(dedup.ttl_ms, dedup.mode, dedup.held)
+    else:
+        record.dedup_policy = dedup
     return record, per_job
 
 

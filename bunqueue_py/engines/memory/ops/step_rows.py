@@ -63,7 +63,10 @@ def prepare_retry(state: State, record: JobRecord, *, fresh: bool) -> None:
         return
     steps = extras.steps
     step_state = extras.step_state
-    keys = list(steps.rows) if fresh else [*(step_state.redo if step_state else ())]
+    if fresh:
+        keys = list(steps.rows)
+    else:
+        keys = [] if step_state is None else list(step_state.redo)
     for key in () if fresh else keys.copy():
         if (row := steps.get(key)) is not None and (row := reopened(row)) is not None:
             put_step(state, record, row, by_run=False)
