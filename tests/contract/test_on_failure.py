@@ -199,3 +199,19 @@ def test_combinations_that_cannot_work_are_refused(h, tasks, export):
     tasks.task(name="export.on_failure")(work)
     with pytest.raises(ValidationError, match="another name"):
         tasks.workers()
+
+
+@pytest.mark.parametrize(
+    "sweep",
+    [lambda queue: queue.drain(), lambda queue: len(queue.clean(0, state="prioritized", limit=1))],
+    ids=["drain", "clean"],
+)
+def test_deleting_the_backlog_keeps_the_reports(h, tasks, export, failed, sweep):
+    h.manager.cancel(export.delay())
+    h.advance(seconds=1)
+    export.using(priority=1).delay()
+    h.advance(seconds=1)
+    assert sweep(h.queue("q")) == 1
+    with tasks.workers():
+        h.run_until_idle()
+    assert reasons(failed) == ["cancelled"]

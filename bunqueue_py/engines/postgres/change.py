@@ -20,7 +20,7 @@ from bunqueue_py.engines.rules.errors import active_jobs_error
 from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, checked_queue_name
-from bunqueue_py.model.job import has_begun
+from bunqueue_py.model.job import survives_drain
 from bunqueue_py.model.links import continues_parent, dependencies_first
 from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
 from bunqueue_py.types import JobState
@@ -117,8 +117,8 @@ def clean(
 ) -> list[str]:
     bound = engine.db.read("_now") - age_ms
     old = takewhile(lambda job: job._entered_ms <= bound, scan_jobs(engine, queue, [state]))
-    # `delete_jobs` would spare the jobs that have begun, but they must not use up the limit
-    jobs = (job for job in old if state in _FINISHED or not has_begun(record_of(job)))
+    # The jobs that `delete_jobs` would keep must not count towards the limit.
+    jobs = (job for job in old if state in _FINISHED or not survives_drain(record_of(job)))
     deleted = _delete(engine, islice(jobs, limit), [state], remember=True)
     if deleted:
         engine.db.change(

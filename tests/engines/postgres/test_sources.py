@@ -13,6 +13,7 @@ DIGESTS = {
     (2, 3): "d875040902a2459d",
     (2, 4): "0e4624524a9ddc57",
     (2, 5): "c61b70d7d9fc86d2",
+    (2, 6): "4ff5ca47dd43b3ff",
 }
 """By version and revision, of all SQL without comments and layout. Never change an entry."""
 

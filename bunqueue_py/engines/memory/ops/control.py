@@ -28,7 +28,7 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import active_jobs_error
 from bunqueue_py.engines.values import CLEANABLE, GroupView, LimitsView
-from bunqueue_py.model.job import ACTIVE, JobRecord, has_begun, links_of
+from bunqueue_py.model.job import ACTIVE, JobRecord, links_of, survives_drain
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.links import continues_parent
 from bunqueue_py.types import JobState
@@ -106,7 +106,7 @@ def _pending_batch(
     for record in chain.from_iterable(sources):
         if len(batch) >= limit or (len(last) >= limit and not others_left):
             break
-        if not has_begun(record):
+        if not survives_drain(record):
             (last if continues_parent(links_of(record)) else batch).append(record)
     return (batch + last)[:limit]
 
@@ -177,7 +177,7 @@ def _entered_before(
     """Up to `limit` records that entered that state at `bound` or before, the oldest first."""
     streams = queue.streams(job_state, state.now(), state.wall(), newest_first=False)
     old = takewhile(lambda entry: entry[0] <= bound, merge(*streams, key=itemgetter(0, 1)))
-    records = (r for _, _, r in old if r.state > ACTIVE or not has_begun(r))
+    records = (r for _, _, r in old if r.state > ACTIVE or not survives_drain(r))
     return list(islice(records, limit))
 
 

@@ -42,7 +42,7 @@ begin
 end $$;
 
 -- Deletes the listed jobs that are still in one of the states, and returns their ids. An unfinished
--- job that has begun its steps is deleted only if the states include 'active'.
+-- job that has begun its steps, or is a failure call, is deleted only if the states include 'active'.
 create or replace function delete_jobs(listed_ids jsonb, states jsonb, remember boolean)
 returns text[] language plpgsql as $$
 declare
@@ -51,7 +51,7 @@ begin
   ids := array(
     select id from (
       select id, entered_ms, arrival from job where id = any(ids) and states ? state::text
-        and (state > 'active' or states ? 'active' or not extras ? 'steps')
+        and (state > 'active' or states ? 'active' or not extras ?| array['steps', 'failed_job'])
       order by id for update
     ) locked order by entered_ms, arrival);
   perform _delete(ids, remember);

@@ -1,0 +1,1 @@
+-- No table changes. `drain` and `clean` keep the jobs that call an `on_failure` function.
