@@ -10,7 +10,7 @@ from bunqueue_py import (
     ValidationError,
     current_job,
 )
-from bunqueue_py.testing import hang
+from bunqueue_py.testing import Harness, hang
 
 
 @pytest.fixture
@@ -215,3 +215,18 @@ def test_deleting_the_backlog_keeps_the_reports(h, tasks, export, failed, sweep)
     with tasks.workers():
         h.run_until_idle()
     assert reasons(failed) == ["cancelled"]
+
+
+@pytest.mark.not_on("shared", reason="immediate=True is for the jobs that the owner adds")
+@pytest.mark.parametrize("end", ["cancel", "discard"])
+def test_immediate_mode_reports_a_job_that_is_ended_by_a_call(failed, end):
+    with Harness(immediate=True) as h:
+        tasks = Tasks(h.manager)
+
+        @tasks.task(on_failure=failed.append)
+        def export(): ...
+
+        with tasks.workers():
+            job = export.after(60)
+            assert getattr(h.manager, end)(job)
+            assert failed == [job]
