@@ -50,7 +50,8 @@ class Server:
         """Waits until the output has that many matches, and returns them."""
 
         def found() -> list[str]:
-            return re.findall(pattern, self._log.read_text())
+            # The server may have written only a part of the last character.
+            return re.findall(pattern, self._log.read_text(errors="replace"))
 
         until(lambda: len(found()) >= count, f"{count} times {pattern} in {self._log}", TIMEOUT)
         return found()
