@@ -19,6 +19,7 @@ import pytest
 
 from bunqueue_py import (
     Deduplication,
+    JobSpec,
     ManagerConfig,
     Queue,
     QueueManager,
@@ -28,6 +29,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.memory.ops.locking import log_changes
 from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
 from bunqueue_py.storage.sqlite import journal, unflushed, writer
 from bunqueue_py.storage.sqlite.journal_records import packed, records_in
 from tests.support.faulty_disk import Disk, on_disk
@@ -239,7 +241,7 @@ def test_a_batch_that_is_too_large_waits_for_its_commit(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("call", ["add", "pull", "ack", "remove", "durable add"])
+@pytest.mark.parametrize("call", ["add", "pull", "ack", "remove", "durable add", "durable ack"])
 def test_ctrl_c_at_any_line_loses_no_later_call(path: Path, small: None, call: str) -> None:
     files = (
         "storage/sqlite/journal",
@@ -249,8 +251,8 @@ def test_ctrl_c_at_any_line_loses_no_later_call(path: Path, small: None, call: s
     swept = tuple(str(Path(PACKAGE, name)) for name in (*files, "engines/memory/ops/persist"))
     with never_committing(path) as manager:
         for line in count(1):
-            victim = manager.push("q")
-            pulled = manager.pull("q") if call == "ack" else None
+            victim = manager.push("q", durable=call == "durable ack")
+            pulled = manager.pull("q") if call.endswith("ack") else None
             with Trap(line, KeyboardInterrupt, swept) as trap, suppress(KeyboardInterrupt):
                 if call == "remove":
                     manager.remove(victim)
@@ -268,6 +270,82 @@ def test_ctrl_c_at_any_line_loses_no_later_call(path: Path, small: None, call: s
             if trap.hit is None:
                 break
     assert line > 20
+
+
+# -- the ack of a durable job ----------------------------------------------------------------------
+
+
+def states_in(path: Path) -> list[int]:
+    """The states of the jobs that the next opening would load, oldest job first."""
+    return [row[3] for row in sorted(rows_after_kill(path)["jobs"], key=lambda row: row[2])]
+
+
+@pytest.mark.slow
+def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: Disk) -> None:
+    journals: list[bytes] = []
+    crashes: list[tuple[Path, int]] = []
+    statements: list[str] = []
+
+    def crash() -> None:
+        journals.append(journal_of(path).read_bytes().rstrip(b"\0"))
+        copy = copy_as_killed(path, path.with_name(f"crash{len(crashes)}.db"))
+        crashes.append((copy, len(journals)))
+
+    def execute_between_crashes(text: str, *parameters: Any) -> Any:
+        statements.append(text)
+        crash()
+        cursor = execute(text, *parameters)
+        crash()
+        return cursor
+
+    with never_committing(path) as manager:
+        Queue("q", manager).add_bulk([JobSpec("job", durable=True)] * 2)
+        crash()
+        execute = disk.connection.execute
+        disk.connection.execute = execute_between_crashes
+        for _ in range(2):
+            manager.ack(manager.pull("q"), "result")
+        del disk.connection.execute
+
+    assert len(statements) == 2
+    assert [states_in(copy) for copy, _ in crashes] == [
+        [PENDING, PENDING],
+        [ACTIVE, PENDING],
+        [COMPLETED, PENDING],
+        [COMPLETED, ACTIVE],
+        [COMPLETED, COMPLETED],
+    ]
+    # A power cut leaves the same database, with an earlier or a torn journal.
+    for copy, written in crashes:
+        completed = states_in(copy).count(COMPLETED)
+        for content in journals[:written]:
+            for kept in (content, content[:-1]):
+                journal_of(copy).write_bytes(kept.ljust(len(content) + 100, b"\0"))
+                with closing(sqlite3.connect(copy)) as connection:
+                    journal.replay(connection, str(copy), 1)
+                    states = [state for (state,) in connection.execute("SELECT state FROM jobs")]
+                    connection.rollback()
+                assert states.count(COMPLETED) == completed
+
+
+def test_a_durable_ack_is_not_stored_without_the_position(path: Path, disk: Disk) -> None:
+    with never_committing(path) as manager:
+        job = manager.push("q", durable=True)
+        pulled = manager.pull("q")
+        failing = disk.connection
+        failing.execute(
+            "CREATE TEMP TRIGGER fault BEFORE INSERT ON rest BEGIN SELECT RAISE(ABORT, 'no'); END"
+        )
+        with pytest.raises(StorageError, match="is not on disk"):
+            manager.ack(pulled)
+        assert on_disk(path) == {job.id: PENDING}
+        # The next attempt has a new connection, which needs a view of its own.
+        manager.flush()
+        assert disk.connection is not failing
+        assert states_in(path) == [COMPLETED]
+    with closing(sqlite3.connect(path)) as connection:
+        kinds = {kind for (kind,) in connection.execute("SELECT type FROM sqlite_schema")}
+    assert kinds == {"table", "index"}
 
 
 # -- a journal that is full or missing -------------------------------------------------------------

@@ -217,7 +217,8 @@ def threaded(make: Callable[..., Bench]) -> Bench:
 
 
 def inserts(bench: Bench) -> list[str]:
-    return [text for text in bench.connection.executed if not text.startswith("PRAGMA")]
+    setup = ("PRAGMA", "CREATE TEMP")
+    return [text for text in bench.connection.executed if not text.startswith(setup)]
 
 
 def in_thread(

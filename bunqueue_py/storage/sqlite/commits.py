@@ -18,6 +18,7 @@ from bunqueue_py.storage.sqlite.rows import (
     Statement,
     Statements,
     bindable,
+    create_pair_view,
     to_json,
     variable_limit,
 )
@@ -81,6 +82,7 @@ class Committer:
     def _use(self, connection: Connection) -> None:
         self.connection = connection
         self._statements = Statements(variable_limit(connection))
+        self._put_pair = create_pair_view(connection, self._statements)
         self._page_size: int = connection.execute("PRAGMA page_size").fetchone()[0]
         # Before SQLite reuses the log from its beginning, it truncates the log to this limit.
         connection.execute(f"PRAGMA journal_size_limit = {LOG_BOUND_BYTES}").fetchone()
@@ -96,12 +98,29 @@ class Committer:
             if self.connection.in_transaction:
                 # A signal interrupted the last commit, and another interrupted its rollback.
                 self.connection.execute("ROLLBACK")
-            self._write(self._statements_for(marks))
+            pair = self._values_of_pair(marks)
+            if pair is None:
+                self._write(self._statements_for(marks))
+            else:
+                self.connection.execute(self._put_pair, pair)
         except sqlite3.Error as error:
             self._broken = code_of(error) not in _HARMLESS_TO_CONNECTION
             raise
         self._commits += 1
         self._written_bytes += 2 * self._page_size + _estimated_size(marks)
+
+    def _values_of_pair(self, marks: Marks) -> list[Any] | None:
+        """Returns the values for `_put_pair` if the marks write one job and one row of metadata,
+        and nothing else. The ack of a durable job and the journal's position are such a pair."""
+        if len(marks.jobs) != 1 or len(marks.metadata) != 1 or marks.payloads or marks.results:
+            return None
+        (row,) = marks.jobs.values()
+        (((kind, key), body),) = marks.metadata.items()
+        if row is None or body is None:
+            return None
+        values: list[Any] = []
+        self._encoder.add((row,), values)
+        return [*values, kind, bindable(key), to_json(body)]
 
     def _write(self, statements: Iterator[FilledStatement]) -> None:
         execute = self.connection.execute
