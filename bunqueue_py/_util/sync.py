@@ -244,18 +244,20 @@ def contention(lock: AnyLock) -> Callable[[], bool]:
 
     `lock.locked()` would miss a thread that has just got the lock and still waits for the GIL.
     """
-    plain = _unchecked(lock)
-    acquire = plain.acquire
-    leave = plain.__exit__
-    without_blocking = (False,)
-    none = repeat(None)
+    return partial(_is_taken, _unchecked(lock))
 
-    def contended() -> bool:
-        # all in C, so that no exception such as Ctrl-C can come between acquire and release. The
-        # three arguments of `__exit__` matter with the locks of gevent and eventlet
-        return not list(map(leave, filter(acquire, without_blocking), none, none))
 
-    return contended
+def _is_taken(lock: Any) -> bool:
+    """Tries to take the lock without blocking, and releases it at once.
+
+    The plain form is `if lock.acquire(False): lock.release()`. But Ctrl-C can arrive between any
+    two Python calls, and the lock would then stay locked for ever. `filter` and `map` are lazy and
+    written in C, so `list` makes both calls without running Python code in between. The release is
+    `__exit__(False, None, None)`, because `map` must pass it an argument and `release` takes none.
+    """
+    successful_tries = filter(lock.acquire, [False])  # calls `lock.acquire(False)`
+    releases = map(lock.__exit__, successful_tries, [None], [None])
+    return not list(releases)
 
 
 def check_no_lock_held() -> None:
