@@ -29,6 +29,8 @@ def to_ms(value: Duration, option: str, *, zero: bool = True) -> int:
     >>> to_ms(0.0701, "delay")
     71
     """
+    if type(value) is int and 0 < value <= _MAX_SECONDS:
+        return value * 1000  # Whole seconds are the usual case, and need none of the checks below.
     if isinstance(value, timedelta):
         microseconds = value // _MICROSECOND
         ms = -(-microseconds // 1000) if microseconds >= 0 else -1
@@ -58,6 +60,8 @@ def to_ms(value: Duration, option: str, *, zero: bool = True) -> int:
 
 def timeout_to_ms(value: Duration | None, option: str = "timeout") -> int | None:
     """Like `to_ms`; `None` (no timeout) stays `None`."""
+    if type(value) is int and value == 0:
+        return 0  # This is the default of `pull`, which is called for every job.
     return None if value is None else to_ms(value, option)
 
 

@@ -84,9 +84,6 @@ from bunqueue_py.types import (
 
 _T = TypeVar("_T")
 
-DEFAULT_LOCK = 30
-_AT_ONCE: int = 0
-
 
 class BaseManager(QueueMirrors):
     """The methods that all managers have, regardless of their storage."""
@@ -172,18 +169,17 @@ class BaseManager(QueueMirrors):
         Raises `ValidationError`, `SerializationError`, `ManagerClosedError`, and `TypeError` for an
         unknown option. In these cases, nothing is changed.
         """
+        given: dict[str, Any] = options  # type: ignore[assignment]
         if custom_id is not None:
-            options["custom_id"] = custom_id  # type: ignore[typeddict-unknown-key]
+            given["custom_id"] = custom_id
         if deduplication is not None:
-            options["deduplication"] = deduplication  # type: ignore[typeddict-unknown-key]
-        target = (BLOCKS.get() and self._transaction()) or self._in_memory or self._engine
-        add = target.push
-        return add(
-            queue if queue.__class__ is str else name_of_queue(queue),
-            data,
-            name,
-            options,  # type: ignore[arg-type]
-        )
+            given["deduplication"] = deduplication
+        if type(queue) is not str:  # The engine checks a plain name itself.
+            queue = name_of_queue(queue)
+        if BLOCKS.get() and (transaction := self._transaction()):
+            return transaction.push(queue, data, name, given)
+        engine = self._in_memory or self._engine
+        return engine.push(queue, data, name, given)
 
     def push_batch(
         self, queue: Queue | str, specs: Iterable[JobSpec | tuple[str, Any]]
@@ -197,9 +193,9 @@ class BaseManager(QueueMirrors):
     def pull(
         self,
         queue: Queue | str,
-        timeout: Duration | None = _AT_ONCE,
+        timeout: Duration | None = 0,
         *,
-        lock_duration: Duration | None = DEFAULT_LOCK,
+        lock_duration: Duration | None = 30,
         owner: str | None = None,
         group: GroupChoice = ANY,
     ) -> Job | None:
@@ -210,15 +206,16 @@ class BaseManager(QueueMirrors):
         `ack` and `fail` need. `owner`: a name for the caller, shown if the lock expires. `group`:
         takes only jobs of that group, with `None` only ungrouped jobs.
         """
-        take = (self._in_memory or self._engine).pull
-        jobs = take(
-            queue if queue.__class__ is str else name_of_queue(queue),
-            1,
-            0 if timeout is _AT_ONCE else timeout_to_ms(timeout),
-            30_000 if lock_duration is DEFAULT_LOCK else _lease_ms(lock_duration),
-            owner if owner is None else checked_name(owner, "owner"),
-            group if group is ANY else _checked_group(group),
-        )
+        if type(queue) is not str:  # The engine checks a plain name itself.
+            queue = name_of_queue(queue)
+        timeout_ms = timeout_to_ms(timeout)
+        lease_ms = _lease_ms(lock_duration)
+        if owner is not None:
+            owner = checked_name(owner, "owner")
+        if group is not ANY:
+            group = _checked_group(group)
+        engine = self._in_memory or self._engine
+        jobs = engine.pull(queue, 1, timeout_ms, lease_ms, owner, group)
         return jobs[0] if jobs else None
 
     def pull_batch(
@@ -250,11 +247,7 @@ class BaseManager(QueueMirrors):
         (`reason="unserializable"`). Raises `LockError` if the token is missing or was never issued
         for this job.
         """
-        if job.__class__ is Job and token is None:
-            job_id = job._id
-            token = job.token
-        else:
-            job_id, token = identify(job, token)
+        job_id, token = identify(job, token)
         engine = self._in_memory or self._engine
         data = None
         if result is not None:
@@ -262,8 +255,7 @@ class BaseManager(QueueMirrors):
                 data = engine.encode(result)
             except Exception as error:  # the application's own serializer may raise anything
                 return self._unserializable(job_id, token, error)
-        ack = engine.ack
-        return ack(job_id, token, data)
+        return engine.ack(job_id, token, data)
 
     def ack_batch(self, items: Iterable[Ack]) -> list[Outcome]:
         """Completes up to 100,000 jobs, and returns their outcomes in order. One bad item does not
@@ -279,11 +271,7 @@ class BaseManager(QueueMirrors):
             if not isinstance(item, tuple) or len(item) != 3:
                 raise ValidationError(f"items must be Ack(job, result), not {shown(item)}")
             job, result, token = item
-            if job.__class__ is Job and token is None:
-                job_id = job._id
-                token = job.token
-            else:
-                job_id, token = identify(job, token)
+            job_id, token = identify(job, token)
             data = None
             if result is not None:
                 try:
@@ -798,8 +786,6 @@ def _checked_group(group: GroupChoice) -> GroupChoice:
 
 
 def _lease_ms(duration: Duration | None) -> int | None:
-    if duration.__class__ is int and 0 < duration <= 86_400:
-        return duration * 1000
     return None if duration is None else to_ms(duration, "lock_duration", zero=False)
 
 
