@@ -162,9 +162,8 @@ class ScheduleUpkeep:
         for key in self._declared.schedules:
             if key in declared and (key in confirmed or key not in stored):
                 self._store(key, stored.get(key), at_start)
-        if at_start and (waiting := sorted({queue for queue, _ in stored.keys() - uncontested})):
-            text = "the schedulers of %s stay as they are until workers with other schedules stop"
-            _log.info(text, ", ".join(map(repr, waiting)))
+        if at_start:
+            _log_contested(stored.keys() - uncontested)
 
     def _list_own(self, queues: set[str]) -> dict[Key, Scheduler]:
         """The application's stored schedulers in those queues, and in its former queues."""
@@ -266,3 +265,9 @@ def _digest(value: object) -> str:
 
 def _text_without_address(value: object) -> str:
     return getattr(value, "__qualname__", "") if callable(value) else str(value)
+
+
+def _log_contested(schedulers: set[Key]) -> None:
+    if queues := sorted({queue for queue, _ in schedulers}):
+        text = "the schedulers of %s stay as they are until workers with other schedules stop"
+        _log.info(text, ", ".join(map(repr, queues)))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import re
-import sys
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable
 from copy import copy
 from datetime import datetime
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, ov
 from typing_extensions import Self, TypeVar, Unpack
 
 from bunqueue_py._util import lazy_types
+from bunqueue_py._util.callers import in_django_test
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
@@ -88,17 +88,23 @@ class Task(Generic[P, R, Called]):
 
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a job that calls the function with these arguments."""
-        if self._tasks._enqueue_hooks or "django.test.utils" in sys.modules:
+        if self._tasks._looks_at_new_jobs():
             return self._push(self._spec_to_enqueue(args, kwargs))
         data = self._parameters.by_name(args, kwargs)
         return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)
 
     def _spec_to_enqueue(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> JobSpec:
-        """The job for that call, as the hooks of `Tasks.enqueuing` leave it."""
-        self._tasks._warn_in_django_test()
-        spec = JobSpec(self.name, self._parameters.by_name(args, kwargs), **self._options)
-        if not self._tasks._enqueue_hooks:
-            return spec
+        """The job for that call, after the hooks and warnings of `Tasks` have seen it."""
+        data = self._parameters.by_name(args, kwargs)
+        spec = JobSpec(self.name, data, **self._options)
+        if in_django_test():
+            self._tasks._warn_of_real_queue()
+        if self._tasks._enqueue_hooks:
+            spec = self._run_enqueue_hooks(spec)
+        return spec
+
+    def _run_enqueue_hooks(self, spec: JobSpec) -> JobSpec:
+        """Returns the job as the hooks of `Tasks.enqueuing` leave it."""
         job_id = self._tasks.manager._reserve_id()
         for hook, _ in self._tasks._enqueue_hooks:
             # A hook that appends to the tags must not change those of the task.
