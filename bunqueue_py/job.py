@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Literal, NamedTuple, Protocol, overload
+from typing import Any, Generic, Literal, NamedTuple, Protocol, cast, overload
 
 from typing_extensions import Self, TypeVar
 
@@ -26,7 +26,7 @@ from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.job import AttemptRow, forgiven_attempts, plain_timeline
 from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
 from bunqueue_py.model.steps import Step, StepDatabase, StepKey, StepRow, StepStatus
-from bunqueue_py.types import Attempt, Duration, JobState, LogPage, TimelineEntry
+from bunqueue_py.types import Attempt, Duration, JobState, LogLevel, LogPage, Reason, TimelineEntry
 
 R = TypeVar("R", default=Any, covariant=True)
 T = TypeVar("T")
@@ -48,7 +48,7 @@ class RunManager(Protocol):
     @property
     def now(self) -> datetime: ...
     def update_progress(self, job: Job, percent: float, message: str | None, /) -> None: ...
-    def add_log(self, job: Job, text: str, level: str, /) -> None: ...
+    def add_log(self, job: Job, text: str, level: LogLevel, /) -> None: ...
     def extend_lock(self, job: Job, duration: Duration, /) -> bool: ...
     def update_data(self, job: Job, data: Any, /) -> bool: ...
     def children_values(self, job_id: str, offset: int, limit: int | None, /) -> dict[str, Any]: ...
@@ -234,20 +234,20 @@ class Job(JobSnapshot, Generic[R]):
         return None if extras is None else extras.progress_message
 
     @property
-    def return_value(self) -> Any:
+    def return_value(self) -> R | None:
         """The result of a completed job; `None` in every other state. Raises `ResultExpiredError`
         if it was evicted by newer results."""
         if self._state is not JobState.COMPLETED:
             return None
-        return self._manager.get_result(self._id)
+        return cast(R, self._manager.get_result(self._id))
 
     @property
-    def failed_reason(self) -> str | None:
+    def failed_reason(self) -> Reason | None:
         """The `FailureReason` of a job that failed permanently."""
         extras = self._extras
         if extras is None or extras.failure is None or self._state is not JobState.FAILED:
             return None
-        return str(extras.failure.reason)
+        return extras.failure.reason.value
 
     @property
     def error(self) -> str | None:
@@ -454,7 +454,7 @@ class Job(JobSnapshot, Generic[R]):
         lock, `JobNotFoundError` if the job was removed."""
         self._manager.update_progress(self, percent, message)
 
-    def log(self, text: str, level: str = "info") -> None:
+    def log(self, text: str, level: LogLevel = "info") -> None:
         """In a handler: adds a line to the job's log.
 
         `text` is truncated to 10,000 characters. `level`: debug, info, warning, error or critical.
@@ -595,7 +595,7 @@ class DlqEntry:
 
     job: Job
     entered_at: datetime
-    reason: str
+    reason: Reason
     error: str
     attempts: Sequence[Attempt]
     retry_count: int
@@ -611,7 +611,7 @@ def dlq_entry(job: Job) -> DlqEntry:
     return DlqEntry(
         job=job,
         entered_at=ms_to_datetime(extras.dead_letter.since_ms),
-        reason=str(extras.failure.reason),
+        reason=extras.failure.reason.value,
         error=extras.failure.error,
         attempts=job.failed_attempts,
         retry_count=extras.dlq_retries,
@@ -627,7 +627,7 @@ def _attempt_from(row: AttemptRow) -> Attempt:
         attempt=row.attempt,
         started_at=optional_datetime(started),
         failed_at=ms_to_datetime(row.failed_ms),
-        reason=str(row.failure.reason),
+        reason=row.failure.reason.value,
         error=row.failure.error,
         duration=None if started is None else (row.failed_ms - started) / 1000,
         error_type=row.error_type,

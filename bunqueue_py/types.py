@@ -48,21 +48,17 @@ class JobState(str, Enum):
     __str__ = str.__str__
 
 
-StateName = (
-    Literal[
-        "waiting",
-        "prioritized",
-        "delayed",
-        "waiting-children",
-        "active",
-        "completed",
-        "failed",
-        "paused",
-    ]
-    | str
-)
-"""The name of a state. Editors complete the literals; any other `str` also passes a type checker,
-and is checked at run time."""
+StateName = Literal[
+    "waiting",
+    "prioritized",
+    "delayed",
+    "waiting-children",
+    "active",
+    "completed",
+    "failed",
+    "paused",
+]
+"""The value of a `JobState`. Convert a variable of type `str` with `JobState(text)`."""
 
 
 class FailureReason(str, Enum):
@@ -84,6 +80,25 @@ class FailureReason(str, Enum):
     UNKNOWN = "unknown"
 
     __str__ = str.__str__
+
+
+ReasonName = Literal[
+    "max_attempts_exceeded",
+    "unrecoverable",
+    "timeout",
+    "stalled",
+    "worker_lost",
+    "ttl_expired",
+    "dependency_failed",
+    "discarded",
+    "cancelled",
+    "undecodable",
+    "unknown",
+]
+Reason = FailureReason | ReasonName
+"""A `FailureReason` or its value. Convert a variable of type `str` with `FailureReason(text)`."""
+
+LogLevel = Literal["debug", "info", "warning", "error", "critical"]
 
 
 @dataclass(frozen=True)
@@ -320,7 +335,7 @@ class Attempt:
     attempt: int
     started_at: datetime | None
     failed_at: datetime
-    reason: str
+    reason: Reason
     error: str
     duration: float | None
     # left out of comparisons, because programs compare with attempts that they create without them
@@ -422,7 +437,7 @@ class Report:
 class LogEntry(NamedTuple):
     """One line of a job's log: its level, when it was written, and its text."""
 
-    level: str
+    level: LogLevel
     at: datetime
     text: str
 

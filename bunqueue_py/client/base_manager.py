@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import WeakSet
 
 from typing_extensions import Unpack
@@ -78,8 +78,10 @@ from bunqueue_py.types import (
     JobCounts,
     JobState,
     LogEntry,
+    LogLevel,
     LogPage,
     Outcome,
+    Reason,
 )
 
 _T = TypeVar("_T")
@@ -387,7 +389,7 @@ class BaseManager(QueueMirrors):
         self._engine.update_progress(job_id, token, percent, message)
 
     def add_log(
-        self, job: Job | str, text: str, level: str = "info", *, token: str | None = None
+        self, job: Job | str, text: str, level: LogLevel = "info", *, token: str | None = None
     ) -> None:
         """Adds a line to the log of a pulled job; see `Job.log`. Raises `LockError` if its lock was
         lost, `JobNotFoundError`, `ValidationError`."""
@@ -470,7 +472,11 @@ class BaseManager(QueueMirrors):
         """Returns a page of the job's log, oldest line first; see `Queue.logs`."""
         check_page(offset, limit)
         lines, total = self._engine.log_page(id_of_job(job_id), offset, limit)
-        return LogPage([LogEntry(x.level, ms_to_datetime(x.at_ms), x.text) for x in lines], total)
+        entries = [
+            LogEntry(cast(LogLevel, line.level), ms_to_datetime(line.at_ms), line.text)
+            for line in lines
+        ]
+        return LogPage(entries, total)
 
     def stats(self) -> ManagerStats:
         """Returns the manager's metrics: jobs by state, totals, throughput, latencies, storage and
@@ -515,7 +521,7 @@ class BaseManager(QueueMirrors):
     def dlq_causes(
         self,
         queue: Queue | str | None,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,

@@ -175,18 +175,17 @@ def check_process(engine: Engine) -> None:
 class Emitter(Generic[Name]):
     """Base class with `on`, `once` and `off`. The subclass sets `_engine` and `_listeners`.
 
-    `Name` is a `Literal` of the event names, for completion in editors. Any other `str` also passes
-    a type checker, and is checked at run time.
+    `Name` is a `Literal` of the event names, so that editors complete them and checkers find typos.
     """
 
     _engine: Engine
     _listeners: Listeners
 
     @overload
-    def on(self, event: Name | str, fn: None = None) -> Callable[[Fn], Fn]: ...
+    def on(self, event: Name, fn: None = None) -> Callable[[Fn], Fn]: ...
     @overload
-    def on(self, event: Name | str, fn: Fn) -> Fn: ...
-    def on(self, event: Name | str, fn: Any = None) -> Any:
+    def on(self, event: Name, fn: Fn) -> Fn: ...
+    def on(self, event: Name, fn: Any = None) -> Any:
         """Registers `fn` as a listener for the event. Without `fn`, returns a decorator. The
         documentation of the class lists the events and their arguments.
 
@@ -200,10 +199,10 @@ class Emitter(Generic[Name]):
         return fn
 
     @overload
-    def once(self, event: Name | str, fn: None = None) -> Callable[[Fn], Fn]: ...
+    def once(self, event: Name, fn: None = None) -> Callable[[Fn], Fn]: ...
     @overload
-    def once(self, event: Name | str, fn: Fn) -> Fn: ...
-    def once(self, event: Name | str, fn: Any = None) -> Any:
+    def once(self, event: Name, fn: Fn) -> Fn: ...
+    def once(self, event: Name, fn: Any = None) -> Any:
         """Like `on`, but only for the next such event."""
         if fn is None:
             return lambda fn: self.once(event, fn)
@@ -214,7 +213,7 @@ class Emitter(Generic[Name]):
         check_process(self._engine)
         self._listeners.add(event, fn, once=once)
 
-    def off(self, event: Name | str, fn: Callable[..., Any]) -> bool:
+    def off(self, event: Name, fn: Callable[..., Any]) -> bool:
         """Removes a listener; returns whether there was one. Raises `ValidationError` for an event
         that does not exist."""
         check_process(self._engine)
@@ -243,7 +242,7 @@ class EventHub:
         self,
         fn: Callable[[JobEvent], Any],
         queue: Queue | str | None = None,
-        types: EventType | str | Iterable[EventType | str] | None = None,
+        types: EventType | Iterable[EventType] | None = None,
     ) -> Callable[[], None]:
         """Calls `fn(event)` for every event of that queue (`None`: of all queues and of the manager
         itself) and of those types (`None`: all). Returns a function that unsubscribes.

@@ -34,6 +34,7 @@ from bunqueue_py.types import (
     Duration,
     JobState,
     LimitStatus,
+    Reason,
     StallConfig,
     StateName,
 )
@@ -160,7 +161,7 @@ class QueueMirrors:
     def dlq_entries(
         self,
         queue: Queue | str,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
@@ -188,7 +189,7 @@ class QueueMirrors:
     def dlq_retry_all(
         self,
         queue: Queue | str,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
@@ -216,7 +217,7 @@ class QueueMirrors:
     def dlq_purge(
         self,
         queue: Queue | str,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,

@@ -61,6 +61,7 @@ from bunqueue_py.types import (
     JobState,
     LimitStatus,
     LogPage,
+    Reason,
     StallConfig,
     StateName,
 )
@@ -259,7 +260,7 @@ class DeadLetterQueue(QueuePart):
 
     def entries(
         self,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
@@ -282,7 +283,7 @@ class DeadLetterQueue(QueuePart):
 
     def causes(
         self,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
@@ -315,7 +316,7 @@ class DeadLetterQueue(QueuePart):
 
     def retry_all(
         self,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,
@@ -333,7 +334,7 @@ class DeadLetterQueue(QueuePart):
 
     def purge(
         self,
-        reason: str | None = None,
+        reason: Reason | None = None,
         older_than: Duration | datetime | None = None,
         newer_than: Duration | datetime | None = None,
         retriable: bool | None = None,

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from inspect import iscoroutinefunction
 from itertools import islice
-from typing import Any, Protocol, cast
+from typing import Any, Protocol, cast, get_args
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.failure import bounded
+from bunqueue_py.types import LogLevel
 
 MAX_NAME = 256
 """Maximum length of a name, a custom id or a key, in characters."""
 
-LOG_LEVELS = ("debug", "info", "warning", "error", "critical")
+LOG_LEVELS: tuple[LogLevel, ...] = get_args(LogLevel)
 MAX_LOG_TEXT = 10_000
 """Maximum length of a line in a job's log, in characters."""
 

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
-from typing import Any, Literal, Protocol, get_args
+from typing import Any, Literal, Protocol, cast, get_args
 
 from cachetools import TTLCache
 
@@ -108,9 +108,9 @@ class JobEvent:
     _loads: Callable[[bytes], Any]
 
     @property
-    def type(self) -> str:
+    def type(self) -> EventType:
         """What happened, such as `completed`."""
-        return self._raw[0]
+        return cast(EventType, self._raw[0])
 
     @property
     def queue(self) -> str:

@@ -30,6 +30,7 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.serializers import Serializer
 from bunqueue_py.tasks.functions import Definition, Parameters
+from bunqueue_py.tasks.map_types import A, B, C, Inputs, MapOptions, T, Takes1, Takes2, Takes3
 from bunqueue_py.tasks.mapping import Window
 from bunqueue_py.tasks.on_failure import (
     OnFailure,
@@ -141,21 +142,87 @@ class Task(Generic[P, R, Called]):
 
     @overload
     def map(
-        self,
+        self: Takes1[A, T],
+        first: Iterable[A],
         /,
-        *iterables: Iterable[Any],
-        window: int = ...,
-        timeout: Duration | None = ...,
+        *,
         return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
+    ) -> Generator[T, None, None]: ...
+    @overload
+    def map(
+        self: Takes1[A, T],
+        first: Iterable[A],
+        /,
+        *,
+        return_exceptions: bool,
+        **options: Unpack[MapOptions],
+    ) -> Generator[T | JobFailedError, None, None]: ...
+    @overload
+    def map(
+        self: Takes2[A, B, T],
+        first: Iterable[A],
+        second: Iterable[B],
+        /,
+        *,
+        return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
+    ) -> Generator[T, None, None]: ...
+    @overload
+    def map(
+        self: Takes2[A, B, T],
+        first: Iterable[A],
+        second: Iterable[B],
+        /,
+        *,
+        return_exceptions: bool,
+        **options: Unpack[MapOptions],
+    ) -> Generator[T | JobFailedError, None, None]: ...
+    @overload
+    def map(
+        self: Takes3[A, B, C, T],
+        first: Iterable[A],
+        second: Iterable[B],
+        third: Iterable[C],
+        /,
+        *,
+        return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
+    ) -> Generator[T, None, None]: ...
+    @overload
+    def map(
+        self: Takes3[A, B, C, T],
+        first: Iterable[A],
+        second: Iterable[B],
+        third: Iterable[C],
+        /,
+        *,
+        return_exceptions: bool,
+        **options: Unpack[MapOptions],
+    ) -> Generator[T | JobFailedError, None, None]: ...
+    @overload
+    def map(
+        self,
+        first: Iterable[Any],
+        second: Iterable[Any],
+        third: Iterable[Any],
+        fourth: Iterable[Any],
+        /,
+        *more: Iterable[Any],
+        return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
     ) -> Generator[R, None, None]: ...
     @overload
     def map(
         self,
+        first: Iterable[Any],
+        second: Iterable[Any],
+        third: Iterable[Any],
+        fourth: Iterable[Any],
         /,
-        *iterables: Iterable[Any],
-        window: int = ...,
-        timeout: Duration | None = ...,
+        *more: Iterable[Any],
         return_exceptions: bool,
+        **options: Unpack[MapOptions],
     ) -> Generator[R | JobFailedError, None, None]: ...
     def map(
         self,
@@ -188,21 +255,87 @@ class Task(Generic[P, R, Called]):
 
     @overload
     def amap(
-        self,
+        self: Takes1[A, T],
+        first: Inputs[A],
         /,
-        *iterables: Iterable[Any] | AsyncIterable[Any],
-        window: int = ...,
-        timeout: Duration | None = ...,
+        *,
         return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
+    ) -> AsyncGenerator[T, None]: ...
+    @overload
+    def amap(
+        self: Takes1[A, T],
+        first: Inputs[A],
+        /,
+        *,
+        return_exceptions: bool,
+        **options: Unpack[MapOptions],
+    ) -> AsyncGenerator[T | JobFailedError, None]: ...
+    @overload
+    def amap(
+        self: Takes2[A, B, T],
+        first: Inputs[A],
+        second: Inputs[B],
+        /,
+        *,
+        return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
+    ) -> AsyncGenerator[T, None]: ...
+    @overload
+    def amap(
+        self: Takes2[A, B, T],
+        first: Inputs[A],
+        second: Inputs[B],
+        /,
+        *,
+        return_exceptions: bool,
+        **options: Unpack[MapOptions],
+    ) -> AsyncGenerator[T | JobFailedError, None]: ...
+    @overload
+    def amap(
+        self: Takes3[A, B, C, T],
+        first: Inputs[A],
+        second: Inputs[B],
+        third: Inputs[C],
+        /,
+        *,
+        return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
+    ) -> AsyncGenerator[T, None]: ...
+    @overload
+    def amap(
+        self: Takes3[A, B, C, T],
+        first: Inputs[A],
+        second: Inputs[B],
+        third: Inputs[C],
+        /,
+        *,
+        return_exceptions: bool,
+        **options: Unpack[MapOptions],
+    ) -> AsyncGenerator[T | JobFailedError, None]: ...
+    @overload
+    def amap(
+        self,
+        first: Inputs[Any],
+        second: Inputs[Any],
+        third: Inputs[Any],
+        fourth: Inputs[Any],
+        /,
+        *more: Inputs[Any],
+        return_exceptions: Literal[False] = ...,
+        **options: Unpack[MapOptions],
     ) -> AsyncGenerator[R, None]: ...
     @overload
     def amap(
         self,
+        first: Inputs[Any],
+        second: Inputs[Any],
+        third: Inputs[Any],
+        fourth: Inputs[Any],
         /,
-        *iterables: Iterable[Any] | AsyncIterable[Any],
-        window: int = ...,
-        timeout: Duration | None = ...,
+        *more: Inputs[Any],
         return_exceptions: bool,
+        **options: Unpack[MapOptions],
     ) -> AsyncGenerator[R | JobFailedError, None]: ...
     def amap(
         self,

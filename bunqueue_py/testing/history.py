@@ -65,7 +65,7 @@ class Timeline(list[JobEvent]):
 
 
 def _event_text(event: JobEvent) -> str:
-    parts = [event.type]
+    parts: list[str] = [event.type]
     if event.state is not None:
         parts.append(f"as {event.state}")
     if event.attempt is not None:

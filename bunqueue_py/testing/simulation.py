@@ -413,7 +413,7 @@ class Simulation:
             Worker.__init__(worker, queue, handler, manager=self.manager, **options)
             for event, fns in listeners.items():
                 for fn, once in fns:
-                    (worker.once if once else worker.on)(event, fn)
+                    worker._add(event, fn, once=once)
             worker.start()
 
 

@@ -68,14 +68,16 @@ def decorators_keep_the_types(event: JobEvent) -> None:
     assert_type(on_event(event), str)
 
 
-def with_names_in_variables(event: str, state: str, states: list[str]) -> None:
-    worker.on(event, print)
-    worker.off(event, print)
-    events.on(event)(print)
-    queue.get_jobs(state)
+def with_names_in_variables(event: JobEvent, job: Job, state: str, states: list[JobState]) -> None:
+    events.on(event.type)(print)
+    events.off(event.type, print)
+    queue.get_jobs(JobState(state))
     queue.get_jobs(states)
-    list(queue.iter_jobs([state, JobState.ACTIVE]))
-    manager.events.subscribe(print, queue, types=[event, "failed"])
+    list(queue.iter_jobs(["failed", JobState.ACTIVE, job.state]))
+    manager.events.subscribe(print, queue, types=[event.type, "failed"])
+    queue.dlq.entries(reason=job.failed_reason)
+    for entry in queue.dlq.entries():
+        queue.dlq.retry_all(reason=entry.reason)
 
 
 job = queue.add("send", priority=5, delay=timedelta(1), backoff=Backoff.fixed(1))

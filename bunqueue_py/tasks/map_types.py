@@ -1,0 +1,37 @@
+"""The types with which a checker compares the inputs of `Task.map` with a task's parameters.
+
+A `ParamSpec` cannot be taken apart. So each overload of `map` asks for a task whose `delay` can be
+called with one, two or three arguments, and the checker infers their types from that method.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, Iterable
+from typing import Protocol, TypedDict, TypeVar
+
+from bunqueue_py.job import Job
+from bunqueue_py.types import Duration
+
+A = TypeVar("A", contravariant=True)
+B = TypeVar("B", contravariant=True)
+C = TypeVar("C", contravariant=True)
+T = TypeVar("T", covariant=True)
+
+Inputs = Iterable[A] | AsyncIterable[A]
+
+
+class MapOptions(TypedDict, total=False):
+    window: int
+    timeout: Duration | None
+
+
+class Takes1(Protocol[A, T]):
+    def delay(self, first: A, /) -> Job[T]: ...
+
+
+class Takes2(Protocol[A, B, T]):
+    def delay(self, first: A, second: B, /) -> Job[T]: ...
+
+
+class Takes3(Protocol[A, B, C, T]):
+    def delay(self, first: A, second: B, third: C, /) -> Job[T]: ...
